@@ -111,7 +111,11 @@ impl Tokens {
 
     /// The API token whose value is `given`.
     pub(crate) fn find(&self, given: &str) -> Option<Token> {
-        self.local().find(|it| is_secret(given, it)).or_else(|| {
+        // Without `owner`, the generated token's secret is a hash, which no client may send in its place.
+        let mut unhashed = self
+            .local()
+            .filter(|it| self.has_owner || !self.is_generated(it));
+        unhashed.find(|it| is_secret(given, it)).or_else(|| {
             let hash = sha256(given);
             let generated = self.unnamed().filter(|it| self.is_generated(it));
             self.stored()
@@ -160,4 +164,20 @@ pub(crate) fn random<const N: usize>() -> [u8; N] {
 /// A new value for a token.
 pub(crate) fn fresh_secret() -> Secret {
     Secret::new(&URL_SAFE_NO_PAD.encode(random::<32>()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hash_of_the_generated_token_is_not_a_token() {
+        let hash = sha256("value");
+        let tokens = Tokens {
+            generated: Some(Secret::new(&hash)),
+            ..Tokens::default()
+        };
+        assert!(tokens.find("value").is_some());
+        assert!(tokens.find(&hash).is_none());
+    }
 }
