@@ -63,12 +63,16 @@ impl Escape {
         if self == Self::JsonText && !is_json_syntax(text) {
             return text.to_owned();
         }
+        let final_backslashes = text.len() - text.trim_end_matches('\\').len();
         let converted = text.char_indices().map(|(at, c)| {
             let rest = &text[at + c.len_utf8()..];
             match (self, c) {
                 (Self::Form, '&') if rest.starts_with(' ') || is_entity(rest) => TEXT_AMPERSAND,
                 (Self::Form, '%') if !starts_with_hex_byte(rest) => c,
                 (Self::Xml, '&') if !is_entity(rest) && rest != "#" && rest != "#x" => c,
+                // Data may follow these, and must not become a tag or an escape sequence.
+                (Self::Xml, '<') if rest.is_empty() || rest.starts_with('%') => c,
+                (Self::Json, '\\') if rest.is_empty() && final_backslashes % 2 == 1 => c,
                 _ if self.special().contains(c) => protected(c),
                 _ => c,
             }
@@ -106,7 +110,7 @@ impl Escape {
         add(
             "tojson",
             Value::from_function(filters::tojson),
-            "\t\n\r\"\\{}[],:<>&'",
+            "\t\n\r\"\\{}[],:<>&'+",
             written,
         );
         let written = if self == Self::Form { "%&=" } else { "" };

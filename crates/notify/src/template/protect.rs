@@ -309,6 +309,8 @@ fn replace(state: &State<'_, '_>, filter: &Value, operands: &[Value]) -> Result<
             let found = String::from_iter(originals.by_ref().take(from.chars().count()));
             match &repeated {
                 Some(repeated) => text.push_str(&to.replace(repeated, &found)),
+                // So does the result of `replace('&amp;', '&')`.
+                None if found.contains('&') && plain_text(&to) == "&" => text.push('&'),
                 None => text.push_str(&to),
             }
         }

@@ -137,7 +137,7 @@ fn json_is_sent_as_written_and_data_changes_no_field() {
 fn xml_is_sent_as_written_and_data_adds_no_tag() {
     for source in [
         "{{ '<b>' ~ x ~ '</b>&amp;' }}",
-        "{{ '<' ~ state ~ ' a=\"' ~ x ~ '\"/>' }}",
+        "{{ '<b a=\"' ~ x ~ '\"/>' }}",
         "{{ '<b>%s</b>' | format(x) }}",
         "<b>{{ [x, x] | join('</b><b>') }}</b>",
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
@@ -160,6 +160,10 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
         (Escape::Form, "a={{ 100 ~ '%' }}", "a=100%25"),
         (Escape::Form, "a={{ x | replace('&', '%26') | tojson }}", "a=%22%26%22"),
         (Escape::Form, "a={{ ['&'] }}", "a=%5B%22%26%22%5D"),
+        (Escape::Form, "a={{ 'a+b' | tojson }}", "a=%22a%2Bb%22"),
+        (Escape::Form, "a={{ (x ~ 'amp;b') | replace('&amp;', '&') }}", "a=%26b"),
+        (Escape::Xml, "<a>{{ 'Ops <' ~ state }}{{ '<%s' | format(state) }}</a>", "<a>Ops &lt;down&lt;down</a>"),
+        (Escape::Json, r#"{# #}["{{ ['C:', 'tmp'] | join('\\') }}"]"#, r#"["C:\\tmp"]"#),
         (Escape::Xml, "<a>{{ 'R&D < ' ~ x }}</a>", "<a>R&amp;D &lt; &amp;</a>"),
         (Escape::Xml, "<a b='{{ \"it's\" }}'/>", "<a b='it&#39;s'/>"),
         (Escape::Json, r#"{# #}["{{ '"' ~ x ~ '"\n' }}"]"#, r#"["\"&\"\n"]"#),
