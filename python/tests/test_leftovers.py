@@ -230,6 +230,29 @@ def test_a_task_that_has_served_another_resource_is_not_own(trial: Trial, sandbo
     assert worker.receive() == stopped("b", completed=True)
 
 
+@pytest.mark.parametrize("argument", ["work.resource", "object()"])
+def test_a_task_that_refers_to_another_work_ends_with_its_starter(
+    trial: Trial, sandbox: Sandbox, argument: str
+) -> None:
+    source = f"""
+        class Application:
+            pump = endless
+
+        application = Application()
+
+        async def begin(work):
+            if work.resource == "b":
+                application.leader = work
+            else:
+                asyncio.create_task(application.pump({argument}))
+    """
+    worker = trial.run(source, "b", "a")
+    trial.stop()
+    trial.skip_to(450)
+    until(lambda: worker.receive() == stopped())
+    assert sandbox.events("cancelled")
+
+
 #: A client without a task, whose callback has the context of the first resource or of none.
 CALLBACK = """
     listeners = []

@@ -66,6 +66,8 @@ class Job:
         self.tasks_serving_others: WeakSet[asyncio.Task[Any]] = WeakSet()
         #: The tasks of no job that were given the work. They get the grace period, but are never cancelled.
         self.shared_handlers: set[asyncio.Task[Any]] = set()
+        #: The tasks that were started while its function ran, but refer to another work. They outlive neither.
+        self.tasks_given_away: set[asyncio.Task[Any]] = set()
         #: The unfinished calls in executors and starts of subprocesses.
         self.calls: set[object] = set()
         #: For each subprocess, the function that kills it.

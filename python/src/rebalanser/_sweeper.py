@@ -52,7 +52,7 @@ class Sweeper:
         frames = other_threads() if any(job.threads for job in self._ending) else {}
 
         for job, ending in list(self._ending.items()):
-            if ending.advance(tasks[job], busy_threads(job, frames)):
+            if ending.advance(tasks[job] | job.tasks_given_away, busy_threads(job, frames)):
                 del self._ending[job]
                 # The callbacks of the last task may still be queued.
                 self._loop.call_soon(job.release)

@@ -43,7 +43,7 @@ def admit(starter: Job, function: object, inputs: list[object]) -> Job | None:
     """The job of a new task or call in the context of `starter`, or `None` if it must not run."""
     # A shared connection starts the handlers of all resources in the context of the one that opened it.
     referred = referred_jobs(inputs)
-    if len(referred) == 1:
+    if len(referred) == 1 and not is_meant_for(starter, inputs):
         [job] = referred
         if not job.is_closed:
             return job
@@ -76,7 +76,12 @@ def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
             return original(coro, **options)
         if job is not None:
             options.pop("context", None)
-            return context_for(job, context).run(lambda: original(coro, **options))
+            task = context_for(job, context).run(lambda: original(coro, **options))
+            # The reference may be incidental, such as an attribute of the application object.
+            if starter.finished_at == float("inf"):
+                starter.tasks_given_away.add(task)
+                task.add_done_callback(starter.tasks_given_away.discard)
+            return task
         # The loop's factory might start the task eagerly.
         task = asyncio.Task(coro, loop=loop)
         task.cancel()
