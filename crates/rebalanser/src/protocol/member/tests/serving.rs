@@ -11,7 +11,7 @@ fn served(cluster: &Cluster) -> usize {
 }
 
 /// Advances in steps of a second, in which all work reports progress unless it `hangs`.
-fn work(cluster: &mut Cluster, seconds: u32, hangs: fn(usize, &str) -> bool) {
+fn work(cluster: &mut Cluster, seconds: u32, hangs: impl Fn(usize, &str) -> bool) {
     for _ in 0..seconds {
         for at in 0..cluster.members.len() {
             for (name, token) in cluster.members[at].works.clone() {
