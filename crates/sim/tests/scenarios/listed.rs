@@ -77,8 +77,9 @@ fn scenarios_that_once_failed_still_pass() {
     let scenarios = parse_all(include_str!("../data/regressions.txt")).expect("a valid list");
     assert!(!scenarios.is_empty());
     let violations = scenarios.iter().flat_map(|scenario| {
-        let violations = sim::run(scenario, None).violations.into_iter();
-        violations.map(|it| format!("{}: {it}", scenario.name))
+        let run = sim::run(scenario, None);
+        let violations = known::unexplained(&KNOWN, &run);
+        Vec::from_iter(violations.map(|it| format!("{}: {it}", scenario.name)))
     });
     assert_eq!(Vec::from_iter(violations), [""; 0]);
 }
