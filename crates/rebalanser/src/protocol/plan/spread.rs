@@ -10,7 +10,7 @@ use std::hash::{DefaultHasher, Hasher};
 
 use super::{Assignments, Name, Weights};
 
-/// Only the largest kinds are told apart, because each move compares all kinds.
+/// Only the largest kinds are distinguished, because each move compares all kinds.
 const KINDS_MAX: usize = 64;
 
 /// A hash of a name without its digits.
