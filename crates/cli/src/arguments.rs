@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
+use crate::commands;
+
 /// A distributed health checker for servers and services
 ///
 /// `roundsman run CONFIG` starts a node, which serves its web UI and HTTP API at
@@ -66,7 +68,7 @@ pub(crate) enum Command {
     /// Run a node in the foreground
     ///
     /// SIGHUP reloads the config file. SIGTERM stops the node.
-    Run(crate::run::Run),
+    Run(commands::run::Run),
     /// Print a link that signs a browser in to the web UI (requires a token)
     ///
     /// The link works once, within an hour. The session has the role of the token, and ends after
@@ -95,7 +97,7 @@ pub(crate) enum Command {
     /// Nothing is changed. The exit status is 0 if there are no differences, 1 if the request
     /// failed, 2 if the node would refuse the file, 3 if there are differences, and 4 if --probe
     /// found a failing check whose target is not already down.
-    Diff(crate::diff::Diff),
+    Diff(commands::diff::Diff),
     /// Convert the configuration of another monitoring tool, or a list of addresses
     ///
     /// The converted config is written to standard output. Settings that cannot be converted
@@ -104,7 +106,7 @@ pub(crate) enum Command {
     ///
     /// With --apply, the items are saved on a running node instead, where they can be edited. Items
     /// that already exist are left as they are. The exit status is 1 if an item cannot be saved.
-    Import(crate::import::Import),
+    Import(commands::import::Import),
     /// Print the targets, sinks, windows and pages of a node as one config file (requires the API token)
     ///
     /// What the file lacks is listed on standard error and in its first comment.
@@ -115,7 +117,7 @@ pub(crate) enum Command {
     },
     /// Add a target to a running node (requires the API token)
     #[command(after_help = "Example: roundsman add https://shop.example/health --name shop")]
-    Add(crate::targets::Add),
+    Add(commands::targets::Add),
     /// Delete targets that are not from a config file (requires the API token)
     Delete {
         /// Names of targets
@@ -129,24 +131,24 @@ pub(crate) enum Command {
     ///
     /// Example URLs: `https://example.com/health`, `tcp://HOST:PORT`, `tls://HOST`,
     /// `dns://SERVER/NAME`, `icmp://HOST`, `domain://NAME`, `grpc://HOST:PORT/SERVICE`
-    Check(crate::check::Check),
+    Check(commands::check::Check),
     /// List targets and their states, failing targets first
     ///
     /// The exit status is 1 if the node is unreachable. With --fail-on, it is 2 if no target
     /// matches --group and --label, and 3 if a listed target is in one of the specified states.
-    Status(crate::status::Status),
+    Status(commands::status::Status),
     /// Show uptime and latency statistics
     ///
     /// Any node can report on all targets. Pauses, maintenance windows and periods without check
     /// results count as neither uptime nor downtime.
-    Uptime(crate::uptime::Uptime),
+    Uptime(commands::uptime::Uptime),
     /// Report uptime, downtime and incidents for a month or a range of dates
     ///
     /// The figures are shown without and with maintenance, and are marked if they are incomplete.
     /// Deleted targets are included. The exit status is 2 if the input is invalid.
     ///
     /// Example: roundsman report --month 2026-11 --by group --objective 99.9 --format csv
-    Report(crate::report::Report),
+    Report(commands::report::Report),
     /// Exit with status 0 if the node is running and has not stalled
     ///
     /// This is the health check of the container image. It needs no token, switches to HTTPS if the
@@ -163,22 +165,22 @@ pub(crate) enum Command {
     /// The assignment is computed from the arguments; no running node is needed. The first node
     /// listed for a target is its owner, and the next two are its standbys. The exit status is 2 if
     /// the input is invalid.
-    Owners(crate::owners::Owners),
+    Owners(commands::owners::Owners),
     /// Print state changes, oldest first
-    Events(crate::events::Events),
+    Events(commands::events::Events),
     /// Show outages, gaps, and lost nodes, zones and uplinks, newest first
     ///
     /// For one target or with --full, this also prints what each node saw, who was notified and who acknowledged.
     /// With an API token, it prints the start of the first failing response.
     ///
     /// Example: roundsman incidents shop --since 12h
-    Incidents(crate::incidents::Incidents),
+    Incidents(commands::incidents::Incidents),
     /// Show who changed what, or restore an earlier version
     ///
     /// Requires an API token with the role `operate` or `admin`.
     ///
     /// Example: roundsman changes shop
-    Changes(crate::changes::Changes),
+    Changes(commands::changes::Changes),
     /// Show why a target is in its current state
     Explain {
         /// Name of the target
@@ -215,7 +217,7 @@ pub(crate) enum Command {
     ///
     /// Example: roundsman silence shop --for 2h --why "disk replacement"
     #[command(args_conflicts_with_subcommands = true)]
-    Silence(crate::silence::Silence),
+    Silence(commands::silence::Silence),
     /// List active and upcoming silences and maintenance windows
     Silences {
         /// Print JSON
@@ -228,9 +230,9 @@ pub(crate) enum Command {
     /// to targets that appear later.
     ///
     /// Example: roundsman pause --label team=db --for 2h --why "database upgrade"
-    Pause(crate::pause::Pause),
+    Pause(commands::pause::Pause),
     /// Check paused targets again (requires the API token)
-    Resume(crate::pause::Selection),
+    Resume(commands::pause::Selection),
     /// List the pauses that were set with `pause`
     Pauses {
         /// Print JSON
@@ -238,18 +240,18 @@ pub(crate) enum Command {
         json: bool,
     },
     /// Acknowledge alerts to stop repeat notifications (requires the API token)
-    Ack(crate::ack::Ack),
+    Ack(commands::ack::Ack),
     /// Test notification sinks (requires the API token)
     Alert {
         #[command(subcommand)]
-        command: crate::silence::AlertCommand,
+        command: commands::silence::AlertCommand,
     },
     /// Publish incident notices on the status page (changes require a token)
     ///
     /// Example: roundsman notice post "Checkout fails" --text "We are investigating."
     Notice {
         #[command(subcommand)]
-        command: crate::notice::NoticeCommand,
+        command: commands::notice::NoticeCommand,
     },
     /// List the notices of the status page, open ones first
     Notices {
@@ -265,17 +267,17 @@ pub(crate) enum Command {
     ///
     /// The output is deterministic. The exit status is 0 if all invariants held, 1 if an invariant
     /// was violated, and 2 if the input is invalid.
-    Simulate(crate::simulate::Simulate),
+    Simulate(commands::simulate::Simulate),
     /// Back up a node's data to a file (requires the API token)
     ///
     /// The node keeps running during the backup. An existing file is replaced only after the new
     /// backup is complete. The backup may contain target credentials.
-    Backup(crate::backup::Backup),
+    Backup(commands::backup::Backup),
     /// Restore a backup into the data directory of a stopped node
     ///
     /// The restore is atomic. When the node rejoins its cluster, it receives newer changes from the
     /// other nodes. The exit status is 2 if the file is not a complete backup.
-    Restore(crate::backup::Restore),
+    Restore(commands::backup::Restore),
     /// Print a random value to use as a cluster key or an API token
     Keygen,
     /// Print a shell completion script

@@ -5,9 +5,9 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::client::{Client, RequestError, segment};
+use crate::commands::silence::current_user;
 use crate::failure::Failure;
 use crate::out;
-use crate::silence::current_user;
 use crate::table::plain;
 
 const UNTIL_RECOVERY: &str = "no further notifications will be sent until it recovers";

@@ -28,7 +28,7 @@ pub(crate) struct Add {
     name: Option<String>,
 
     /// Time between checks, such as 30s or 5m
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::silence::span)]
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = crate::commands::silence::span)]
     interval: Duration,
 
     /// Group of the target
@@ -75,7 +75,7 @@ pub(crate) fn add(node: &Client, options: &Add) -> Result<(), Failure> {
         settings: ItemSettings(options.settings()?),
     };
     // Unlike a PUT request, an import never replaces a target.
-    let outcome = crate::import::send(node, vec![item], false)?.pop();
+    let outcome = crate::commands::import::send(node, vec![item], false)?.pop();
     let outcome = outcome.unwrap_or_default();
     let error = match &*outcome.outcome {
         ImportOutcome::ADDED => {

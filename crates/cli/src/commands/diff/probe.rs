@@ -56,7 +56,7 @@ pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec
         .filter(|it| it.affects_check == Some(true))
         .filter_map(|it| Some((it.name.as_deref()?, it.state.as_deref())))
         .collect();
-    let runtime = crate::check::runtime()?;
+    let runtime = crate::commands::check::runtime()?;
     let mut trials = LocalSet::new().block_on(&runtime, async {
         let (shared, mut running, mut done) = (Rc::new(Shared::new()), JoinSet::new(), Vec::new());
         for target in &new.config.targets {

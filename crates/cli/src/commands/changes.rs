@@ -4,7 +4,7 @@ use api::{ChangeLog, LoggedChange, Restored};
 use clap::Args;
 
 use crate::client::{Client, query, segment};
-use crate::diff::change_lines;
+use crate::commands::diff::change_lines;
 use crate::failure::Failure;
 use crate::out;
 use crate::table::plain;
