@@ -3,6 +3,8 @@
 //! A bearer token is valid everywhere. A browser attaches Basic credentials and cookies by itself,
 //! so the former authorize only reads, and the latter only reads and the web UI's own forms.
 
+mod hints;
+
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -14,14 +16,16 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::status_page::Access;
+use service::access::reads;
+use service::access::tokens::Tokens;
+use service::published::public_name;
 
-use super::api::access::tokens::Tokens;
-use super::api::access::{BEARER, Caller, bearer_token, is_cross_site, lacks_role, reads};
-use super::api::published::public_name;
-use super::api::session::session_cookies;
-use super::api::{AppState, Problem, hints};
 use super::ui::{self, Form, Viewer, kept};
 use super::{accepts_html, loading, once};
+use crate::caller::session::session_cookies;
+use crate::caller::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
+use crate::problem::{self, Problem};
+use crate::state::{self, AppState};
 
 /// The route that a request has matched, with the role that it requires.
 #[derive(Clone, Copy, Debug)]
@@ -43,7 +47,7 @@ pub(super) async fn admit(
     let mut is_undecided = is_private && app.handle.are_reads_undecided();
     if is_undecided
         && required(&app.handle, route, &request) == Some(Role::Read)
-        && reads::is_anonymous(&app, request.headers())
+        && state::is_anonymous(&app, request.headers())
     {
         is_undecided = !reads::wait(&app.handle).await;
     }
@@ -74,7 +78,7 @@ pub(super) async fn admit(
     {
         let is_health = matches!(route, Route::Api("/healthz" | "/-/healthy" | "/readyz", _));
         if caller.session.is_none() && !is_health {
-            return loading::retry();
+            return problem::retry();
         }
         caller = caller.with(None);
     }
@@ -96,7 +100,7 @@ pub(super) async fn admit(
         }
         let is_early = is_loading || is_catching_up;
         if is_early && viewer.caller.token.is_none() && may_be_known_later(&tokens, &request) {
-            return loading::retry();
+            return problem::retry();
         }
         let problem = refusal(&tokens, &viewer.caller, role, is_page, request.headers());
         if !is_page {
@@ -110,7 +114,7 @@ pub(super) async fn admit(
     if is_foreign {
         let detail = "the form was submitted from another site; if the node is behind a proxy, enter \
                       the address in your browser as the public address on the Access page, or as api.url";
-        return viewer.error(&Problem::new(StatusCode::FORBIDDEN, detail));
+        return viewer.error(Problem::new(StatusCode::FORBIDDEN, detail));
     }
     if is_form && role.is_some() {
         request = match check_form(&viewer, refused, request).await {

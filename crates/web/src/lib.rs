@@ -2,13 +2,17 @@
 
 pub mod api;
 mod auth;
-pub mod generated_token;
+mod badge;
+mod caller;
+mod extract;
 mod loading;
 mod markdown;
 mod oidc;
 mod once;
+mod problem;
 mod route;
 mod server;
+mod state;
 mod ui;
 
 use std::sync::Arc;
@@ -22,11 +26,11 @@ use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Router};
 
-use api::{AppState, ErrorText, Problem};
 use auth::Route;
+use problem::{ErrorText, Problem};
+use state::AppState;
 
 pub use server::{serve, serve_public};
-pub use ui::notify_subscribers;
 
 /// Builds the router for the API and the UI, with a limit of 512 event streams.
 pub fn router(handle: Arc<NodeHandle>) -> Router {

@@ -2,11 +2,10 @@
 
 use agent::telemetry::liveness::Liveness;
 use axum::extract::Request;
-use axum::http::{HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-use crate::api::liveness::{loading, unavailable};
+use crate::problem::{Problem, loading, refreshing, retry};
 use crate::ui::{self, Viewer};
 
 /// Rejects requests during startup, because an empty target list would look like a healthy one.
@@ -43,17 +42,6 @@ pub(super) fn undecided(viewer: &Viewer, request: &Request) -> Response {
 fn progress(viewer: &Viewer, request: &Request, text: String) -> Response {
     refreshing(match super::accepts_html(request) {
         true => ui::loading(viewer, &text),
-        false => unavailable(text).into_response(),
+        false => Problem::unavailable(text).into_response(),
     })
-}
-
-/// The response that reveals nothing about the node.
-pub(super) fn retry() -> Response {
-    refreshing(unavailable("loading".to_owned()).into_response())
-}
-
-fn refreshing(mut response: Response) -> Response {
-    let soon = HeaderValue::from_static("1");
-    response.headers_mut().insert(header::REFRESH, soon);
-    response
 }

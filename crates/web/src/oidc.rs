@@ -9,16 +9,10 @@ mod jwt;
 pub(crate) mod login;
 mod metadata;
 pub(crate) mod provider;
-pub(crate) mod user;
 mod verify;
 
 use agent::handle::NodeHandle;
 use axum::http::StatusCode;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use config::{Oidc, Role, Token};
-use config_reader::Secret;
-use ring::hmac;
 
 /// The path that sends a browser to the provider.
 pub(crate) const START: &str = "/sign-in/oidc";
@@ -28,20 +22,6 @@ pub(crate) const CALLBACK: &str = "/sign-in/oidc/callback";
 /// The URI that must be registered at the provider.
 pub(crate) fn redirect_uri(handle: &NodeHandle) -> String {
     format!("{}{CALLBACK}", handle.page())
-}
-
-/// The token that signs the cookies. It is not among the node's tokens, so no client can send it.
-pub(crate) fn signer(oidc: &Oidc) -> Token {
-    let key = hmac::Key::new(hmac::HMAC_SHA256, oidc.client_secret.expose().as_bytes());
-    // The groups in a session mean nothing once they should come from another claim.
-    let (issuer, claim) = (oidc.issuer.trim_end_matches('/'), &oidc.groups_claim);
-    let context = format!("roundsman oidc\0{issuer}\0{}\0{claim}", oidc.client_id);
-    let derived = URL_SAFE_NO_PAD.encode(hmac::sign(&key, context.as_bytes()));
-    Token {
-        name: user::PREFIX.into(),
-        role: Role::Read,
-        secret: Secret::new(&derived),
-    }
 }
 
 /// Why a sign-in has failed.

@@ -8,7 +8,7 @@ use axum::http::Method;
 use axum::routing::{MethodFilter, MethodRouter, on};
 use config::Role;
 
-use super::api::AppState;
+use crate::state::AppState;
 
 /// The route needs no credentials.
 pub(super) const OPEN: Option<Role> = None;

@@ -26,8 +26,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 use tower::ServiceExt as _;
 
-use super::api::AppState;
 use super::{auth, no_route, router_of, ui};
+use crate::state::AppState;
 use write_timeout::WriteTimeout;
 
 /// The timeout for request headers and for idle connections.

@@ -28,8 +28,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 
-use crate::api::Problem;
 use crate::oidc::{CALLBACK, START};
+use crate::problem::Problem;
 use crate::route::{Route, routes};
 
 pub(crate) use access::settings::corrects_address;
@@ -38,7 +38,6 @@ pub(crate) use common::form::Form;
 pub(crate) use common::viewer::Viewer;
 pub(crate) use import::upload::unpack;
 pub(crate) use sign_in::{kept, refused};
-pub use status_page::public::notify_subscribers;
 pub(crate) use status_page::public::{FEED, File, LOGO, PublicPages, Visit};
 
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; \
@@ -146,8 +145,8 @@ pub(crate) fn not_found(viewer: &Viewer, why: &str) -> Response {
     viewer.message(StatusCode::NOT_FOUND, "Not found", why)
 }
 
-fn bad_request(viewer: &Viewer, title: &str, why: &Problem) -> Response {
-    viewer.message(StatusCode::BAD_REQUEST, title, why.detail())
+fn bad_request(viewer: &Viewer, title: &str, why: impl Into<Problem>) -> Response {
+    viewer.message(StatusCode::BAD_REQUEST, title, why.into().detail())
 }
 
 /// The page shown during startup. The browser reloads it automatically.

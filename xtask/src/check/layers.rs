@@ -29,10 +29,11 @@ const DISCOVERY: &str = "roundsman-discovery";
 const CONFIG: &str = "roundsman-config";
 const IMPORT: &str = "roundsman-import";
 const AGENT: &str = "roundsman-agent";
+const SERVICE: &str = "roundsman-service";
 const WEB: &str = "roundsman-web";
 
 /// Each workspace package, with the workspace packages that it may import.
-const ALLOWED: [(&str, &[&str]); 32] = [
+const ALLOWED: [(&str, &[&str]); 33] = [
     (TESTKIT, &[]),
     (BASE, &[]),
     (WORLD, &[BASE]),
@@ -75,10 +76,16 @@ const ALLOWED: [(&str, &[&str]); 32] = [
         ],
     ),
     (
+        SERVICE,
+        &[
+            AGENT, API, CONFIG, DISCOVERY, PROBES, NOTIFY, NET, READER, HEALTH, BASE,
+        ],
+    ),
+    (
         WEB,
         &[
-            AGENT, API, IMPORT, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER, HEALTH,
-            BASE,
+            SERVICE, AGENT, API, IMPORT, CONFIG, DISCOVERY, PROBES, NOTIFY, TRANSPORT, NET, READER,
+            HEALTH, BASE,
         ],
     ),
     ("roundsman-sim", &[HEALTH, LINKS, WORLD, BASE]),
@@ -106,6 +113,7 @@ const ALLOWED: [(&str, &[&str]); 32] = [
             NET,
             READER,
             AGENT,
+            SERVICE,
             WEB,
             "roundsman-sim",
             "roundsman-sim-protocols",

@@ -92,6 +92,7 @@ const BASIC: &[(&str, Tests)] = &[
             "share_a_failure_and_a_timeout",
         ]),
     ),
+    ("roundsman-service", Tests::All),
     (
         "roundsman-store",
         Tests::Except(&[

@@ -54,7 +54,7 @@ pub(super) fn find(base: &str) -> Lookup {
     let Some(store) = open_files(&process).find(|it| it.ends_with("store.redb")) else {
         return Lookup::Missing;
     };
-    let path = store.with_file_name(web::generated_token::TOKEN_FILE);
+    let path = store.with_file_name(service::access::generated_token::TOKEN_FILE);
     // The node may see other mounts than this process, as it does in a container.
     let inside = path.strip_prefix("/").unwrap_or(&path);
     let inside = process.join("root").join(inside);

@@ -61,10 +61,15 @@ impl Boot {
             .awaits_peers
             .store(is_member, std::sync::atomic::Ordering::Relaxed);
         self.runtime
-            .spawn(web::api::report::older::keep_converting(Arc::clone(
+            .spawn(service::reports::compat::keep_converting(Arc::clone(
                 &self.handle,
             )));
-        web::generated_token::start(&self.runtime, &self.handle, &data_dir, is_first_start);
+        service::access::generated_token::start(
+            &self.runtime,
+            &self.handle,
+            &data_dir,
+            is_first_start,
+        );
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport

@@ -17,13 +17,16 @@ use axum::response::{IntoResponse, Response};
 use base::{Duration, Version};
 use health::{Audience, Event};
 use serde_json::json;
+use service::format::labels;
+use service::targets::detail::Change;
+use service::targets::failure::with_sole_voter;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::access::Caller;
-use super::failure::with_sole_voter;
-use super::{App, Change, Problem, Query, labels};
+use crate::caller::Caller;
+use crate::extract::{App, Query};
+use crate::problem::Problem;
 
 const HEARTBEAT: Duration = Duration::from_secs(15);
 /// How many events wait for a slow reader before its task waits too.

@@ -11,6 +11,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
+use axum::Extension;
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::header;
@@ -18,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use base::Slot;
 use health::{Flags, Row};
 
-use super::App;
+use crate::extract::App;
 use families::{Family, PER_TARGET, Scrape, Target, node};
 use writer::Writer;
 use zones::{PER_ZONE, Uptimes, ZoneFamily};
@@ -29,11 +30,14 @@ pub(super) use zones::UptimeCache;
 const ROWS: usize = 256;
 
 /// `GET /metrics`. The query string is ignored, because scrapers add their own parameters.
-pub(super) async fn exposition(State(app): App) -> Response {
+pub(super) async fn exposition(
+    State(app): App,
+    Extension(zone_uptimes): Extension<Arc<UptimeCache>>,
+) -> Response {
     let handle = &app.handle;
     let per_target = handle.settings.load().metrics.per_target;
     let uptimes = match per_target {
-        true => zones::fetch(handle, &handle.view.load_full(), &app.zone_uptimes).await,
+        true => zones::fetch(handle, &handle.view.load_full(), &zone_uptimes).await,
         false => Uptimes::new(),
     };
     let exposition = Exposition::of(Arc::clone(handle), per_target, uptimes);

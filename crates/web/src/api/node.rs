@@ -1,5 +1,9 @@
 //! Routes that describe the node: summary, members, config items and the OpenAPI document.
 
+pub(crate) mod backup;
+pub(crate) mod liveness;
+pub(crate) mod membership;
+
 use agent::handle::links::MemberLink;
 use agent::telemetry::meters::Lag;
 use api::{ConfigItem, ConfigItems, Counts, Group, JoinFailure, Link, Member, Members, Summary};
@@ -8,9 +12,13 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
 use health::{Audience, Flags, MemberView};
+use service::format::strings;
+use service::state::overview::Freshness;
+use service::targets::version;
+use service::targets::zones::owned;
 
-use super::zones::owned;
-use super::{App, Freshness, JsonResult, NoQuery, OPENAPI, strings};
+use super::{JsonResult, OPENAPI};
+use crate::extract::{App, NoQuery};
 
 /// `GET /v1/summary`.
 pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult<Summary> {
@@ -21,7 +29,7 @@ pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult<Summary> 
         stale: group.stale,
     });
     Ok(Json(Summary {
-        version: super::token::token(&app.handle, overview.view.version).into(),
+        version: version::token(&app.handle, overview.view.version).into(),
         counts: counts(overview.counts),
         stale: overview.stale,
         unconfirmed: overview.unconfirmed,

@@ -1,259 +1,26 @@
-//! `/v1/notices`: incident notices of the public page. The web UI's forms use [`post`] too.
+//! `/v1/notices`: the notices of status pages.
 
 pub(crate) mod corrections;
 
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-use agent::handle::deleted_pages::is_withdrawn;
-use agent::handle::items::ApiItems;
-use agent::handle::{NodeHandle, NodeRequest};
+use agent::handle::NodeHandle;
 use api::{NoticeDraft, NoticeUpdate, Notices};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use config::status_page::DEFAULT;
-use config_reader::{one_of, quote};
-use health::Answer;
-use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use health::notice::Notice;
+use service::edits::notices::{FieldErrors, find, post, remove, validate};
+use service::format::{strings, time};
+use service::published::pages_of;
 
-use super::access::Caller;
-use super::changes::record;
-use super::extract::read_json;
-use super::published::{former_name, public_name};
-use super::silences::derived_id;
-use super::{App, Authorized, JsonResult, Name, NoQuery, Problem, strings, submission, time};
-
-/// In characters.
-const TITLE_MAX: usize = 200;
-/// In bytes.
-const TEXT_MAX: usize = 16 << 10;
-const SERVICES_MAX: usize = 50;
-
-/// The invalid fields of a [`NoticeDraft`], each with its error.
-pub(crate) type FieldErrors = Vec<(&'static str, String)>;
-
-/// Returns the next update of `notice`, or the first update of a new one.
-pub(crate) fn validate(
-    draft: &NoticeDraft,
-    handle: &NodeHandle,
-    notice: Option<&Notice>,
-    by: &str,
-) -> Result<Update, FieldErrors> {
-    let mut errors = FieldErrors::new();
-    let title = draft.title.as_deref().map(str::trim);
-    let is_title = |title: &str| {
-        (1..=TITLE_MAX).contains(&title.chars().count()) && !title.contains(['\r', '\n'])
-    };
-    if !title.map_or(notice.is_some(), is_title) {
-        let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
-        errors.push(("title", error));
-    }
-    let text = draft.text.trim().replace("\r\n", "\n").replace('\r', "\n");
-    if text.is_empty() {
-        errors.push(("text", "'text' must not be empty".to_owned()));
-    } else if text.len() > TEXT_MAX {
-        let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
-        errors.push(("text", error));
-    }
-    let progress = match &draft.state {
-        Some(state) => Progress::ALL.into_iter().find(|p| p.name() == &**state),
-        None => Some(notice.map(|n| n.latest().progress).unwrap_or_default()),
-    };
-    if progress.is_none() {
-        let states = one_of(&Progress::ALL.map(Progress::name));
-        errors.push(("state", format!("'state' must be {states}")));
-    }
-    let pages = pages(draft, handle, notice).unwrap_or_else(|error| {
-        errors.push(("pages", error));
-        Vec::new()
-    });
-    let services = draft.services.as_ref().map(|names| {
-        let names = BTreeSet::from_iter(names.iter().map(|name| name.trim()));
-        let error = services_error(handle, notice, &pages, &names).filter(|_| !pages.is_empty());
-        errors.extend(error.map(|error| ("services", error)));
-        names.into_iter().map(Arc::from).collect::<Vec<Arc<str>>>()
-    });
-    if !errors.is_empty() {
-        return Err(errors);
-    }
-    let unique = || (u128::from_be_bytes(submission::unique("update")) as u64).max(1);
-    // An unchanged field is left out, so that it cannot undo a concurrent change.
-    Ok(Update {
-        id: notice.map_or(Update::FIRST, |_| unique()),
-        progress: progress.unwrap_or_default(),
-        text: text.into(),
-        by: by.into(),
-        title: title
-            .filter(|title| notice.is_none_or(|n| n.title() != *title))
-            .map(Arc::from),
-        services: services.filter(|names| notice.is_none_or(|n| n.services() != names)),
-        // Older releases show a notice without pages, and no other.
-        pages: match pages[..] {
-            [DEFAULT] => Vec::new(),
-            _ => pages.into_iter().map(Arc::from).collect(),
-        },
-        ..Update::default()
-    })
-}
-
-/// The sorted names of the pages that show a notice.
-pub(crate) fn pages_of(notice: &Notice) -> Vec<&str> {
-    match notice.pages() {
-        [] => vec![DEFAULT],
-        names => names.iter().map(|it| &**it).collect(),
-    }
-}
-
-/// Whether the current page with this name shows a notice.
-pub(crate) fn is_on(items: &ApiItems, page: &str, notice: &Notice) -> bool {
-    pages_of(notice).contains(&page) && !is_withdrawn(items, page, notice)
-}
-
-/// An update cannot change the pages, because earlier texts were written for their readers.
-fn pages<'a>(
-    draft: &'a NoticeDraft,
-    handle: &NodeHandle,
-    notice: Option<&'a Notice>,
-) -> Result<Vec<&'a str>, String> {
-    let current = notice.map_or(vec![DEFAULT], pages_of);
-    let Some(names) = &draft.pages else {
-        return Ok(current);
-    };
-    let names = Vec::from_iter(BTreeSet::from_iter(names.iter().map(|name| name.trim())));
-    let pages = handle.pages();
-    let known = Vec::from_iter(pages.iter().map(|it| it.id()));
-    match names.iter().find(|name| !known.contains(name)) {
-        _ if notice.is_some() && names == current => Ok(names),
-        _ if notice.is_some() => Err("'pages' cannot be changed; post a new notice".to_owned()),
-        _ if names.is_empty() => Err("'pages' must name at least one page".to_owned()),
-        Some(name) => Err(format!(
-            "there is no status page {}; use {}",
-            quote(name),
-            one_of(&known)
-        )),
-        None => Ok(names),
-    }
-}
-
-/// Only public names are accepted, so that a typo or a private target's name is never published.
-fn services_error(
-    handle: &NodeHandle,
-    notice: Option<&Notice>,
-    pages: &[&str],
-    names: &BTreeSet<&str>,
-) -> Option<String> {
-    if names.len() > SERVICES_MAX {
-        let count = names.len();
-        return Some(format!(
-            "'services' has {count} names (limit: {SERVICES_MAX})"
-        ));
-    }
-    let (view, mut unknown) = (handle.view.load(), names.clone());
-    let all = handle.pages();
-    let items = handle.items.load();
-    let is_shown = |page: &str| notice.map_or(pages.contains(&page), |it| is_on(&items, page, it));
-    let shown = all.iter().filter(|page| is_shown(page.id()));
-    let shown = shown.flat_map(|page| {
-        view.rows(None)
-            .flat_map(move |row| [public_name(page, row), former_name(page, row)])
-            .flatten()
-    });
-    let listed = notice.into_iter().flat_map(Notice::services);
-    for name in listed.map(|name| &**name).chain(shown) {
-        if unknown.remove(name) && unknown.is_empty() {
-            break;
-        }
-    }
-    let name = quote(unknown.first()?);
-    let place = match pages {
-        [DEFAULT] => "/status",
-        _ => "one of the notice's pages",
-    };
-    Some(format!(
-        "there is no public service {name}; use a name that {place} shows"
-    ))
-}
-
-pub(crate) fn find(handle: &NodeHandle, id: &str) -> Result<Notice, Problem> {
-    let view = handle.view.load();
-    let notice = view.notices.iter().find(|notice| *notice.id == *id);
-    notice.cloned().ok_or_else(|| not_found(id))
-}
-
-fn not_found(id: &str) -> Problem {
-    Problem::not_found(format!("there is no notice '{id}'"))
-}
-
-fn too_many_open() -> Problem {
-    Problem::conflict(format!(
-        "too many open notices (limit: {OPEN_MAX}); resolve or delete one first"
-    ))
-}
+use super::JsonResult;
+use crate::caller::Caller;
+use crate::extract::{App, Authorized, Name, NoQuery, read_json};
+use crate::problem::Problem;
 
 fn refused(errors: FieldErrors) -> Problem {
     Problem::refused(errors.into_iter().map(|(_, error)| error).collect())
-}
-
-/// Stores an update of `notice`, or a new notice, on this node and one other. Returns its ID.
-pub(crate) async fn post(
-    handle: &NodeHandle,
-    notice: Option<&Notice>,
-    update: Update,
-) -> Result<Arc<str>, Problem> {
-    let id = notice.map_or_else(|| derived_id("notice"), |notice| Arc::clone(&notice.id));
-    // The duplicate of a form would otherwise make its update the latest.
-    if find(handle, &id).is_ok_and(|it| it.update(update.id).is_some()) {
-        return Ok(id);
-    }
-    let (state, by) = (update.progress.name(), Arc::clone(&update.by));
-    let change = Change::Post(Arc::clone(&id), Box::new(update));
-    let request = |reply| NodeRequest::ChangeNotice(change, reply);
-    match handle.call(request).await? {
-        Answer::NotFound => Err(not_found(&id)),
-        Answer::Full if find(handle, &id).is_ok_and(|n| n.updates().len() >= UPDATES_MAX) => {
-            Err(Problem::conflict(format!(
-                "the notice has too many updates (limit: {UPDATES_MAX}); resolve it and post a new one"
-            )))
-        }
-        Answer::Full => Err(too_many_open()),
-        _ => {
-            tracing::info!(
-                target: "roundsman_agent::web::api::notices", event = "notice_posted",
-                id = &*id,
-                state,
-                by = &*by,
-                "notice posted"
-            );
-            log(handle, [notice, find(handle, &id).ok().as_ref()], &by).await;
-            Ok(id)
-        }
-    }
-}
-
-/// Deletes a notice on this node and one other.
-pub(crate) async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Problem> {
-    let old = find(handle, id).ok();
-    let request = |reply| NodeRequest::ChangeNotice(Change::Delete(id.into()), reply);
-    if handle.call(request).await? == Answer::NotFound {
-        return Err(not_found(id));
-    }
-    tracing::info!(target: "roundsman_agent::web::api::notices", event = "notice_deleted", id, by, "notice deleted");
-    log(handle, [old.as_ref(), None], by).await;
-    Ok(())
-}
-
-async fn log(handle: &NodeHandle, [old, new]: [Option<&Notice>; 2], by: &str) {
-    let values = |it: &Notice| {
-        let (state, text) = (it.latest().progress.name(), &*it.latest().text);
-        serde_json::json!({ "title": it.title(), "state": state, "text": text, "services": strings(it.services()) })
-    };
-    if let Some(shown) = new.or(old) {
-        let subject = (record::NOTICES, &*shown.id, Some(shown.title()));
-        record::event(handle, subject, [old.map(values), new.map(values)], by).await;
-    }
 }
 
 fn describe(notice: &Notice, shows_authors: bool) -> api::Notice {

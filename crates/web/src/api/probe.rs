@@ -10,7 +10,9 @@ use probes::blackbox::modules::{Module, Modules, PROBERS};
 use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
 
-use super::{App, Problem};
+use super::node::liveness;
+use crate::extract::App;
+use crate::problem::Problem;
 
 /// The default scrape timeout, in seconds.
 const SCRAPE: f64 = 120.0;
@@ -87,7 +89,7 @@ pub(super) async fn probe(
 
 /// `GET /-/healthy`: `/healthz` with the exporter's path and body.
 pub(super) async fn healthy(app: App) -> Result<&'static str, Problem> {
-    super::liveness::healthz(app).await.map(|_| "Healthy")
+    liveness::healthz(app).await.map(|_| "Healthy")
 }
 
 fn refused(message: String) -> Response {

@@ -21,12 +21,15 @@ use config_reader::expand::expand;
 use config_reader::secret;
 use health::{Answer, Heartbeat, RunId, SecretSource, Signal, Source};
 use percent_encoding::percent_decode_str;
+use service::Parameters;
+use service::access::constant_time_eq;
+use service::access::tokens::Tokens;
 use tokio::time::{Instant, timeout_at};
 use tokio_stream::StreamExt as _;
 
-use super::access::tokens::Tokens;
-use super::access::{Caller, bearer_token, constant_time_eq, is_cross_site};
-use super::{App, Problem, Query, TargetName};
+use crate::caller::{Caller, bearer_token, is_cross_site};
+use crate::extract::{App, Query, TargetName};
+use crate::problem::Problem;
 use report::Report;
 
 /// How long an unfinished body delays a success, which has a deadline to meet.
@@ -94,12 +97,14 @@ pub(super) async fn push(
 }
 
 /// The query with the result that its suffix stands for.
-fn with_result(raw: &str) -> Result<Query, Problem> {
-    let query = Query::read(raw);
+fn with_result(raw: &str) -> Result<Parameters, Problem> {
+    let query = Parameters::read(raw);
     match query.get("suffix") {
         None => Ok(query),
-        Some("fail") => Ok(Query::read(&format!("{raw}&status=down"))),
-        Some(exit) if exit.parse::<u8>().is_ok() => Ok(Query::read(&format!("{raw}&exit={exit}"))),
+        Some("fail") => Ok(Parameters::read(&format!("{raw}&status=down"))),
+        Some(exit) if exit.parse::<u8>().is_ok() => {
+            Ok(Parameters::read(&format!("{raw}&exit={exit}")))
+        }
         Some(_) => Err(invalid_suffix()),
     }
 }
@@ -110,7 +115,7 @@ fn invalid_suffix() -> Problem {
     )
 }
 
-fn run_id(query: &Query) -> RunId {
+fn run_id(query: &Parameters) -> RunId {
     query
         .get("rid")
         .map(|it| hash64(it.to_ascii_lowercase().as_bytes()))
@@ -120,7 +125,7 @@ fn run_id(query: &Query) -> RunId {
 async fn progress(
     handle: &NodeHandle,
     name: &str,
-    query: &Query,
+    query: &Parameters,
     body: Body,
     mut report: Report,
 ) -> Result<Vec<String>, Problem> {
@@ -147,7 +152,7 @@ async fn progress(
 async fn finish(
     handle: &NodeHandle,
     name: &str,
-    query: &Query,
+    query: &Parameters,
     body: Body,
     mut report: Report,
 ) -> Result<Vec<String>, Problem> {
@@ -180,7 +185,7 @@ async fn submit(handle: &NodeHandle, name: &str, signal: Signal) -> Result<(), P
 async fn receive(
     handle: &NodeHandle,
     name: &str,
-    query: &Query,
+    query: &Parameters,
     body: Body,
     report: &mut Report,
     mut signal: impl FnMut(Heartbeat) -> Signal,

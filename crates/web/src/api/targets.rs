@@ -1,7 +1,13 @@
 //! Reading targets: one, or page by page.
 
-use agent::handle::NodeHandle;
-use agent::handle::latency;
+pub(crate) mod badge;
+pub(crate) mod detail;
+pub(crate) mod pauses;
+pub(crate) mod uptime;
+mod version;
+pub(crate) mod writes;
+
+use agent::handle::{NodeHandle, latency};
 use api::{Coverage, TargetList};
 use axum::Json;
 use axum::extract::State;
@@ -10,8 +16,12 @@ use base::Duration;
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use health::{OpenRow, Reach, Row, View};
+use service::state::overview::Freshness;
+use service::targets::filter::Filter;
+use service::{Parameters, targets};
 
-use super::{App, Filter, Freshness, Problem, Query, TargetName, target, token};
+use crate::extract::{App, Query, TargetName};
+use crate::problem::Problem;
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
@@ -40,9 +50,9 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
     let overview = app.overview(Freshness::Recent);
     let targets = view.len();
     let stale = overview.stale.min(targets);
-    let (members_seen, members_known) = token::members(&view);
+    let (members_seen, members_known) = version::members(&view);
     let list = TargetList {
-        version: token::token(handle, view.version).into(),
+        version: targets::version::token(handle, view.version).into(),
         coverage: Coverage {
             targets,
             fresh: targets - stale,
@@ -53,7 +63,7 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
         },
         items: rows
             .iter()
-            .map(|row| target::of(handle, row, now, query.audience()))
+            .map(|row| targets::of(handle, row, now, query.audience()))
             .collect(),
         next,
     };
@@ -64,19 +74,19 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
 }
 
 /// Waits until this node has applied the write `min_version`, for at most `within`.
-async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Problem> {
+async fn wait_for_version(handle: &NodeHandle, query: &Parameters) -> Result<(), Problem> {
     let expected = "a duration of at most 60s, such as 50ms or 2s";
     let parse = |text: &str| parse_span(text).filter(|span| *span <= WAIT_MAX);
     let within = query.parse("within", expected, parse)?.unwrap_or(WAIT);
     let Some(text) = query.get("min_version") else {
         return Ok(());
     };
-    let version = token::parse(handle, text)?;
+    let version = version::parse(handle, text)?;
     let end = handle.clock.now() + within;
     while handle.view.load().reach(version) != Reach::Shown {
         let left = end.since(handle.clock.now());
         if left.is_zero() {
-            return Err(token::late(handle, version, within));
+            return Err(version::late(handle, version, within));
         }
         tokio::time::sleep(left.min(POLL_INTERVAL)).await;
     }
@@ -84,7 +94,7 @@ async fn wait_for_version(handle: &NodeHandle, query: &Query) -> Result<(), Prob
 }
 
 /// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
-fn latency_timeout(query: &Query) -> Duration {
+fn latency_timeout(query: &Parameters) -> Duration {
     query
         .get("within")
         .map_or(latency::TIMEOUT, |_| Duration::ZERO)
@@ -108,7 +118,7 @@ pub(super) struct Page {
 }
 
 impl Page {
-    pub(super) fn read(query: &Query) -> Result<Self, Problem> {
+    pub(super) fn read(query: &Parameters) -> Result<Self, Problem> {
         let expected = format!("a number from 1 to {LIMIT_MAX}");
         let parse = |text: &str| text.parse().ok().filter(|n| (1..=LIMIT_MAX).contains(n));
         Ok(Self {
@@ -149,7 +159,7 @@ impl Page {
     }
 }
 
-fn cursor(query: &Query) -> Result<Option<String>, Problem> {
+fn cursor(query: &Parameters) -> Result<Option<String>, Problem> {
     let Some(text) = query.get("cursor") else {
         return Ok(None);
     };
@@ -174,7 +184,7 @@ pub(super) async fn one(
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
-    Ok(Json(target::of(
+    Ok(Json(targets::of(
         handle,
         &row.open(),
         handle.clock.now(),

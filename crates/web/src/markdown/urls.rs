@@ -1,20 +1,9 @@
-//! Decides which URLs become links, and finds the bare ones, which Markdown leaves as text.
+//! Finds bare URLs, which Markdown leaves as text, and makes them links.
 
 use maud::{Markup, html};
-use url::Url;
+use service::status_pages::markdown::is_allowed;
 
 pub(super) const REL: &str = "nofollow noopener";
-
-pub(super) fn is_allowed(url: &str) -> bool {
-    let has_prefix = |prefix: &str| {
-        let start = url.get(..prefix.len());
-        start.is_some_and(|it| it.eq_ignore_ascii_case(prefix))
-    };
-    ["http://", "https://", "mailto:"]
-        .into_iter()
-        .any(has_prefix)
-        && Url::parse(url).is_ok()
-}
 
 /// The text, with its HTTP URLs as links.
 pub(super) fn linked(text: &str) -> Markup {

@@ -7,7 +7,7 @@ use config::Oidc;
 use serde_json::Value;
 
 use super::Failure;
-use super::user::User;
+use crate::caller::user::User;
 
 const NAME_CLAIMS: [&str; 3] = ["preferred_username", "email", "name"];
 /// The most characters in a name.

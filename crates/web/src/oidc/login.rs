@@ -6,10 +6,10 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Oidc;
+use service::random::random;
 
-use super::signer;
-use crate::api::access::tokens::random;
-use crate::api::session::{attributes, cookies, open, seal};
+use crate::caller::session::{attributes, cookies, open, seal};
+use crate::caller::user::signer;
 
 const COOKIE_PREFIX: &str = "roundsman_login_";
 const PURPOSE: &str = "login";

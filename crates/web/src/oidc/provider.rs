@@ -21,8 +21,8 @@ use super::claims::{Claims, identifier};
 use super::http::Request;
 use super::login::Login;
 use super::metadata::{Metadata, discover};
-use super::user::User;
 use super::{Failure, verify};
+use crate::caller::user::User;
 
 /// How long the metadata and the keys are cached.
 const METADATA_AGE_MAX: Duration = Duration::from_secs(300);

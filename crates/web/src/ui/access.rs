@@ -12,14 +12,16 @@ use config_reader::Secret;
 use config_reader::text::{encode_segment, parse_rfc3339};
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use service::access::tokens::READER;
+use service::access::{links, named};
 
 use super::common::form::Field;
 use super::common::parts;
 use super::{Form, Viewer};
-use crate::api::Query;
-use crate::api::access::tokens::READER;
-use crate::api::access::{links, named};
+use crate::caller;
+use crate::extract::Query;
 use crate::oidc::redirect_uri;
+use crate::problem::Problem;
 
 const NAME: Field = Field::new("name", "Name", "ann@example.org", "");
 const ROLE: Field = Field::new("role", "Role", "", "");
@@ -176,7 +178,8 @@ async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response 
     };
     match named::create(&viewer.app, name, role, viewer.author()).await {
         Ok(value) => invitation(&viewer, &headers, name, Some(&value)).await,
-        Err(problem) => {
+        Err(error) => {
+            let problem = Problem::from(error);
             let is_about_name = problem.status().is_client_error();
             form.reject(if is_about_name { NAME.name } else { "" }, &problem);
             let content = invite_form(&viewer, &form);
@@ -197,10 +200,12 @@ async fn invitation(
     name: &str,
     value: Option<&Secret>,
 ) -> Response {
-    let SignInLink { url, expires_at } = match links::invite(&viewer.app, name, headers).await {
-        Ok(link) => link,
-        Err(problem) => return viewer.error(&problem),
-    };
+    let origin = caller::origin_of(&viewer.app.handle, headers);
+    let SignInLink { url, expires_at } =
+        match links::invite(&viewer.app, name, origin.as_deref()).await {
+            Ok(link) => link,
+            Err(problem) => return viewer.error(&problem),
+        };
     let is_loopback = ["//localhost:", "//127.", "//[::1]"]
         .iter()
         .any(|it| url.contains(it));

@@ -9,14 +9,17 @@ use config_reader::text::{encode_segment, parse_rfc3339};
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
 use serde_json::Value;
+use service::Error;
+use service::change_log::{PAUSES, TARGETS};
+use service::edits::changes::{find, writer};
+use service::edits::restore;
+use service::items::Section;
 
 use super::common::undo::noun;
 use super::common::{format, parts};
 use super::{Form, Viewer, bad_request};
-use crate::api::changes::record::{PAUSES, TARGETS};
-use crate::api::changes::{find, restore, writer};
-use crate::api::items::Section;
-use crate::api::{Problem, Query};
+use crate::extract::Query;
+use crate::problem::Problem;
 
 const PAGE: usize = 50;
 /// An edit with more keys than this is folded.
@@ -216,13 +219,13 @@ pub(super) async fn undo(viewer: Viewer, form: Form) -> Response {
 fn finish(
     viewer: &Viewer,
     entries: &[LoggedChange],
-    errors: &[Problem],
+    errors: &[Error],
     warnings: &[String],
 ) -> Response {
     let texts = Vec::from_iter(
         errors
             .iter()
-            .map(Problem::detail)
+            .map(Error::detail)
             .chain(warnings.iter().map(String::as_str)),
     );
     if !texts.is_empty() {
@@ -236,7 +239,9 @@ fn finish(
             "Restored in part"
         };
         return viewer.page(
-            errors.first().map_or(StatusCode::OK, Problem::status),
+            errors
+                .first()
+                .map_or(StatusCode::OK, |it| Problem::from(it).status()),
             title,
             &content,
         );

@@ -11,11 +11,8 @@ pub(super) mod history;
 pub(super) mod labels;
 pub(super) mod layout;
 pub(super) mod parts;
-pub(super) mod period;
 pub(super) mod picker;
 pub(super) mod timeline;
 pub(super) mod undo;
 pub(super) mod untouched;
 pub(super) mod viewer;
-
-pub(super) use crate::api::yaml;

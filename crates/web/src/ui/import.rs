@@ -13,14 +13,15 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config_reader::{ConfigError, Position};
 use import::{Cause, Items};
 use maud::{Markup, html};
+use service::access::sign;
+use service::edits::import::{JSON_MAX, Turn, import, turn};
 
 use super::common::form::Field;
 use super::common::format;
 use super::kept::{self, Key};
 use super::{Form, Viewer};
-use crate::api::import::{JSON_MAX, Turn, import, turn};
-use crate::api::session::sign;
-use crate::api::{Problem, Query};
+use crate::extract::Query;
+use crate::problem::Problem;
 use upload::{FILE_MAX, Upload};
 
 pub(super) const TITLE: &str = "Import from Uptime Kuma, Gatus or CSV";
@@ -62,7 +63,7 @@ pub(super) async fn submit(
         None if form.get(ITEMS).is_empty() => Err(no_file()),
         None => match turn(&viewer.app).await {
             Ok(turn) => save(&viewer, form.get(ITEMS).as_bytes(), turn).await,
-            Err(problem) => Err(problem),
+            Err(error) => Err(error.into()),
         },
     };
     result.unwrap_or_else(|problem| {
@@ -103,7 +104,7 @@ async fn preview(viewer: &Viewer, upload: Upload) -> Result<Response, Problem> {
         items,
         dry_run: true,
     };
-    let outcomes = import(&viewer.app, turn, request, viewer.author()).await?;
+    let outcomes = import(&viewer.app.service, turn, request, viewer.author()).await?;
     let counts = counts(&outcomes);
     let fields = html! {
         input type="hidden" name=(ITEMS) value=(kept::seal(&key(viewer), PATH, &json));
@@ -142,7 +143,7 @@ async fn save(viewer: &Viewer, sealed: &[u8], turn: Turn) -> Result<Response, Pr
         items,
         dry_run: false,
     };
-    let outcomes = import(&viewer.app, turn, request, viewer.author()).await?;
+    let outcomes = import(&viewer.app.service, turn, request, viewer.author()).await?;
     let counts @ [added, existing, failed] = counts(&outcomes);
     if failed == 0 {
         return Ok(viewer.redirect(&format!("{PATH}?added={added}&existing={existing}")));

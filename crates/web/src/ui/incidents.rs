@@ -17,13 +17,15 @@ use health::journal::{IncidentKind, Selection};
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use maud::{Markup, html};
+use service::Parameters;
+use service::incidents::{Part, parse_cursor, parse_kind};
 use url::form_urlencoded::Serializer;
 
 use super::common::parts;
 use super::status_page::notices;
 use super::{Viewer, bad_request};
-use crate::api::incidents::{Part, parse_cursor, parse_kind};
-use crate::api::{Problem, Query};
+use crate::extract::Query;
+use crate::problem::Problem;
 use groups::Page;
 
 pub(super) use entry::list;
@@ -95,12 +97,12 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
     viewer.live_page("Incidents", &content, is_fragment)
 }
 
-fn is_filtered(query: &Query) -> bool {
+fn is_filtered(query: &Parameters) -> bool {
     FILTER[..4].iter().any(|key| query.get(key).is_some())
 }
 
 /// The selection, and the only part to show on a later page.
-fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
+fn read(query: &Parameters) -> Result<(Selection, Option<Part>), Problem> {
     query.allow(
         &[&FILTER[..], &["only", "after", "fragment", "key"]].concat(),
         &[],
@@ -133,14 +135,14 @@ fn read(query: &Query) -> Result<(Selection, Option<Part>), Problem> {
 }
 
 /// A link that keeps the filter.
-fn link(query: &Query, more: &[(&str, &str)]) -> String {
+fn link(query: &Parameters, more: &[(&str, &str)]) -> String {
     let kept = FILTER.iter().filter_map(|key| Some((key, query.get(key)?)));
     let mut text = Serializer::new(String::new());
     text.extend_pairs(kept).extend_pairs(more);
     format!("/incidents?{}", text.finish())
 }
 
-fn filter(query: &Query) -> Markup {
+fn filter(query: &Parameters) -> Markup {
     let field = |name: &str, label: &str, kind: &str| {
         html! {
             div.field {

@@ -10,11 +10,11 @@ use axum::response::Response;
 use config::Role;
 use health::OpenRow;
 use maud::{Markup, html};
+use service::status_pages::period::Period;
 
 use super::Viewer;
 use super::common::parts::time;
-use super::common::period::Period;
-use crate::api::Query;
+use crate::extract::Query;
 
 const PATH: &str = "/maintenance";
 /// The most entries in one list of the page.

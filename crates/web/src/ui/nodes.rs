@@ -8,11 +8,12 @@ use agent::handle::{NodeHandle, links};
 use axum::response::Response;
 use health::{ClusterView, MemberView, Overview};
 use maud::{Markup, html};
+use service::state::overview::Freshness;
+use service::targets::zones::owned;
 
 use super::common::{format, parts};
 use super::{Viewer, bad_request};
-use crate::api::zones::owned;
-use crate::api::{Freshness, Query};
+use crate::extract::Query;
 
 const FAILURES_MAX: usize = 24;
 

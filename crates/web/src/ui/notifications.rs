@@ -17,12 +17,14 @@ use health::{Audience, OpenRow};
 use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
+use service::edits::sinks;
+use service::items::SINKS;
+use service::targets::alerts;
+use service::targets::survey::Survey;
 
 use super::Viewer;
 use super::common::{format, parts};
-use crate::api::items::SINKS;
-use crate::api::sinks::survey::Survey;
-use crate::api::{Name, Query, alerts};
+use crate::extract::{Name, Query};
 use services::{SERVICES, SWITCH};
 
 const PATH: &str = "/notifications";
@@ -295,7 +297,7 @@ fn failure(message: &str) -> Markup {
 /// `POST /notifications/{name}/test`.
 pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
     let handle = &*viewer.app.handle;
-    let Err(problem) = alerts::test_sink(handle, &name).await else {
+    let Err(problem) = sinks::test_sink(handle, &name).await else {
         let name = url::form_urlencoded::byte_serialize(name.as_bytes());
         return viewer.redirect(&format!("{PATH}?tested={}", String::from_iter(name)));
     };
@@ -312,5 +314,9 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
             a.button href=(PATH) { "All notifications" }
         }
     };
-    viewer.page(editor::page_status(&problem), "The test failed", &content)
+    viewer.page(
+        editor::page_status(&problem.into()),
+        "The test failed",
+        &content,
+    )
 }

@@ -16,12 +16,13 @@ use axum::response::Response;
 use config::Role;
 use health::{Row, State};
 use maud::{Markup, html};
+use service::targets::filter::Filter;
+use service::targets::inventory::term;
 
 use super::common::parts;
 use super::incidents::recent;
 use super::{Viewer, bad_request};
-use crate::api::inventory::term;
-use crate::api::{Filter, Query};
+use crate::extract::Query;
 use found::{Fleet, Found};
 use list::Shown;
 use options::{Column, ListOptions, Order};
@@ -38,7 +39,7 @@ pub(super) async fn show(
     query: Query,
     headers: HeaderMap,
 ) -> Response {
-    let mut options = match ListOptions::read(query) {
+    let mut options = match ListOptions::read(query.0) {
         Ok(options) => options,
         Err(why) => return bad_request(&viewer, "Invalid query", &why),
     };

@@ -10,13 +10,16 @@ use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use maud::{Markup, html};
+use service::Parameters;
+use service::reports::generate;
+use service::reports::request::{DefaultMonth, Request};
 use url::form_urlencoded::Serializer;
 
 use super::common::format;
 use super::common::layout::Frame;
 use super::{Viewer, respond};
-use crate::api::report::{DefaultMonth, Request, generate};
-use crate::api::{Problem, Query};
+use crate::extract::Query;
+use crate::problem::Problem;
 
 /// The objective of the report that the page opens on.
 const OBJECTIVE: &str = "99.9";
@@ -32,7 +35,7 @@ const DOWNLOADS: [(&str, &str); 3] = [
 
 /// A report, and the query that names its period.
 struct Shown {
-    query: Query,
+    query: Parameters,
     title: String,
     markup: Markup,
 }
@@ -43,7 +46,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let is_opening = !Request::has_period(&query) && query.get("time_zone").is_none();
     let (query, title) = match &result {
         Ok(shown) => (&shown.query, shown.title.as_str()),
-        Err(_) => (&query, "Uptime report"),
+        Err(_) => (&*query, "Uptime report"),
     };
     let content = html! {
         div #report data-opening[is_opening] {
@@ -69,7 +72,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     (status, page).into_response()
 }
 
-async fn load(viewer: &Viewer, query: &Query) -> Result<Shown, Problem> {
+async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
     query.allow(&[&Request::ONCE[..], &["all"]].concat(), &Request::REPEATED)?;
     let (shows_all, has_period) = (query.flag("all", false)?, Request::has_period(query));
     let query = match has_period || query.get("objective").is_some() {
@@ -108,11 +111,11 @@ async fn load(viewer: &Viewer, query: &Query) -> Result<Shown, Problem> {
             markup,
         }
     };
-    generate(&viewer.app, &query, DefaultMonth::Latest, render).await
+    Ok(generate(&viewer.app, &query, DefaultMonth::Latest, render).await?)
 }
 
 /// The parameters that select a report, with `key` set to `value`.
-fn with(query: &Query, key: &str, value: &str) -> String {
+fn with(query: &Parameters, key: &str, value: &str) -> String {
     let mut text = Serializer::new(String::new());
     let names = Request::ONCE.into_iter().chain(Request::REPEATED);
     for name in names.filter(|name| *name != key) {
@@ -121,12 +124,12 @@ fn with(query: &Query, key: &str, value: &str) -> String {
     text.append_pair(key, value).finish()
 }
 
-fn changed(query: &Query, key: &str, value: &str) -> Query {
-    Query::read(&with(query, key, value)).by(query.audience())
+fn changed(query: &Parameters, key: &str, value: &str) -> Parameters {
+    Parameters::read(&with(query, key, value)).by(query.audience())
 }
 
 /// Links to the months before and after that of the report.
-fn neighbours(report: &Report, query: &Query) -> Markup {
+fn neighbours(report: &Report, query: &Parameters) -> Markup {
     let Some((year, month)) = report.month().filter(|_| query.get("month").is_some()) else {
         return html! {};
     };
@@ -144,7 +147,7 @@ fn neighbours(report: &Report, query: &Query) -> Markup {
     }
 }
 
-fn form(viewer: &Viewer, query: &Query, has_error: bool) -> Markup {
+fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
     let view = viewer.app.handle.view.load();
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
     let groups = BTreeSet::from_iter(sample.iter().filter_map(|row| row.group()));
@@ -191,7 +194,7 @@ fn form(viewer: &Viewer, query: &Query, has_error: bool) -> Markup {
 }
 
 /// One input for each value of a parameter, or an empty one.
-fn field(query: &Query, name: &str, label: &str, (kind, placeholder): (&str, &str)) -> Markup {
+fn field(query: &Parameters, name: &str, label: &str, (kind, placeholder): (&str, &str)) -> Markup {
     let mut values = Vec::from_iter(query.all(name));
     values.resize(values.len().max(1), "");
     let list = matches!(name, "time_zone" | "group").then(|| format!("{name}-list"));
@@ -208,7 +211,7 @@ fn field(query: &Query, name: &str, label: &str, (kind, placeholder): (&str, &st
 }
 
 /// The filters, which a printed page would otherwise lose with the form.
-fn selection(query: &Query) -> Markup {
+fn selection(query: &Parameters) -> Markup {
     let mut filters = Vec::new();
     for key in ["target", "group", "label"] {
         filters.extend(query.all(key).map(|value| format!("{key} {value}")));
@@ -221,7 +224,7 @@ fn selection(query: &Query) -> Markup {
     html! { @if !filters.is_empty() { p #selection { "Only " (filters.join(", ")) "." } } }
 }
 
-fn downloads(query: &Query) -> Markup {
+fn downloads(query: &Parameters) -> Markup {
     html! {
         p.buttons #downloads {
             button #print type="button" hidden { "Print or save as PDF" }

@@ -9,16 +9,17 @@ use axum::response::{AppendHeaders, IntoResponse, Response};
 use config::Token;
 use config_reader::text::encode_segment;
 use maud::{Markup, html};
+use service::access::keys;
+use service::access::links::{Kind, Link};
+use service::access::named::for_browsers;
+use service::access::tokens::Tokens;
 
 use super::common::form::Field;
 use super::common::parts;
 use super::{Form, Viewer, access};
-use crate::api::access::keys;
-use crate::api::access::links::{Kind, Link};
-use crate::api::access::named::for_browsers;
-use crate::api::access::tokens::Tokens;
-use crate::api::session::{Lifetime, Session};
-use crate::api::{Problem, Query};
+use crate::caller::session::{Lifetime, Session};
+use crate::extract::Query;
+use crate::problem::Problem;
 
 const TOKEN: Field = Field::new(
     "token",
@@ -53,7 +54,7 @@ pub(super) async fn invitation(viewer: Viewer, query: Query) -> Response {
     let code = query.get("code").unwrap_or_default();
     let token = match Link::verify(&viewer.app.handle, Kind::Invitation, code) {
         Ok(link) => link.token,
-        Err(problem) => return unusable(&viewer, Kind::Invitation, code, &problem),
+        Err(error) => return unusable(&viewer, Kind::Invitation, code, &error.into()),
     };
     let fields = html! {
         input type="hidden" name="code" value=(code);
@@ -91,7 +92,7 @@ async fn redeem(viewer: &Viewer, headers: &HeaderMap, kind: Kind, code: &str) ->
             with_cookies(vec![cookie], response)
         }
         Ok(token) => start(viewer, headers, &token, Lifetime::Month, "/"),
-        Err(problem) => unusable(viewer, kind, code, &problem),
+        Err(error) => unusable(viewer, kind, code, &error.into()),
     }
 }
 

@@ -8,8 +8,7 @@ pub(super) mod editor;
 use agent::handle::found_by;
 use health::{CheckResult, OpenRow, Source};
 use maud::{Markup, html};
-
-use crate::api::failure;
+use service::targets::failure::failure;
 
 fn is_editable(row: &OpenRow) -> bool {
     row.source == Source::Api && found_by(&row.definition).is_none()

@@ -13,7 +13,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
 use roundsman_web as web;
-use roundsman_web::api::report::older::{Evidence, Plan, summaries};
+use roundsman_service::reports::compat::{Evidence, Plan, summaries};
 use serde_json::json;
 
 use crate::fake;

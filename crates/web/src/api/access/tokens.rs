@@ -1,183 +1,44 @@
-//! The tokens that a node accepts: from its config file, from its data directory and from the API.
-//!
-//! Of a token from the API, only the SHA-256 hash is stored. Its [`Token::secret`] is that hash,
-//! which signs sessions and links, but which no client may send in place of the token.
+//! `/v1/tokens`.
 
-use std::sync::Arc;
+use api::{CreatedToken, PostedToken};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use service::access::named::{create, list, revoke};
 
-use agent::handle::items::{ApiItems, StoredItem};
-use agent::handle::{NodeHandle, Settings};
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use config::{Role, Token};
-use config_reader::Secret;
-use serde_json::{Value, json};
+use crate::extract::{App, Authorized, Name, NoQuery, read_json};
+use crate::problem::Problem;
 
-use super::constant_time_eq;
-use super::credentials::{are_configured, why_disabled};
-use super::named::OWNER;
-
-/// The section of the replicated items that has the tokens from the API.
-pub(super) const SECTION: &str = "tokens";
-/// The name under which the token of `api.read` appears.
-pub(crate) const READER: &str = "reader";
-
-/// A snapshot of a node's credentials.
-#[derive(Debug, Default)]
-pub(crate) struct Tokens {
-    pub(crate) settings: Arc<Settings>,
-    /// The secret of the generated token, if that is valid: its value, or its hash without `owner`.
-    pub(super) generated: Option<Secret>,
-    pub(super) items: Arc<ApiItems>,
-    /// Whether the token `owner` is valid.
-    pub(super) has_owner: bool,
+/// `GET /v1/tokens`.
+pub(crate) async fn get(State(app): App, _: NoQuery) -> Json<api::Tokens> {
+    let items = list(&app.handle);
+    Json(api::Tokens { items })
 }
 
-impl Tokens {
-    pub(crate) fn of(handle: &NodeHandle) -> Self {
-        let settings = handle.settings.load_full();
-        let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
-        let exists = generated.is_some() || items.get(SECTION, OWNER).is_some();
-        let is_allowed = exists && why_disabled(handle, &items).is_none();
-        let has_owner = is_allowed && !are_configured(handle, &items);
-        let mut generated = generated.filter(|_| is_allowed).cloned();
-        if !has_owner {
-            // Signing with another secret voids the links that are in a log, and their sessions.
-            generated = generated.map(|it| Secret::new(&sha256(it.expose())));
-        }
-        Self {
-            generated,
-            has_owner,
-            items,
-            settings,
-        }
-    }
-
-    /// `api.token`, or the generated token in its place.
-    pub(crate) fn unnamed(&self) -> Option<Token> {
-        let secret = self.settings.token.as_ref().or(self.generated.as_ref())?;
-        Some(Token {
-            name: Token::DEFAULT_NAME.into(),
-            role: Role::Admin,
-            secret: secret.clone(),
-        })
-    }
-
-    pub(crate) fn is_generated(&self, token: &Token) -> bool {
-        self.generated.as_ref() == Some(&token.secret)
-    }
-
-    /// The token of `api.read`. It can sign in, but it is not an API token.
-    pub(super) fn reader(&self) -> Option<Token> {
-        Some(Token {
-            name: READER.into(),
-            role: Role::Read,
-            secret: self.settings.readers.as_ref()?.token.clone()?,
-        })
-    }
-
-    /// The API tokens that are not replicated.
-    pub(super) fn local(&self) -> impl Iterator<Item = Token> {
-        let named = self.settings.tokens.iter().cloned();
-        self.unnamed().into_iter().chain(named)
-    }
-
-    /// As with other items, the file overrides the API.
-    pub(super) fn is_in_file(&self, name: &str) -> bool {
-        self.settings.tokens.iter().any(|it| *it.name == *name)
-    }
-
-    fn stored(&self) -> impl Iterator<Item = Token> {
-        let items = self.items.section(SECTION);
-        items
-            .filter(|(name, _)| !self.is_in_file(name) && (self.has_owner || ***name != *OWNER))
-            .filter_map(|(name, item)| decode(name, item))
-    }
-
-    /// Whether `token` is generated or from the API, so that another node may have ended it.
-    pub(crate) fn depends_on_peers(&self, token: &Token) -> bool {
-        self.is_generated(token) || self.stored().any(|it| it == *token)
-    }
-
-    /// All API tokens.
-    pub(crate) fn all(&self) -> impl Iterator<Item = Token> {
-        self.local().chain(self.stored())
-    }
-
-    /// The tokens that can sign in.
-    pub(crate) fn signers(&self) -> impl Iterator<Item = Token> {
-        self.all().chain(self.reader())
-    }
-
-    /// The API token whose value is `given`.
-    pub(crate) fn find(&self, given: &str) -> Option<Token> {
-        // Without `owner`, the generated token's secret is a hash, which no client may send in its place.
-        let mut unhashed = self
-            .local()
-            .filter(|it| self.has_owner || !self.is_generated(it));
-        unhashed.find(|it| is_secret(given, it)).or_else(|| {
-            let hash = sha256(given);
-            let generated = self.unnamed().filter(|it| self.is_generated(it));
-            self.stored()
-                .chain(generated)
-                .find(|it| is_secret(&hash, it))
-        })
-    }
-
-    /// Like [`Self::find`], for all tokens that can sign in.
-    pub(crate) fn find_signer(&self, given: &str) -> Option<Token> {
-        let reader = || self.reader().filter(|it| is_secret(given, it));
-        self.find(given).or_else(reader)
-    }
+/// `POST /v1/tokens`.
+pub(crate) async fn post(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> Result<(StatusCode, Json<CreatedToken>), Problem> {
+    let PostedToken { name, role } = read_json(body, "token").await?;
+    let value = create(&app, &name, &role, &caller.author(&app.handle, "")).await?;
+    let token = value.expose().to_owned();
+    Ok((
+        StatusCode::CREATED,
+        Json(CreatedToken { name, role, token }),
+    ))
 }
 
-fn is_secret(given: &str, token: &Token) -> bool {
-    constant_time_eq(given.as_bytes(), token.secret.expose().as_bytes())
-}
-
-/// The values are random, so the hash needs no salt.
-fn sha256(value: &str) -> String {
-    let hash = ring::digest::digest(&ring::digest::SHA256, value.as_bytes());
-    let bytes = hash.as_ref().iter();
-    bytes.map(|byte| format!("{byte:02x}")).collect()
-}
-
-pub(super) fn encode(role: Role, value: &Secret) -> Value {
-    json!({ "role": role.name(), "sha256": sha256(value.expose()) })
-}
-
-/// `None` if the item has a role that this release does not know.
-pub(super) fn decode(name: &Arc<str>, item: &StoredItem) -> Option<Token> {
-    Some(Token {
-        name: Arc::clone(name),
-        role: Role::parse(item.settings["role"].as_str()?)?,
-        secret: Secret::new(item.settings["sha256"].as_str()?),
-    })
-}
-
-pub(crate) fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).expect("the kernel has randomness");
-    bytes
-}
-
-/// A new value for a token.
-pub(crate) fn fresh_secret() -> Secret {
-    Secret::new(&URL_SAFE_NO_PAD.encode(random::<32>()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_hash_of_the_generated_token_is_not_a_token() {
-        let hash = sha256("value");
-        let tokens = Tokens {
-            generated: Some(Secret::new(&hash)),
-            ..Tokens::default()
-        };
-        assert!(tokens.find("value").is_some());
-        assert!(tokens.find(&hash).is_none());
-    }
+/// `DELETE /v1/tokens/{name}`.
+pub(crate) async fn delete(
+    State(app): App,
+    caller: Authorized,
+    Name(name): Name,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    revoke(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    Ok(StatusCode::NO_CONTENT)
 }

@@ -25,7 +25,7 @@ const MAX_AGE_PER_CHECK: Duration = Duration::from_millis(5);
 pub(super) type Uptimes = HashMap<u64, (Time, Option<f64>)>;
 
 #[derive(Debug, Default)]
-pub(in crate::api) struct UptimeCache(Mutex<Uptimes>);
+pub(crate) struct UptimeCache(Mutex<Uptimes>);
 
 /// A family with at most one series per target and zone.
 pub(super) struct ZoneFamily {

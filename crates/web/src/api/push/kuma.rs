@@ -5,23 +5,26 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use api::KumaResponse;
-use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
+use axum::{Extension, Json};
 use base::{Duration, Time};
 use health::{Placement, Push, SecretSource, Signal, View};
 use ring::digest::{SHA256, digest};
+use service::Parameters;
 use url::form_urlencoded::Serializer;
 
 use super::report::Report;
-use crate::api::{App, Name, Problem, Query};
+use crate::extract::{App, Name, Query};
+use crate::problem::Problem;
 
 /// How long the content of a token file is reused.
 const FILES_AGE_MAX: Duration = Duration::from_secs(10);
 
 /// `/api/push/{token}`. As in Uptime Kuma, the body and unknown parameters are ignored.
-pub(in crate::api) async fn push(
+pub(crate) async fn push(
     State(app): App,
+    Extension(tokens): Extension<Arc<TokenCache>>,
     Name(token): Name,
     query: Query,
 ) -> Result<(StatusCode, Json<KumaResponse>), Problem> {
@@ -29,7 +32,7 @@ pub(in crate::api) async fn push(
         let msg = Some(why.to_owned());
         Ok((StatusCode::NOT_FOUND, Json(KumaResponse { ok: false, msg })))
     };
-    let index = app.push_tokens.get(&app.handle).await;
+    let index = tokens.get(&app.handle).await;
     let name = match index.targets.get(&hash(&token)) {
         None => return refused("no push target has this token"),
         Some(None) => return refused("several targets have this token; use /v1/push/NAME"),
@@ -41,7 +44,7 @@ pub(in crate::api) async fn push(
         .append_pair("status", if is_up { "up" } else { "down" })
         .extend_pairs(known)
         .finish();
-    let (heartbeat, _) = Report::new(Some(&token)).heartbeat(&Query::read(&own));
+    let (heartbeat, _) = Report::new(Some(&token)).heartbeat(&Parameters::read(&own));
     match super::submit(&app.handle, name, Signal::Finish(heartbeat, None)).await {
         Ok(()) => Ok((
             StatusCode::OK,
@@ -71,7 +74,7 @@ struct Index {
 
 /// Scans the targets once after each change of the definitions, so that a request need not.
 #[derive(Debug, Default)]
-pub(in crate::api) struct TokenCache(Arc<tokio::sync::Mutex<Option<Arc<Index>>>>);
+pub(crate) struct TokenCache(Arc<tokio::sync::Mutex<Option<Arc<Index>>>>);
 
 impl TokenCache {
     async fn get(&self, handle: &NodeHandle) -> Arc<Index> {

@@ -5,10 +5,10 @@
 
 use base::Duration;
 use health::Heartbeat;
+use service::Parameters;
 
 use super::excerpt::{Excerpt, summary, tail};
 use super::fields::{Fields, NAMES, result_of};
-use crate::api::Query;
 
 const UNKNOWN_MAX: usize = 8;
 
@@ -35,7 +35,7 @@ impl Report {
     }
 
     /// The heartbeat so far, and warnings for the response.
-    pub(super) fn heartbeat(&self, query: &Query) -> (Heartbeat, Vec<String>) {
+    pub(super) fn heartbeat(&self, query: &Parameters) -> (Heartbeat, Vec<String>) {
         let is_unknown = |key: &&str| {
             !NAMES.contains(key)
                 && !matches!(*key, "token" | "success" | "suffix" | "rid" | "create")
@@ -93,12 +93,12 @@ impl Report {
     }
 
     /// The summary and the last lines of a request that reports no result.
-    pub(super) fn message(&self, query: &Query) -> String {
+    pub(super) fn message(&self, query: &Parameters) -> String {
         self.words(query, false, None)
     }
 
     /// The values of a field. The query overrides the body.
-    fn values(&self, query: &Query, name: &str) -> Vec<String> {
+    fn values(&self, query: &Parameters, name: &str) -> Vec<String> {
         let has_result = query.get("status").or(query.get("exit")).is_some();
         match query.get(name) {
             Some(_) => query.all(name).map(str::to_owned).collect(),
@@ -123,7 +123,7 @@ impl Report {
             .replace(&in_path, "***")
     }
 
-    fn words(&self, query: &Query, is_well: bool, cause: Option<String>) -> String {
+    fn words(&self, query: &Parameters, is_well: bool, cause: Option<String>) -> String {
         let message = self.mask(self.values(query, "msg").join("\n"));
         let is_structured = self.fields.is_structured();
         let output = match is_structured && !self.fields.has_stray_text {
@@ -154,7 +154,7 @@ mod tests {
         let mut report = Report::new(Some("s3cret/"));
         body.as_ref().chunks(7).for_each(|part| report.extend(part));
         assert!(report.text.bytes().len() <= 24 << 10);
-        report.heartbeat(&Query::read(query))
+        report.heartbeat(&Parameters::read(query))
     }
 
     #[test]

@@ -10,11 +10,12 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use maud::{Markup, html};
+use service::Parameters;
+use service::edits::settings::{self, address, is_in_file, stored};
+use service::items::SETTINGS;
 
-use crate::api::access::is_cross_site;
-use crate::api::items::SETTINGS;
-use crate::api::settings::{self, address, is_in_file, stored};
-use crate::api::{Problem, Query};
+use crate::caller::is_cross_site;
+use crate::problem::Problem;
 use crate::ui::common::form::Field;
 use crate::ui::{Form, Viewer};
 
@@ -39,7 +40,7 @@ const URL: Field = Field::new(
 const WAS_READ: &str = "was_read";
 const WAS_URL: &str = "was_url";
 
-pub(super) fn is_submitted(query: &Query) -> bool {
+pub(super) fn is_submitted(query: &Parameters) -> bool {
     query.get("form") == Some("settings")
 }
 
@@ -157,7 +158,7 @@ async fn write(handle: &NodeHandle, form: &mut Form, by: &str) -> Result<Option<
 /// Whether a request that looks cross-site is this form, from a page of the session, with the browser's own
 /// address. Behind a proxy that replaces the `Host` header, all forms look so until that address is set.
 pub(crate) async fn corrects_address(viewer: &Viewer, request: Request) -> (Request, bool) {
-    let query = Query::read(request.uri().query().unwrap_or_default());
+    let query = Parameters::read(request.uri().query().unwrap_or_default());
     let is_settings = viewer.path == "/access" && is_submitted(&query);
     let Some(session) = viewer.caller.session.as_ref().filter(|_| is_settings) else {
         return (request, false);

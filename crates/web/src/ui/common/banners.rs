@@ -4,10 +4,10 @@ use agent::handle::NodeHandle;
 use config::status_page::Access;
 use health::{Audience, ClusterView, MemberView, Private, View};
 use maud::{Markup, html};
+use service::compat::ignoring_settings;
+use service::edits::settings::{READ, stored};
 
 use super::parts;
-use crate::api::access::credentials::ignoring_settings;
-use crate::api::settings::{READ, stored};
 
 /// The most nodes, sinks or addresses that are named.
 const NAMED: usize = 3;

@@ -8,8 +8,8 @@ use health::{Overview, View};
 use maud::{Markup, html};
 use notify::config::listed_values;
 use serde_json::Value;
+use service::edits::silences::accepted_values;
 
-use crate::api::silences::accepted_values;
 use crate::ui::Form;
 use crate::ui::common::document::{Document, line, take};
 use crate::ui::common::form::Field;

@@ -15,7 +15,9 @@ use maud::{Markup, html};
 use url::form_urlencoded;
 
 use super::format::sentence;
-use crate::api::{AppState, Problem, read_limited};
+use crate::extract::read_limited;
+use crate::problem::Problem;
+use crate::state::AppState;
 
 /// Percent-encoding can triple the 64 KiB that the API accepts.
 const BODY_MAX: usize = 256 << 10;
@@ -111,7 +113,8 @@ impl Form {
     }
 
     /// Like [`Self::fail`], but the page takes the problem's status.
-    pub(crate) fn reject(&mut self, name: &'static str, problem: &Problem) {
+    pub(crate) fn reject(&mut self, name: &'static str, problem: impl Into<Problem>) {
+        let problem = problem.into();
         self.status = Some(problem.status());
         self.fail(name, problem.detail());
     }

@@ -4,9 +4,9 @@ use axum::response::Response;
 use config::Role;
 use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
+use service::state::overview::Freshness;
 
 use super::{assets, banners, format, parts, undo};
-use crate::api::Freshness;
 use crate::ui::{Viewer, respond};
 
 /// The navigation bar: each page's path and label, and the other paths that belong to it.

@@ -4,6 +4,8 @@ use base::Wall;
 use config_reader::text::{encode_target, parse_rfc3339, rfc3339};
 use health::{State, Status};
 use maud::{Markup, html};
+use service::format::yaml;
+use service::targets::nearest;
 
 use super::format;
 
@@ -127,7 +129,7 @@ pub(crate) fn as_yaml(file: &serde_json::Value) -> Markup {
     html! {
         details.yaml {
             summary { "Show as YAML" }
-            (copyable("Copy as YAML", &super::yaml::write(file)))
+            (copyable("Copy as YAML", &yaml::write(file)))
         }
     }
 }
@@ -142,7 +144,7 @@ pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) ->
     html! {
         p {
             "There is no target “" (typed) "”."
-            @if let Some(near) = crate::api::hints::nearest(view, typed) {
+            @if let Some(near) = nearest::nearest(view, typed) {
                 " Did you mean " a href=(link(view.name_of(near))) { (near) } "?"
             }
         }

@@ -10,9 +10,9 @@ use config_reader::escape;
 use health::{Row, View};
 use maud::{Markup, html};
 use serde_json::Value;
+use service::targets::search::contains;
 
 use super::form::Field;
-use crate::api::search::contains;
 use crate::ui::Form;
 
 /// The most unticked checkboxes.

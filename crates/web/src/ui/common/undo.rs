@@ -6,10 +6,10 @@ use config::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
+use service::change_log::{NOTICES, PAUSES, TARGETS, TOKENS};
+use service::edits::restore;
 
 use super::parts;
-use crate::api::changes::record::{NOTICES, PAUSES, TARGETS, TOKENS};
-use crate::api::changes::restore;
 use crate::ui::Viewer;
 
 /// What pages call an item of a section, and whether its name follows.

@@ -9,13 +9,14 @@ use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
 use health::Audience;
 use maud::{Markup, html};
+use service::access::sign;
+use service::random::random;
 
 use super::layout::Frame;
 use super::{format, history};
-use crate::api::access::Caller;
-use crate::api::access::tokens::random;
-use crate::api::session::sign;
-use crate::api::{AppState, Problem};
+use crate::caller::Caller;
+use crate::problem::Problem;
+use crate::state::AppState;
 use crate::ui::{Form, respond};
 
 /// An extractor. The middleware has already checked the route's role and the form token.
@@ -82,7 +83,7 @@ impl Viewer {
         self.caller.may(role)
     }
 
-    pub(crate) const fn audience(&self) -> Audience {
+    pub(crate) fn audience(&self) -> Audience {
         self.caller.audience()
     }
 
@@ -136,7 +137,8 @@ impl Viewer {
     }
 
     /// A page whose heading is the problem, and whose text is the remedy.
-    pub(crate) fn error(&self, problem: &Problem) -> Response {
+    pub(crate) fn error(&self, problem: impl Into<Problem>) -> Response {
+        let problem = problem.into();
         let detail = problem.detail();
         let (what, remedy) = detail.split_once("; ").unwrap_or((detail, ""));
         let remedy = (!remedy.is_empty()).then(|| format::sentence(remedy));
@@ -160,8 +162,8 @@ impl Viewer {
     }
 
     /// Responds to a button: goes on to the path `next`, or shows the error.
-    pub(crate) fn finish<T>(&self, result: Result<T, Problem>, next: &str) -> Response {
-        result.map_or_else(|problem| self.error(&problem), |_| self.redirect(next))
+    pub(crate) fn finish<T>(&self, result: Result<T, impl Into<Problem>>, next: &str) -> Response {
+        result.map_or_else(|problem| self.error(problem), |_| self.redirect(next))
     }
 
     /// Responds to a form: goes on to the path that `write` returns, or shows `page` with the input and its

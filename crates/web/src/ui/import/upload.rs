@@ -5,12 +5,12 @@ use std::time::Duration;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
+use service::edits::import::{Turn, turn};
 use tokio::time::timeout;
 use tokio_stream::StreamExt as _;
 use url::form_urlencoded::Serializer;
 
-use crate::api::Problem;
-use crate::api::import::{Turn, turn};
+use crate::problem::Problem;
 use crate::ui::{Form, Viewer};
 
 /// Most of a database is its history.

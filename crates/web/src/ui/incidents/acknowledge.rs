@@ -6,9 +6,9 @@ use axum::response::Response;
 use config::Role;
 use health::alerting::{AlertId, AlertQuery, OpenAlert};
 use maud::{Markup, html};
+use service::edits::acknowledgements::{acknowledge, find, label, parse_key};
 
-use crate::api::Problem;
-use crate::api::acknowledgements::{acknowledge, find, label, parse_key};
+use crate::problem::Problem;
 use crate::ui::common::{format, parts};
 use crate::ui::{Form, Viewer, sign_in};
 
@@ -190,9 +190,8 @@ pub(in crate::ui) async fn apply(viewer: &Viewer, form: &Form) -> Result<(), Pro
         .await?
         .items;
     alerts.retain(|it| !it.is_acknowledged && listed.contains(&it.id));
-    acknowledge(handle, &alerts, viewer.author(), "")
-        .await
-        .map(drop)
+    acknowledge(handle, &alerts, viewer.author(), "").await?;
+    Ok(())
 }
 
 /// `POST /incidents/acknowledge`.

@@ -6,9 +6,9 @@ use config::Role;
 use config_reader::text::parse_rfc3339;
 use health::journal::IncidentKind;
 use maud::{Markup, html};
+use service::targets::zones::zone_title;
 
 use super::note;
-use crate::api::zones::zone_title;
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use api::{Incident, Incidents};
 use health::journal::Selection;
 use maud::{Markup, html};
+use service::incidents::{LIMIT_MAX, Part, find};
 
 use super::entry::{self, kind, subject, wall};
-use crate::api::Problem;
-use crate::api::incidents::{LIMIT_MAX, Part, find};
+use crate::problem::Problem;
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 

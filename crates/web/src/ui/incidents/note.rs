@@ -4,10 +4,12 @@ use api::Incident;
 use axum::response::Response;
 use config_reader::text::encode_segment;
 use maud::html;
+use service::edits;
+use service::incidents::notes;
 
 use super::entry::{kind, label, subject, wall};
-use crate::api::incidents::notes;
-use crate::api::{Name, Problem, Query};
+use crate::extract::{Name, Query};
+use crate::problem::Problem;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -75,7 +77,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
                 note.by, note.text
             )));
         }
-        notes::set(handle, &incident, form.get(TEXT.name), viewer.author()).await?;
+        edits::notes::set(handle, &incident, form.get(TEXT.name), viewer.author()).await?;
         Ok(Some(back(form)))
     };
     let page = |form: &Form| page(&viewer, &incident, form);

@@ -7,13 +7,13 @@ use base::{Duration, Time};
 use health::Audience;
 use health::journal::Selection;
 use maud::{Markup, html};
+use service::incidents::{Part, find};
+use service::targets::zones::zone_title;
 use tokio::sync::Mutex;
 
 use super::entry::{badge, kind, subject, wall};
-use crate::api::AppState;
-use crate::api::access::Caller;
-use crate::api::incidents::{Part, find};
-use crate::api::zones::zone_title;
+use crate::caller::Caller;
+use crate::state::AppState;
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 

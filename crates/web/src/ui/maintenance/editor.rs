@@ -14,14 +14,17 @@ use health::section::MAINTENANCE;
 use maud::html;
 use notify::MaintenanceWindow;
 use serde_json::Value;
+use service::edits::windows::{self, window_of};
+use service::format::yaml;
+use service::items::WINDOWS;
+use service::state::overview::Freshness;
 
 use super::{PATH, schedule};
-use crate::api::items::WINDOWS;
-use crate::api::windows::{self, window_of};
-use crate::api::{Freshness, Problem, Query};
+use crate::extract::Query;
+use crate::problem::Problem;
 use crate::ui::common::document::{self, Document};
 use crate::ui::common::form::Field;
-use crate::ui::common::{assets, coverage, picker, untouched, yaml};
+use crate::ui::common::{assets, coverage, picker, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");

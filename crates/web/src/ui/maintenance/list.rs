@@ -7,14 +7,13 @@ use health::section::MAINTENANCE;
 use maud::{Markup, html};
 use notify::MaintenanceWindow;
 use serde_json::{Value, json};
+use service::edits::windows::window_of;
+use service::items::WINDOWS;
 
 use super::{PATH, card, schedule};
-use crate::api::items::WINDOWS;
-use crate::api::windows::window_of;
 use crate::ui::Viewer;
-use crate::ui::common::coverage;
-use crate::ui::common::parts::time;
-use crate::ui::common::{format, parts};
+use crate::ui::common::parts::{self, time};
+use crate::ui::common::{coverage, format};
 
 /// In the order of the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

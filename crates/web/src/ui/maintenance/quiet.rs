@@ -7,12 +7,12 @@ use config::Role;
 use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
 use maud::{Markup, html};
+use service::edits::{acknowledgements, pauses, silences};
 
 use super::{PATH, card};
-use crate::api::{self, Problem};
+use crate::problem::Problem;
 use crate::ui::common::coverage;
-use crate::ui::common::parts;
-use crate::ui::common::parts::time;
+use crate::ui::common::parts::{self, time};
 use crate::ui::{Form, Viewer};
 
 pub(super) fn silences(viewer: &Viewer) -> Markup {
@@ -22,7 +22,7 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
     all.sort_by_key(|it| std::cmp::Reverse(it.updated));
     let current = all
         .into_iter()
-        .filter(|it| !api::silences::has_recovered(handle, it));
+        .filter(|it| !silences::has_recovered(handle, it));
     let row = |silence: &Silence| {
         let is_silence = silence.kind == Quieting::Silence;
         html! {
@@ -58,7 +58,7 @@ fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
         return coverage::describe(handle, &silence.of);
     };
     if !alert.kind.is_of_target() {
-        return html! { (api::acknowledgements::label(alert.kind, &alert.name)) };
+        return html! { (acknowledgements::label(alert.kind, &alert.name)) };
     }
     html! {
         (coverage::target(handle, &alert.name))
@@ -122,7 +122,7 @@ fn button(viewer: &Viewer, action: &str, (name, value): (&str, &str), label: &st
 
 /// `POST /maintenance/end-silence`.
 pub(in crate::ui) async fn end_silence(viewer: Viewer, form: Form) -> Response {
-    let result = api::silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
+    let result = silences::expire(&viewer.app.handle, form.get("id"), viewer.author()).await;
     viewer.finish(result, PATH)
 }
 
@@ -138,10 +138,8 @@ pub(in crate::ui) async fn resume(viewer: Viewer, form: Form) -> Response {
         Err(_) => Selector::Name(form.raw("target").into()),
     };
     if !selector.is_valid() {
-        return viewer.error(&Problem::bad_request(
-            "no pause was chosen; reload the list",
-        ));
+        return viewer.error(Problem::bad_request("no pause was chosen; reload the list"));
     }
-    let result = api::pauses::resume(&viewer.app.handle, vec![selector], viewer.author()).await;
+    let result = pauses::resume(&viewer.app.handle, vec![selector], viewer.author()).await;
     viewer.finish(result, PATH)
 }

@@ -7,15 +7,19 @@ use config_reader::Node;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::Value;
+use service::edits::sinks;
+use service::format::yaml;
+use service::items::SINKS;
+use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
 use super::{PATH, failure, message, path};
-use crate::api::items::SINKS;
-use crate::api::{Freshness, Name, Problem, Query, sinks};
+use crate::extract::{Name, Query};
+use crate::problem::Problem;
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
-use crate::ui::common::{assets, coverage, picker, untouched, yaml};
+use crate::ui::common::{assets, coverage, picker, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -138,7 +142,7 @@ pub(in crate::ui) async fn update(viewer: Viewer, Name(name): Name, form: Form) 
 
 fn editable(viewer: &Viewer, name: &str) -> Result<api::Item, Problem> {
     SINKS.reject_from_file(&viewer.app.handle, name)?;
-    SINKS.get(&viewer.app.handle, name)
+    Ok(SINKS.get(&viewer.app.handle, name)?)
 }
 
 fn revision(item: &api::Item) -> String {
@@ -232,7 +236,7 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
 /// Previews, tests or saves a form. `edited` is the name of the sink that it replaces.
 async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form: Form) -> Response {
     let Some(mut service) = services::find(kind) else {
-        return viewer.error(&Problem::bad_request("no service was chosen"));
+        return viewer.error(Problem::bad_request("no service was chosen"));
     };
     if picker::is_search(&form) {
         return page(viewer, (service, edited), &form, &html! {});
@@ -330,7 +334,7 @@ async fn apply(
         form.fail(NAME.name, "this field is required");
     } else if SINKS.get(handle, &name).is_ok() {
         let taken = format!("a notification named '{name}' already exists; choose another name");
-        form.reject(NAME.name, &Problem::conflict(taken));
+        form.reject(NAME.name, Problem::conflict(taken));
     }
     let Some(document) = read(form, service) else {
         return Ok(Applied::Invalid);
@@ -348,8 +352,8 @@ async fn apply(
     }
     drop(lock);
     sinks::check_addresses(handle, &sink).await?;
-    let trial = sinks::trial(&viewer.app, sink).await;
-    trial.map(|_| Applied::Tested)
+    sinks::trial(&viewer.app, sink).await?;
+    Ok(Applied::Tested)
 }
 
 /// Stores valid settings, unless the sink has them already.
@@ -370,10 +374,8 @@ async fn save(viewer: &Viewer, name: &str, mut settings: Value) -> Result<(), Pr
             return Ok(());
         }
     }
-    SINKS
-        .put(handle, name, settings, viewer.author())
-        .await
-        .map(drop)
+    SINKS.put(handle, name, settings, viewer.author()).await?;
+    Ok(())
 }
 
 fn page(

@@ -6,8 +6,9 @@ use health::alerting::label_name;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
+use service::format::yaml;
 
-use crate::ui::common::{parts, yaml};
+use crate::ui::common::parts;
 
 pub(super) fn show(name: &str, settings: &Value) -> Markup {
     let kind = kind_of(settings);

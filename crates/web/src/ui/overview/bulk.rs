@@ -9,10 +9,12 @@ use axum::response::Response;
 use config::Role;
 use health::Row;
 use maud::{Markup, html};
+use service::Parameters;
+use service::edits::pauses;
 
 use super::found::Fleet;
 use super::options::ListOptions;
-use crate::api::{Problem, Query, pauses};
+use crate::problem::Problem;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
 use action::{Input, Report};
@@ -107,7 +109,7 @@ pub(in crate::ui) async fn submit(
 }
 
 async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Response, Problem> {
-    let options = ListOptions::read(Query::read(form.get("filter")).by(viewer.audience()))?;
+    let options = ListOptions::read(Parameters::read(form.get("filter")).by(viewer.audience()))?;
     let duration = (action == Action::Silence).then(|| pauses::duration(form.get("duration")));
     let mut input = Input {
         duration: duration.transpose()?.unwrap_or_default(),

@@ -6,10 +6,10 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 use health::View;
 use maud::{Markup, html};
+use service::access::named::OWNER;
+use service::access::tokens::Tokens;
+use service::published::public_name;
 
-use crate::api::access::named::OWNER;
-use crate::api::access::tokens::Tokens;
-use crate::api::published::public_name;
 use crate::ui::Viewer;
 use crate::ui::common::parts;
 

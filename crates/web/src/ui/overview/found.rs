@@ -7,10 +7,12 @@ use agent::handle::NodeHandle;
 use agent::handle::latency::last_known;
 use base::Duration;
 use health::{Flags, Overview, Push, Row, State, View};
+use service::state::overview::Freshness;
+use service::targets::filter::Filter;
+use service::targets::inventory::Inventory;
 
 use super::options::{Column, Order};
-use crate::api::inventory::Inventory;
-use crate::api::{AppState, Filter, Freshness};
+use crate::state::AppState;
 
 /// How many values [`rank`] has.
 pub(super) const RANKS: usize = 5;

@@ -13,13 +13,14 @@ use health::alerting::Warning;
 use health::history::TargetHistory;
 use health::{Audience, CheckResult, OpenRow, Row, State};
 use maud::{Markup, html};
+use service::targets::alerts::{is_flapping, quiet as suppression, suppression_label};
+use service::targets::failure::error_of;
+use service::targets::filter::Filter;
+use service::targets::zones::zone_title;
 
 use super::bulk;
 use super::found::{self, Found};
 use super::options::{Column, ListOptions, Order};
-use crate::api::alerts::is_flapping;
-use crate::api::zones::zone_title;
-use crate::api::{Filter, error_of, suppression, suppression_label};
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 

@@ -1,8 +1,10 @@
 //! The query string of the overview page.
 
+use service::Parameters;
+use service::targets::filter::Filter;
 use url::form_urlencoded::Serializer;
 
-use crate::api::{Filter, Problem, Query};
+use crate::problem::Problem;
 
 /// Parameters of the page besides the filter's.
 const OWN: [&str; 5] = ["sort", "page", "fragment", "wall", "done"];
@@ -53,14 +55,14 @@ impl Order {
 pub(super) struct ListOptions {
     pub(super) filter: Filter,
     pub(super) order: Order,
-    pub(super) query: Query,
+    pub(super) query: Parameters,
     /// From 1.
     pub(super) page: usize,
     pub(super) is_fragment: bool,
 }
 
 impl ListOptions {
-    pub(super) fn read(query: Query) -> Result<Self, Problem> {
+    pub(super) fn read(query: Parameters) -> Result<Self, Problem> {
         let known: Vec<&str> = Filter::ONCE.into_iter().chain(OWN).collect();
         query.allow(&known, &Filter::REPEATED)?;
         let parse = |text: &str| text.parse().ok().filter(|n| (1..=1_000_000).contains(n));

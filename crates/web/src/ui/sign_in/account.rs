@@ -7,11 +7,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 use config::Token;
 use maud::{Markup, html};
+use service::access::keys;
+use service::access::links::{self, Kind};
 
 use super::{link, with_cookies};
-use crate::api::access::keys;
-use crate::api::access::links::{self, Kind};
-use crate::api::session::{attributes, cookies};
+use crate::caller;
+use crate::caller::session::{attributes, cookies};
 use crate::ui::access::permissions;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -67,7 +68,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
             section.way.own #link {
                 h2 { "Sign in on another device" }
                 @if shown == Some(LINK) {
-                    (parts::copyable("Copy link", &links::issue(handle, token, Kind::SignIn, &headers).url))
+                    (parts::copyable("Copy link", &links::issue(handle, token, Kind::SignIn, caller::origin_of(handle, &headers).as_deref()).url))
                     p.quiet { "It works once, within an hour. The preview of a chat app may use it up." }
                 } @else { (button(LINK, "Get a link")) }
             }

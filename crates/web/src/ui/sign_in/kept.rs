@@ -11,11 +11,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use maud::html;
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use service::random::random;
 
 use super::{reason, refused};
-use crate::api::Problem;
-use crate::api::access::tokens::random;
-use crate::api::session::{attributes, cookies};
+use crate::caller::session::{attributes, cookies};
+use crate::problem::Problem;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
 

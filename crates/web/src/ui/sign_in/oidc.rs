@@ -8,12 +8,13 @@ use config::Oidc;
 use config_reader::secret::Redactor;
 use config_reader::text::encode_segment;
 use maud::{Markup, html};
+use service::Parameters;
 
 use super::{enter, is_local, page, with_cookies};
-use crate::api::Query;
-use crate::api::session::Session;
+use crate::caller::session::Session;
+use crate::caller::user::User;
+use crate::extract::Query;
 use crate::oidc::login::Login;
-use crate::oidc::user::User;
 use crate::oidc::{Failure, START, redirect_uri};
 use crate::ui::{Form, Viewer, not_found};
 
@@ -87,7 +88,7 @@ async fn confirm(
     viewer: &Viewer,
     oidc: &Arc<Oidc>,
     login: &Login,
-    query: &Query,
+    query: &Parameters,
 ) -> Result<(User, String), Failure> {
     let invalid = |message: &str| Failure::new(StatusCode::BAD_REQUEST, message);
     // RFC 9207. Not every provider sends the parameter.

@@ -13,10 +13,12 @@ use health::Row;
 use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
 use serde_json::json;
+use service::edits::notices;
+use service::published::{self, public_name};
 
-use crate::api::published::public_name;
-use crate::api::{Name, Problem, Query, notices};
+use crate::extract::{Name, Query};
 use crate::markdown;
+use crate::problem::Problem;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -165,7 +167,7 @@ fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
     let (items, pages) = (viewer.app.handle.items.load(), viewer.app.handle.pages());
     let pages = pages
         .iter()
-        .filter(|page| notices::is_on(&items, page.id(), notice));
+        .filter(|page| published::is_on(&items, page.id(), notice));
     let links = pages.map(|page| {
         let name = page.name.as_ref().map(|name| format!("Status page {name}"));
         let label = name.unwrap_or_else(|| "Public status page".to_owned());
@@ -273,7 +275,7 @@ fn preview(form: &Form) -> Markup {
 fn pages(viewer: &Viewer, notice: Option<&Notice>) -> Vec<Arc<StatusPage>> {
     let mut pages = viewer.app.handle.pages();
     let items = viewer.app.handle.items.load();
-    pages.retain(|page| notice.is_none_or(|it| notices::is_on(&items, page.id(), it)));
+    pages.retain(|page| notice.is_none_or(|it| published::is_on(&items, page.id(), it)));
     pages
 }
 

@@ -17,10 +17,10 @@ use config_reader::text::encode_segment;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use service::items::{NAMED_PAGES, PAGE, PAGES, Section};
+use service::published::public_name;
 
-use crate::api::Query;
-use crate::api::items::{NAMED_PAGES, PAGE, PAGES, Section};
-use crate::api::published::public_name;
+use crate::extract::Query;
 use crate::ui::common::picker::{self, LISTED_MAX};
 use crate::ui::common::{assets, format, parts};
 use crate::ui::{Form, Viewer};

@@ -6,24 +6,15 @@
 mod badge;
 mod bars;
 mod cache;
-mod calendar;
-mod dates;
 mod document;
 mod feed;
 mod frame;
 mod incidents;
-mod maintenance;
-mod month;
-mod news;
-mod notice;
+mod markup;
 mod page;
 mod password;
-mod query;
-mod service;
-mod subscribers;
 mod theme;
 mod visit;
-mod words;
 
 use axum::Extension;
 use axum::extract::Request;
@@ -31,7 +22,6 @@ use axum::response::Response;
 use config::status_page::StatusPage;
 
 pub(crate) use cache::PublicPages;
-pub use subscribers::notify_subscribers;
 pub(crate) use visit::{File, Visit};
 
 pub(crate) const FEED: &str = "/status/feed.atom";

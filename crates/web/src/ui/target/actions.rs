@@ -10,9 +10,12 @@ use config_reader::text::encode_segment;
 use health::alerting::AlertQuery;
 use health::{OpenRow, Selector};
 use maud::{Markup, html};
+use service::edits::{acknowledgements, pauses, silences};
+use service::targets::alerts;
 
 use super::{is_editable, origin};
-use crate::api::{Problem, TargetName, acknowledgements, alerts, pauses, silences};
+use crate::extract::TargetName;
+use crate::problem::Problem;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::incidents::acknowledge as forms;
@@ -143,7 +146,7 @@ pub(in crate::ui) async fn silence(
 ) -> Response {
     let handle = &*viewer.app.handle;
     if handle.view.load().get(&name).is_none() {
-        return viewer.error(&Problem::no_target(&name));
+        return viewer.error(Problem::no_target(&name));
     }
     let write = async |form: &mut Form| {
         let Some(duration) = duration(form, SILENCE_FOR) else {
@@ -172,6 +175,7 @@ pub(in crate::ui) async fn acknowledge(
         acknowledgements::acknowledge_target(&viewer.app.handle, &name, viewer.author(), "")
             .await
             .map(drop)
+            .map_err(Problem::from)
     };
     viewer.finish(result, &target_path(&name))
 }

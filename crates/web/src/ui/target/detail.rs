@@ -23,12 +23,14 @@ use health::{Audience, Missing, OpenRow, Row};
 use maud::{Markup, html};
 use probes::target::target_to_json;
 use serde_json::json;
+use service::change_log::TARGETS;
+use service::incidents::{Part, find};
+use service::targets::detail::TargetDetails;
+use service::targets::zones::{recall, selected, zone_title};
 
 use super::actions;
-use crate::api::changes::record::TARGETS;
-use crate::api::incidents::{Part, find};
-use crate::api::zones::{recall, selected, zone_title};
-use crate::api::{Problem, Query, TargetDetails, TargetName};
+use crate::extract::{Query, TargetName};
+use crate::problem::Problem;
 use crate::ui::common::{assets, parts, undo};
 use crate::ui::{Viewer, bad_request, incidents, not_found};
 

@@ -22,8 +22,11 @@ use net::Guard;
 use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
+use service::Parameters;
+use service::edits::{targets, titles};
 
-use crate::api::{Problem, Query, TargetName, titles, writes};
+use crate::extract::{Query, TargetName};
+use crate::problem::Problem;
 use crate::ui::common::parts::target_path;
 use crate::ui::{Form, Viewer};
 use draft::Origin;
@@ -37,7 +40,7 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     }
 }
 
-fn start(viewer: &Viewer, query: &Query) -> Result<(Form, Markup), Problem> {
+fn start(viewer: &Viewer, query: &Parameters) -> Result<(Form, Markup), Problem> {
     query.allow(&["kind", "clone"], &[])?;
     let kind = query.parse(
         "kind",
@@ -204,7 +207,7 @@ async fn act(
     if !form.is_valid() {
         return Ok(None);
     }
-    writes::define(handle, definition, viewer.author()).await?;
+    targets::define(handle, definition, viewer.author()).await?;
     Ok(Some(name))
 }
 
@@ -279,9 +282,9 @@ fn check_dependencies(
 fn editable(viewer: &Viewer, name: &str) -> Result<Arc<Definition>, Problem> {
     let view = viewer.app.handle.view.load();
     let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
-    writes::reject_discovered(&viewer.app.handle, name)?;
+    targets::reject_discovered(&viewer.app.handle, name)?;
     match row.source {
-        Source::File => Err(writes::from_file(name)),
+        Source::File => Err(targets::from_file(name).into()),
         Source::Api => Ok(row.definition()),
     }
 }
@@ -335,6 +338,6 @@ pub(in crate::ui) async fn delete(
     if let Err(problem) = unchanged(&viewer, &name, &form) {
         return viewer.error(&problem);
     }
-    let result = writes::remove(&viewer.app.handle, &name, viewer.author()).await;
+    let result = targets::remove(&viewer.app.handle, &name, viewer.author()).await;
     viewer.finish(result, "/")
 }

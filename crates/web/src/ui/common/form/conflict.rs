@@ -9,10 +9,10 @@ use axum::http::StatusCode;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use maud::{Markup, html};
+use service::items::submission::digest;
 
 use super::{Field, Form};
-use crate::api::Problem;
-use crate::api::submission::digest;
+use crate::problem::Problem;
 
 const REVISION: &str = "revision";
 const INITIAL: &str = "initial";
@@ -104,7 +104,7 @@ impl Form {
             "'{name}' was deleted after you opened this page, so nothing was saved. Your input is kept; \
              save it to create '{name}' again"
         );
-        self.reject("", &Problem::new(status, detail));
+        self.reject("", Problem::new(status, detail));
         for name in [REVISION, INITIAL] {
             self.values.remove(name);
         }

@@ -7,10 +7,13 @@ use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
 use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
+use service::edits::{acknowledgements, pauses, silences, targets};
+use service::items::submission;
+use service::published;
 use tokio::task::JoinSet;
 
 use super::change::Change;
-use crate::api::{Problem, acknowledgements, pauses, silences, submission, writes};
+use crate::problem::Problem;
 use crate::ui::Viewer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,8 +125,8 @@ impl Action {
             let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
             let (batch, input) = (batch.to_vec(), input.clone());
             // Each of these rewrites the status page's settings, so they must not overlap.
-            let is_listed = self == Self::Delete
-                && crate::api::published::listing(&handle, &batch[0]).is_some();
+            let is_listed =
+                self == Self::Delete && published::listing(&handle, &batch[0]).is_some();
             let write = async move { (self.write(&handle, &batch, &input, &by).await, batch) };
             match is_listed {
                 true => results.push(write.await),
@@ -173,7 +176,7 @@ impl Action {
                 acknowledgements::acknowledge(handle, &alerts, by, "").await?;
             }
             Self::Change => input.change.apply(handle, &names[0], by).await?,
-            Self::Delete => _ = writes::remove(handle, &names[0], by).await?,
+            Self::Delete => _ = targets::remove(handle, &names[0], by).await?,
         }
         Ok(())
     }

@@ -8,8 +8,9 @@ use base::Duration;
 use health::Definition;
 use maud::{Markup, html};
 use probes::target::parse_target_node;
+use service::edits::targets;
 
-use crate::api::{Problem, writes};
+use crate::problem::Problem;
 use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
 use crate::ui::common::form::Field;
@@ -140,7 +141,7 @@ impl Change {
         new.check()
             .map_err(|why| Problem::bad_request(why.to_string()))?;
         if new != *current {
-            writes::define(handle, new, by).await?;
+            targets::define(handle, new, by).await?;
         }
         Ok(())
     }

@@ -3,14 +3,17 @@
 use axum::response::Response;
 use health::notice::{Notice, Update};
 use maud::html;
+use service::Error;
+use service::Parameters;
+use service::edits::notices::corrections::{find_update, sets_services, store, validate};
+use service::edits::notices::find;
 
 use super::{
     PATH, SERVICE, STATE, TEXT, TITLE, current, fail, filled, index_page, is_stale, notice_page,
     preview, services, states,
 };
-use crate::api::notices::corrections::{find_update, sets_services, store, validate};
-use crate::api::notices::find;
-use crate::api::{Name, Problem, Query};
+use crate::extract::{Name, Query};
+use crate::problem::Problem;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
 
@@ -18,7 +21,7 @@ pub(super) fn path(notice: &Notice, update: &Update, action: &str) -> String {
     format!("{PATH}/{}/{action}?update={}", notice.id, update.id)
 }
 
-fn selected<'a>(notice: &'a Notice, query: &Query) -> Result<&'a Update, Problem> {
+fn selected<'a>(notice: &'a Notice, query: &Parameters) -> Result<&'a Update, Error> {
     find_update(notice, query.get("update").unwrap_or("0"))
 }
 

@@ -11,16 +11,17 @@ use config::status_page::StatusPage;
 use config_reader::expand::expand;
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use service::edits::pages::restore_password;
+use service::format::yaml;
+use service::published::{former_name, public_name};
 
 use super::groups::{self, Groups};
 use super::{Subject, branding, sinks};
-use crate::api::pages::restore_password;
-use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
 use crate::ui::common::form::Field;
 use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
-use crate::ui::common::{untouched, yaml};
+use crate::ui::common::untouched;
 
 const TITLE: Setting = Setting {
     field: Field::new("title", "Title", "Status", ""),

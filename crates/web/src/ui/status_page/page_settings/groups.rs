@@ -10,8 +10,8 @@ use config::status_page::StatusPage;
 use health::View;
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use service::published::{former_name, public_name};
 
-use crate::api::published::{former_name, public_name};
 use crate::ui::Form;
 use crate::ui::common::form::Field;
 use crate::ui::common::picker::{self, LISTED_MAX};

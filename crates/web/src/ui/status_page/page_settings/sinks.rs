@@ -7,9 +7,9 @@ use config::items::sink::kind_of;
 use config::status_page::StatusPage;
 use maud::{Markup, html};
 use serde_json::Value;
+use service::edits::pages::check_sinks;
+use service::items::SINKS;
 
-use crate::api::items::SINKS;
-use crate::api::pages::check_sinks;
 use crate::ui::Form;
 use crate::ui::common::form::Field;
 use crate::ui::common::picker;

@@ -3,13 +3,18 @@
 use axum::response::Response;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
+use service::Parameters;
+use service::status_pages::services::{Sign, Summary};
+use service::status_pages::words;
 
-use super::service::{Sign, Summary};
-use super::words;
-use crate::api::badge::{AMBER, GREEN, GREY, RED, allow, picture, uptime};
-use crate::api::{Problem, Query};
+use crate::badge::{AMBER, GREEN, GREY, RED, allow, picture, uptime};
+use crate::problem::Problem;
 
-pub(super) fn of_page(page: &StatusPage, sign: Sign, query: &Query) -> Result<Response, Problem> {
+pub(super) fn of_page(
+    page: &StatusPage,
+    sign: Sign,
+    query: &Parameters,
+) -> Result<Response, Problem> {
     allow(query, &["label"])?;
     let label = query.get("label").unwrap_or(&page.title);
     Ok(picture(label, page.strings.get(sign.word), colour(sign)))
@@ -18,7 +23,7 @@ pub(super) fn of_page(page: &StatusPage, sign: Sign, query: &Query) -> Result<Re
 pub(super) fn of_service(
     page: &StatusPage,
     (name, service): (&str, &Summary),
-    query: &Query,
+    query: &Parameters,
 ) -> Result<Response, Problem> {
     allow(query, &["show", "label"])?;
     let (text, colour) = match query.get("show").unwrap_or("state") {

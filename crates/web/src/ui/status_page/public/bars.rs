@@ -9,12 +9,12 @@ use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::notice::Notice;
 use maud::{Markup, PreEscaped, html};
+use service::status_pages::calendar::{Calendar, Day};
+use service::status_pages::notice::{self, Shown, printable};
+use service::status_pages::services::Summary;
+use service::status_pages::topic::Topic;
+use service::status_pages::{dates, words};
 
-use super::calendar::{Calendar, Day};
-use super::notice::{self, Shown, printable};
-use super::query::Topic;
-use super::service::Summary;
-use super::{dates, words};
 use crate::ui::common::format::between;
 
 /// The days that a narrow screen shows. `public.css` hides the others.

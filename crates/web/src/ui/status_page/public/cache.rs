@@ -12,21 +12,22 @@ use config::status_page::strings::Text;
 use health::alerting::Quiet;
 use health::notice::Notice;
 use maud::{Markup, html};
+use service::status_pages::calendar::Calendar;
+use service::status_pages::maintenance;
+use service::status_pages::month::Months;
+use service::status_pages::news::{self, Announcement};
+use service::status_pages::notice::{self, Shown};
+use service::status_pages::services::{self, Sign, Summary};
+use service::status_pages::topic::Topic;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use super::bars::Bars;
-use super::calendar::Calendar;
 use super::document::Document;
 use super::frame::Frame;
-use super::month::Months;
-use super::news::{self, Announcement};
-use super::notice::{self, Shown};
 use super::page::{Headline, Page};
 use super::password::Attempts;
-use super::query::Topic;
-use super::service::{self, Sign, Summary};
-use super::{feed, incidents, maintenance, theme};
-use crate::api::AppState;
+use super::{feed, incidents, theme};
+use crate::state::AppState;
 use crate::ui::common::format;
 
 /// How many documents are kept beside the overview.
@@ -240,10 +241,10 @@ impl Cache {
     async fn render(&mut self, handle: &NodeHandle, page: &Arc<StatusPage>) {
         let (view, now) = (handle.view.load_full(), handle.clock.wall());
         let (sources, began) = (Sources::of(handle, page), handle.clock.now());
-        let services = service::services(handle, &view, page, now);
+        let services = services::services(handle, &view, page, now);
         let days = (Calendar::of(page, now), now);
         self.months.refresh(handle, &view, &services, days).await;
-        let renamed = service::renamed(&services).into_iter();
+        let renamed = services::renamed(&services).into_iter();
         let renamed: BTreeMap<String, String> = renamed
             .map(|(name, title)| (name.into(), title.into()))
             .collect();

@@ -7,11 +7,12 @@ use config::status_page::strings::Text;
 use config_reader::text::rfc3339;
 use maud::{Markup, PreEscaped, html};
 use ring::digest::{SHA256, digest};
+use service::status_pages::maintenance::AHEAD_MS;
+use service::status_pages::news::{self, Announcement};
+use service::status_pages::notice::{self, Shown, printable};
+use service::status_pages::words;
 
-use super::maintenance::AHEAD_MS;
-use super::news::{self, Announcement};
-use super::notice::{self, Shown, printable};
-use super::{dates, words};
+use super::markup;
 
 pub(super) fn render(
     handle: &NodeHandle,
@@ -79,8 +80,8 @@ fn announced_at(announcement: &Announcement) -> Wall {
 fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
     let content = html! {
         @for update in shown.notice.updates().iter().rev() {
-            p { b { (page.strings.get(notice::word(update.progress))) } " " (dates::time(page, update.at)) }
-            (notice::text(update))
+            p { b { (page.strings.get(notice::word(update.progress))) } " " (markup::time(page, update.at)) }
+            (markup::text(update))
         }
         @if !shown.services.is_empty() {
             p { (words::affects(page, &shown.services, usize::MAX)) }

@@ -4,9 +4,9 @@ use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use maud::{DOCTYPE, Markup, html};
+use service::status_pages::topic::Topic;
 
-use super::query::Topic;
-use super::{dates, link_base, page_link, words};
+use super::{link_base, markup, page_link};
 use crate::markdown;
 use crate::ui::common::assets;
 
@@ -100,7 +100,7 @@ impl Frame<'_> {
                 div.colophon {
                     a href=(Topic::History(1).link()) { (page.strings.get(Text::History)) }
                     p {
-                        (words::with_markup(page, Text::Updated, &[("time", dates::time(page, self.now))]))
+                        (markup::with_markup(page, Text::Updated, &[("time", markup::time(page, self.now))]))
                         " · " (page.strings.fill(Text::DaysZone, &[("zone", zone)]))
                     }
                 }

@@ -6,10 +6,11 @@ use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
+use service::status_pages::notice::{self, Shown, printable};
+use service::status_pages::topic::Topic;
+use service::status_pages::{dates, words};
 
-use super::notice::{self, Shown, printable};
-use super::query::Topic;
-use super::{dates, words};
+use super::markup;
 use crate::ui::common::format::between;
 
 /// The notices on one page of the history.
@@ -128,9 +129,9 @@ fn times(page: &StatusPage, notice: &Notice) -> Markup {
         .any(|it| it.progress != Progress::Resolved);
     html! {
         dl.times {
-            div { dt { (strings.get(Text::Started)) } dd { (dates::time(page, start)) } }
+            div { dt { (strings.get(Text::Started)) } dd { (markup::time(page, start)) } }
             @if let Some(end) = notice.resolved().filter(|_| was_open) {
-                div { dt { (strings.get(Text::Ended)) } dd { (dates::time(page, end)) } }
+                div { dt { (strings.get(Text::Ended)) } dd { (markup::time(page, end)) } }
                 div { dt { (strings.get(Text::Duration)) } dd { (dates::duration(page, between(start, end))) } }
             }
         }
@@ -142,11 +143,11 @@ fn update(page: &StatusPage, update: &Update) -> Markup {
         div.update {
             b { (page.strings.get(notice::word(update.progress))) }
             div {
-                div.text dir="auto" { (notice::text(update)) }
+                div.text dir="auto" { (markup::text(update)) }
                 p.when {
-                    (dates::time(page, update.at))
+                    (markup::time(page, update.at))
                     @if let Some(at) = update.corrected {
-                        " · " (words::with_markup(page, Text::Edited, &[("time", dates::time(page, at))]))
+                        " · " (markup::with_markup(page, Text::Edited, &[("time", markup::time(page, at))]))
                     }
                 }
             }

@@ -6,12 +6,13 @@ use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use maud::{Markup, html};
+use service::status_pages::maintenance::{PERIODS_SHOWN, Periods};
+use service::status_pages::notice::printable;
+use service::status_pages::services::{Condition, Services, Sign, Summary, grouped};
+use service::status_pages::words;
 
 use super::bars::Bars;
-use super::maintenance::{PERIODS_SHOWN, Periods};
-use super::notice::printable;
-use super::service::{Condition, Services, Sign, Summary, grouped};
-use super::{dates, words};
+use super::markup;
 
 /// How many services the headline names.
 const NAMES_IN_HEADLINE: usize = 5;
@@ -129,10 +130,10 @@ impl Page<'_> {
                     h2 { (strings.get(Text::Maintenance)) }
                     ul {
                         @for ((from, until, text), names) in self.periods.iter().take(PERIODS_SHOWN) {
-                            @let times = [("start", dates::time(page, *from)), ("end", dates::time(page, *until))];
+                            @let times = [("start", markup::time(page, *from)), ("end", markup::time(page, *until))];
                             @let state = if *from <= self.now { Text::InProgress } else { Text::Scheduled };
                             li {
-                                p { b { (strings.get(state)) } " " span { (words::with_markup(page, Text::Period, &times)) } }
+                                p { b { (strings.get(state)) } " " span { (markup::with_markup(page, Text::Period, &times)) } }
                                 @if let Some(text) = text { p.announcement dir="auto" { (printable(text)) } }
                                 p.quiet {
                                     @if names.len() == total && total > 1 {

@@ -4,7 +4,7 @@
 //! It is therefore valid for one page, until the password changes. The key is random and replicated. If
 //! the password were the key, forged cookies would test guesses without a limit.
 
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, header};
@@ -17,22 +17,16 @@ use config::status_page::strings::Text;
 use config_reader::Secret;
 use maud::html;
 use ring::hmac;
-use serde_json::json;
+use service::access::page_keys;
+use service::status_pages::topic::Topic;
 
-use super::query::Topic;
 use super::{frame, link_base, visit};
-use crate::api::access::tokens::fresh_secret;
-use crate::api::items::store;
-use crate::api::session::cookies;
-use crate::api::{AppState, Problem};
+use crate::caller::session::cookies;
+use crate::problem::Problem;
+use crate::state::AppState;
 use crate::ui::Form;
 use crate::ui::common::{assets, history};
 
-/// The section of the items with the keys. Each is named after the node that made it, so that two nodes
-/// cannot overwrite each other's.
-const KEYS: &str = "status_page_keys";
-/// The key that this process offers to the cluster, and uses until one is stored.
-static OWN_KEY: LazyLock<Secret> = LazyLock::new(fresh_secret);
 const LIFETIME_MS: i64 = 30 * 86_400_000;
 /// How far the clock of the node that issued a cookie may be ahead.
 const SKEW_MS: i64 = 86_400_000;
@@ -82,22 +76,7 @@ impl Lock<'_> {
     }
 
     fn keys(&self) -> Vec<hmac::Key> {
-        let items = self.app.handle.items.load();
-        let stored = items
-            .section(KEYS)
-            .filter_map(|it| it.1.settings["key"].as_str());
-        stored.chain([OWN_KEY.expose()]).map(key_of).collect()
-    }
-
-    /// The first visitor with a right password makes this node replicate its key.
-    async fn signing_key(&self) -> hmac::Key {
-        let handle = &*self.app.handle;
-        if handle.items.load().section(KEYS).next().is_none() {
-            let (item, node) = (json!({ "key": OWN_KEY.expose() }), &*handle.identity.name);
-            // If the disk is full, the cookie works on this node, and the next visitor tries again.
-            drop(store(handle, KEYS, node, Some((&item, node))).await);
-        }
-        self.keys().swap_remove(0)
+        page_keys::all(&self.app.handle)
     }
 
     pub(super) fn has_cookie(&self, headers: &HeaderMap) -> bool {
@@ -156,7 +135,7 @@ impl Lock<'_> {
         if let Err(problem) = checked {
             return self.form(true, topic, Some(&problem));
         }
-        let key = self.signing_key().await;
+        let key = page_keys::for_signing(&self.app.handle).await;
         let cookie = [(header::SET_COOKIE, self.new_cookie(&key, &parts.headers))];
         (cookie, Redirect::to(&format!("./{}", topic.link()))).into_response()
     }
@@ -200,10 +179,6 @@ impl Lock<'_> {
         let status = problem.map_or(StatusCode::UNAUTHORIZED, Problem::status);
         (status, headers, visit::html(self.page, body.into())).into_response()
     }
-}
-
-fn key_of(text: &str) -> hmac::Key {
-    hmac::Key::new(hmac::HMAC_SHA256, text.as_bytes())
 }
 
 fn basic_password(headers: &HeaderMap) -> Option<Vec<u8>> {

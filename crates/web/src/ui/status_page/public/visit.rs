@@ -10,14 +10,14 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use config::status_page::{Access, Logo, StatusPage};
 use percent_encoding::percent_decode_str;
+use service::Parameters;
+use service::access::reads;
+use service::status_pages::topic::Topic;
 
 use super::document::{Document, accepts_gzip};
 use super::password::Lock;
-use super::query::Topic;
 use super::{PublicPages, badge};
-use crate::api::access::reads;
-use crate::api::{Problem, Query};
-use crate::loading;
+use crate::problem::{self, Problem};
 use crate::ui::common::assets;
 use crate::ui::{POLICY, html_response};
 
@@ -86,7 +86,7 @@ impl Visit {
             }
             (File::Unknown, _) => not_found(),
             _ if !is_read && !is_form => not_found(),
-            _ if is_loading => loading::retry(),
+            _ if is_loading => problem::retry(),
             (_, Access::Unavailable) => unavailable(),
             (_, Access::Open) if is_form => not_found(),
             (_, Access::Open) => self.content(pages, query.as_deref(), is_gzip).await,
@@ -162,7 +162,7 @@ impl Visit {
         let Some(mut cache) = state.current(&app.handle, &self.page).await else {
             return unavailable();
         };
-        let options = || Query::read(query.unwrap_or_default());
+        let options = || Parameters::read(query.unwrap_or_default());
         match &self.file {
             File::Page { has_slash } => {
                 let Some(document) = cache.document(Topic::of(query), *has_slash) else {

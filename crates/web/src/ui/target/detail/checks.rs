@@ -3,9 +3,10 @@
 use base::{Duration, Time, Wall};
 use health::{Explanation, State};
 use maud::{Markup, html};
+use service::targets::detail::{TargetDetails, missing};
+use service::targets::failure::last_detail;
 
 use super::rules;
-use crate::api::{TargetDetails, last_detail, missing};
 use crate::ui::common::{format, parts};
 use crate::ui::target::{chart, verdict};
 

@@ -4,9 +4,10 @@ use agent::handle::NodeHandle;
 use config_reader::text::{encode_segment, rfc3339};
 use health::State;
 use maud::{Markup, html};
+use service::targets::detail::TargetDetails;
+use service::targets::order;
+use service::targets::zones::locations_text;
 
-use crate::api::zones::locations_text;
-use crate::api::{TargetDetails, order};
 use crate::ui::common::{format, parts};
 use crate::ui::notifications;
 use crate::ui::target::origin;

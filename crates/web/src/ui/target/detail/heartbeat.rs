@@ -7,8 +7,9 @@ use config_reader::expand::expand;
 use config_reader::text::{self, encode_segment, encode_target};
 use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
 use maud::{Markup, html};
+use service::targets::detail::{TargetDetails, missing};
+use service::targets::failure::last_detail;
 
-use crate::api::{TargetDetails, last_detail, missing};
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 use crate::ui::target::is_editable;

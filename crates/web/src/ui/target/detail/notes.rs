@@ -8,9 +8,9 @@ use config::Role;
 use health::OpenRow;
 use health::alerting::{AlertKind, Kind, Patterns, Quieting, Scope, Silence};
 use maud::{Markup, html};
+use service::targets::alerts::{quiet as suppression, scope_on, warnings};
+use service::targets::detail::TargetDetails;
 
-use crate::api::acknowledgements::scope_on;
-use crate::api::{TargetDetails, suppression, warnings};
 use crate::ui::common::parts;
 use crate::ui::{Viewer, maintenance};
 

@@ -17,10 +17,11 @@ use health::history::{Cell, Ring, Sum, TargetHistory};
 use health::{CheckRecord, CheckResult};
 use maud::{Markup, html};
 use serde::Serialize;
+use service::targets::detail::TargetDetails;
+use service::targets::failure::failure;
+use service::targets::zones::zone_title;
 
 use super::uptime::Window;
-use crate::api::zones::zone_title;
-use crate::api::{TargetDetails, failure};
 
 /// The number of classes `line0` and so on in the stylesheet.
 const COLOURS: usize = 6;

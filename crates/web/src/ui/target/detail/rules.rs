@@ -8,8 +8,8 @@ use health::{Audience, CheckResult, Definition, Reason};
 use maud::{Markup, html};
 use probes::Probe;
 use probes::http::{BodyRule, Expect, HeaderCondition, JsonRule};
+use service::targets::failure::last_detail;
 
-use crate::api::last_detail;
 use crate::ui::common::format;
 
 struct Rule {

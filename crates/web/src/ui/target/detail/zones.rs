@@ -7,9 +7,9 @@ use config_reader::text::{self, encode_segment};
 use health::history::TargetHistory;
 use health::{Audience, Row};
 use maud::{Markup, html};
+use service::targets::order;
+use service::targets::zones::{zone_error, zone_title};
 
-use crate::api::order;
-use crate::api::zones::{zone_error, zone_title};
 use crate::ui::common::{parts, timeline};
 
 /// One row per zone, with its uptime in `window`. Each links to the details of its checks.

@@ -1,7 +1,8 @@
 //! Chooses the name of a new target.
 
-pub(super) use config::address::{complete, implies_tls, key, kind};
 use health::{Definition, View};
+
+pub(super) use config::address::{complete, implies_tls, key, kind};
 
 /// A name that no target has.
 pub(super) fn name(view: &View, kind: &str, address: &str) -> String {

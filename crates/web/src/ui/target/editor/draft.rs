@@ -5,13 +5,14 @@ use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::target::{parse_target, parse_target_node, target_to_json};
 use serde_json::{Value, json};
+use service::format::yaml;
+use service::items::submission;
 
 use super::fields::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
 use super::{address, secrets};
-use crate::api::{Problem, submission};
+use crate::problem::Problem;
 use crate::ui::common::document::{Document, line, take, text};
 use crate::ui::common::form::{Field, Form};
-use crate::ui::common::yaml;
 
 /// Errors of the parser that name keys: a part of the message, and the field and text that replace it.
 #[rustfmt::skip]

@@ -9,10 +9,11 @@ use config::list::{HEARTBEAT_NOTE, LineErrors, List};
 use health::{Definition, Row, redact};
 use maud::{Markup, html};
 use net::Guard;
+use service::Error;
+use service::edits::{hosts, targets};
 use tokio::task::JoinSet;
 
 use super::prefill;
-use crate::api::{Problem, hosts, writes};
 use crate::ui::common::form::Field;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer, import};
@@ -81,7 +82,7 @@ async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), Li
     for target in &list.targets {
         let failed = |why: &str| vec![(target.line, why.to_owned())];
         let definition = target.definition(&defaults).map_err(|why| failed(&why))?;
-        writes::reject_reserved_label(&definition).map_err(|it| failed(it.detail()))?;
+        targets::reject_reserved_label(&definition).map_err(|it| failed(it.detail()))?;
         definitions.push(definition);
     }
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
@@ -94,7 +95,7 @@ async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), Li
 }
 
 /// Writes concurrently, so that the targets share disk commits. Returns the failures.
-async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Problem> {
+async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Error> {
     let _editing = viewer.app.editing.lock().await;
     let mut tasks = JoinSet::new();
     for definition in definitions {
@@ -103,9 +104,9 @@ async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Problem> {
             // Another form may have been saved during the lookups.
             if handle.view.load().resolve(&definition.name).is_some() {
                 let taken = format!("a target named '{}' already exists", definition.name);
-                return Some(Problem::conflict(taken));
+                return Some(Error::conflict(taken));
             }
-            writes::define(&handle, definition, &by).await.err()
+            targets::define(&handle, definition, &by).await.err()
         });
     }
     tasks.join_all().await.into_iter().flatten().collect()

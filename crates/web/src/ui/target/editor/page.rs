@@ -9,13 +9,13 @@ use axum::response::Response;
 use health::redact::HIDDEN;
 use health::{Definition, ProbeSpec};
 use maud::{Markup, html};
+use service::state::overview::Freshness;
 
 use super::fields::{
     self, ADDRESS, ADDRESSED, CHECKED, KIND, KINDS, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
 use super::{address, draft};
-use crate::api::Freshness;
 use crate::ui::common::assets;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;

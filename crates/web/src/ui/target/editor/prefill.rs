@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::fields::{KIND, KINDS, NAME};
 use super::{address, draft};
-use crate::api::Problem;
+use crate::problem::Problem;
 use crate::ui::common::document::take;
 use crate::ui::common::form::Form;
 

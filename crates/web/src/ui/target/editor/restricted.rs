@@ -4,9 +4,9 @@
 
 use health::Definition;
 use net::{Guard, Host};
+use service::edits::hosts::{LOOKUPS_MAX, hosts};
 
 use super::fields::{ADDRESS, SETTINGS};
-use crate::api::hosts::{LOOKUPS_MAX, hosts};
 use crate::ui::common::form::Form;
 
 /// Records an error for the first host that has only restricted addresses. Names that `current` has too are

@@ -8,10 +8,13 @@ use health::{Definition, Outcome};
 use maud::{Markup, html};
 use net::guard::{Guard, Trust};
 use probes::{Shared, prepare, probe_once};
+use service::Service;
+use service::edits::targets;
 use tokio::sync::oneshot;
 
 use super::fields;
-use crate::api::{AppState, Problem, writes};
+use crate::problem::Problem;
+use crate::state::AppState;
 use crate::ui::common::labels::Labels;
 use crate::ui::target::{chart, verdict};
 
@@ -20,14 +23,14 @@ const TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 /// Returns the result as HTML.
 pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup, Problem> {
-    writes::reject_reserved_label(&definition)?;
+    targets::reject_reserved_label(&definition)?;
     if definition.probe.is_push() {
         return Err(Problem::bad_request(
             "a push target waits for heartbeats, so there is no check to test",
         ));
     }
     let permit = Arc::clone(&app.trials).try_acquire_owned().map_err(|_| {
-        let limit = AppState::TRIALS_MAX;
+        let limit = Service::TRIALS_MAX;
         let detail = format!("too many tests are running (limit: {limit}); try again");
         Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
     })?;

@@ -1,0 +1,128 @@
+//! Who may do what: principals, their tokens, and the links and keys with which they sign in.
+
+pub mod credentials;
+pub mod generated_token;
+pub mod keys;
+pub mod links;
+pub mod named;
+pub mod page_keys;
+pub mod reads;
+pub mod tokens;
+
+use agent::handle::NodeHandle;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use config::{Role, Token};
+use health::Audience;
+use ring::hmac;
+
+use tokens::Tokens;
+
+/// The start of every user's name. A token's name has no colon, so the two cannot be confused.
+pub const USER_PREFIX: &str = "sso:";
+
+/// On whose behalf an operation runs.
+#[derive(Clone, Debug, Default)]
+pub struct Principal {
+    /// `None` for a visitor, and for a reader with the credentials of `api.read`.
+    pub token: Option<Token>,
+    /// Whether reads are open, or the request has the credentials of `api.read`.
+    is_reader: bool,
+    are_reads_open: bool,
+}
+
+impl Principal {
+    /// `has_read_credentials` is whether the client has presented those of `api.read`.
+    pub fn new(tokens: &Tokens, token: Option<Token>, has_read_credentials: bool) -> Self {
+        let are_reads_open = !tokens.settings.closes_reads(&tokens.items);
+        Self {
+            token,
+            is_reader: are_reads_open || has_read_credentials,
+            are_reads_open,
+        }
+    }
+
+    /// The same principal, on a node that does not know yet whether reads are open.
+    pub fn undecided(self) -> Self {
+        Self {
+            is_reader: self.is_reader && !self.are_reads_open,
+            ..self
+        }
+    }
+
+    /// Whether the principal has at least this role.
+    pub fn may(&self, role: Role) -> bool {
+        match &self.token {
+            Some(token) => token.role >= role,
+            None => role == Role::Read && self.is_reader,
+        }
+    }
+
+    /// Decides which private text the response may contain.
+    pub const fn audience(&self) -> Audience {
+        if self.token.is_some() || self.is_reader && !self.are_reads_open {
+            Audience::Authenticated
+        } else {
+            Audience::Visitor
+        }
+    }
+
+    /// Whether the token has been removed or changed, or open reads have been closed, since the request began.
+    pub async fn is_revoked(&self, handle: &NodeHandle) -> bool {
+        match &self.token {
+            Some(token) => !Tokens::of(handle).signers().any(|it| it == *token),
+            None if self.are_reads_open => !reads::wait(handle).await || handle.are_reads_closed(),
+            None => false,
+        }
+    }
+}
+
+/// The author to record for a write: the token's name, followed by the name that the client gave.
+///
+/// `api.token` is shared and has no name of its own, so its clients choose any author that does not
+/// begin with the name of another token or of a user.
+pub fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
+    let (name, given) = (&*token.name, given.trim());
+    let begins_with = |name: &str| given.split_whitespace().next() == Some(name);
+    let is_unnamed = tokens.unnamed().as_ref() == Some(token);
+    let is_user = tokens.settings.oidc.is_some() && given.starts_with(USER_PREFIX);
+    let is_free = is_unnamed && !is_user && !tokens.all().any(|other| begins_with(&other.name));
+    match given {
+        "" => name.to_owned(),
+        // A client that updates a silence sends the recorded author back.
+        _ if is_free || begins_with(name) => given.to_owned(),
+        _ => format!("{name} ({given})"),
+    }
+}
+
+/// Compares in constant time. The duration depends only on the length of `given`, which its sender
+/// knows.
+pub fn constant_time_eq(given: &[u8], token: &[u8]) -> bool {
+    let mut difference = usize::from(token.is_empty()) | (given.len() ^ token.len());
+    for (at, byte) in given.iter().enumerate() {
+        let expected = token.get(at % token.len().max(1)).copied().unwrap_or(0);
+        difference |= usize::from(std::hint::black_box(byte ^ expected));
+    }
+    difference == 0
+}
+
+/// An HMAC of `text` under `token`. Tags for different purposes are unrelated.
+pub fn sign(token: &Token, purpose: &str, text: &str) -> String {
+    let key = hmac::Key::new(hmac::HMAC_SHA256, token.secret.expose().as_bytes());
+    let message = format!("roundsman {purpose}\0{}\0{text}", token.name);
+    URL_SAFE_NO_PAD.encode(hmac::sign(&key, message.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_exact_token_matches() {
+        assert!(constant_time_eq(b"secret", b"secret"));
+        for wrong in [&b""[..], b"secre", b"secrets", b"secretsecret", b"Secret"] {
+            assert!(!constant_time_eq(wrong, b"secret"), "{wrong:?}");
+        }
+        assert!(!constant_time_eq(b"", b""));
+    }
+}

@@ -1,0 +1,145 @@
+//! Decides whether generated tokens are valid: only while no member's config has an API token. Links in the
+//! log, and the token `owner` as which they sign in, also end with any other credential.
+//!
+//! Each member declares in the replicated store what it has. The declaration outlasts the member's
+//! downtime, and ends when the member is forgotten. It also identifies the member's process, which shows that
+//! its release applies the settings of the Access page.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::handle::items::{ApiItems, StoredItem};
+use health::ApiItem;
+use serde_json::{Value, json};
+
+use super::named::{OWNER, revoke};
+use super::tokens;
+use crate::compat::{INCARNATIONS_MAX, SECTION, is_current};
+use crate::items::store;
+
+/// The key that marks a token `owner` of a release that has declarations.
+pub(super) const DECLARED: &str = "declared";
+
+/// `None` if another node has recorded that the member runs an older release.
+fn is_configured(declaration: &StoredItem) -> Option<bool> {
+    declaration.settings["configured"].as_bool()
+}
+
+/// Whether the member's config allows generated tokens. On 0.3.0, which lacks the key, no credential does.
+fn allows_generated(declaration: &StoredItem) -> bool {
+    let declared = declaration.settings["allows_generated"].as_bool();
+    declared.unwrap_or_else(|| is_configured(declaration) != Some(true))
+}
+
+/// Whether the declaration of another member meets `condition`.
+fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(&StoredItem) -> bool) -> bool {
+    let mut others = (items.section(SECTION)).filter(|(name, _)| **name != handle.identity.name);
+    handle.view.load().cluster_view().is_some() && others.any(|(_, it)| condition(it))
+}
+
+/// Whether the config of this node or of another member is known to have a credential.
+pub(super) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
+    handle.settings.load().has_credentials()
+        || is_declared(handle, items, |it| is_configured(it) == Some(true))
+}
+
+/// A member that runs an older release, and so may have credentials without declaring them.
+fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
+    let view = handle.view.load();
+    let cluster = view.cluster_view()?;
+    let member = cluster.members.iter().find(|it| {
+        let is_starting = it.state == "alive" && it.is_draining;
+        it.name != cluster.me && !is_starting && items.get(SECTION, &it.name).is_none()
+    });
+    member.map(|it| Arc::clone(&it.name))
+}
+
+/// Whether an older release has created `owner`. Its users must not lose it during their upgrade.
+fn is_inherited(items: &ApiItems) -> bool {
+    let owner = items.get(tokens::SECTION, OWNER);
+    owner.is_some_and(|it| it.settings[DECLARED] != true)
+}
+
+/// Why this node refuses its generated token, or `None` if it accepts it.
+pub(super) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'static str> {
+    if !handle.settings.load().allows_generated_token() {
+        return Some("an API token in the config disables the generated token");
+    }
+    if is_declared(handle, items, |it| !allows_generated(it)) {
+        return Some("the config of another member disables the generated token");
+    }
+    let has_older = undeclared(handle, items).is_some()
+        || is_declared(handle, items, |it| is_configured(it).is_none());
+    (has_older && !is_inherited(items))
+        .then_some("a member with a release before 0.3.0 disables the generated token")
+}
+
+/// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
+pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
+    let (view, items) = (handle.view.load(), handle.items.load());
+    let are_declared = view.cluster_view().is_none_or(|cluster| {
+        let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
+        others.all(|it| items.get(SECTION, &it.name).is_some())
+    });
+    are_declared && !are_configured(handle, &items) && why_disabled(handle, &items).is_none()
+}
+
+/// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
+/// it. The next call repeats a write that fails.
+pub(super) async fn reconcile(handle: &NodeHandle) {
+    let (items, name) = (handle.items.load_full(), &*handle.identity.name);
+    let settings = handle.settings.load_full();
+    let configured = settings.has_credentials();
+    let allows = settings.allows_generated_token();
+    let declared = items.get(SECTION, name);
+    let is_accurate = declared
+        .is_some_and(|it| is_configured(it) == Some(configured) && allows_generated(it) == allows);
+    let me = (handle.view.load().members().iter())
+        .find(|it| *it.name == *name)
+        .cloned();
+    if let Some(me) = me
+        && (!is_accurate || !is_current(&items, &me, INCARNATIONS_MAX / 2))
+    {
+        let declaration = json!({
+            "configured": configured,
+            "allows_generated": allows,
+            "incarnation": me.incarnation,
+        });
+        declare(handle, &items, name, &declaration).await;
+    }
+    if !handle.is_ready() {
+        return;
+    }
+    if are_configured(handle, &items) {
+        if items.get(tokens::SECTION, OWNER).is_some() {
+            drop(revoke(handle, OWNER, name).await);
+        }
+    } else if let Some(older) = undeclared(handle, &items).filter(|_| !is_inherited(&items)) {
+        // A restarted node does not remember a member that has stopped.
+        declare(handle, &items, &older, &json!({ "configured": null })).await;
+    }
+}
+
+async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, declaration: &Value) {
+    if let Some(former) = surplus(handle, items) {
+        withdraw(handle, &former).await;
+    }
+    let by = &*handle.identity.name;
+    drop(store(handle, SECTION, node, Some((declaration, by))).await);
+}
+
+/// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.
+fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
+    let view = handle.view.load();
+    let members = &view.cluster_view()?.members;
+    let former =
+        (items.section(SECTION)).filter(|(name, _)| members.iter().all(|it| it.name != **name));
+    let (name, _) = former.min_by_key(|(_, it)| (is_configured(it) != Some(false), it.at))?;
+    (items.section(SECTION).count() >= ApiItem::COUNT_MAX / 2).then(|| Arc::clone(name))
+}
+
+/// Deletes the declaration of a former member. Returns whether it had one.
+pub async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
+    let exists = handle.items.load().get(SECTION, node).is_some();
+    exists && store(handle, SECTION, node, None).await.is_ok()
+}

@@ -1,0 +1,134 @@
+//! Lists, creates and revokes tokens.
+
+use agent::handle::NodeHandle;
+use config::{Role, Token};
+use config_reader::Secret;
+use health::Answer;
+use tokio::sync::Mutex;
+
+use super::credentials::{DECLARED, allow_owner};
+use super::tokens::{SECTION, Tokens, decode, encode};
+use crate::change_log;
+use crate::compat::reject_older_members;
+use crate::error::{Error, ErrorKind};
+use crate::format::time;
+use crate::items::store;
+use crate::random::fresh_secret;
+use crate::state::Service;
+
+/// The replicated admin token that signs in on behalf of the generated one, which only one node knows.
+pub const OWNER: &str = "owner";
+
+/// This node's own tokens, followed by those from the API.
+pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
+    let tokens = Tokens::of(handle);
+    let describe = |token: &Token, source: &str| api::Token {
+        name: token.name.to_string(),
+        role: token.role.name().into(),
+        source: source.into(),
+        ..api::Token::default()
+    };
+    let local = tokens.local().chain(tokens.reader());
+    let local = local.map(|token| match tokens.is_generated(&token) {
+        true => describe(&token, "generated"),
+        false => describe(&token, "file"),
+    });
+    // A shadowed token is listed, because other nodes may accept it.
+    let stored = tokens.items.section(SECTION).filter_map(|(name, item)| {
+        Some(api::Token {
+            shadowed: tokens.is_in_file(name),
+            created_at: Some(time(item.at)),
+            created_by: Some(item.by.to_string()),
+            ..describe(&decode(name, item)?, "api")
+        })
+    });
+    local.chain(stored).collect()
+}
+
+/// Validates and stores a token, and returns its value.
+pub async fn create(service: &Service, name: &str, role: &str, by: &str) -> Result<Secret, Error> {
+    let invalid = |message| Error::refused(vec![message]);
+    Token::check_name(name).map_err(invalid)?;
+    let role = Role::parse(role)
+        .ok_or_else(|| invalid("invalid role; expected read, operate or admin".to_owned()))?;
+    let (handle, _lock) = (&*service.handle, service.editing.lock().await);
+    let tokens = Tokens::of(handle);
+    if [OWNER, Token::DEFAULT_NAME].contains(&name) {
+        let detail = format!("the name '{name}' is reserved; choose another name");
+        return Err(Error::conflict(detail));
+    }
+    let is_stored = tokens.items.get(SECTION, name).is_some();
+    if is_stored || tokens.signers().any(|it| *it.name == *name) {
+        let detail = format!("a token named '{name}' already exists; choose another name");
+        return Err(Error::conflict(detail));
+    }
+    if tokens.items.section(SECTION).count() >= Token::COUNT_MAX {
+        let limit = Token::COUNT_MAX;
+        let detail = format!("too many tokens (limit: {limit}); revoke one first");
+        return Err(Error::new(ErrorKind::Full, detail));
+    }
+    reject_older_members(handle, "token")?;
+    insert(handle, name, role, by).await
+}
+
+async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result<Secret, Error> {
+    let value = fresh_secret();
+    let mut settings = encode(role, &value);
+    if name == OWNER {
+        settings[DECLARED] = true.into();
+    }
+    store(handle, SECTION, name, Some((&settings, by))).await?;
+    let role = role.name();
+    tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
+    let created = [None, Some(serde_json::json!({ "role": role }))];
+    change_log::event(handle, (SECTION, name, None), created, by).await;
+    Ok(value)
+}
+
+/// The token [`OWNER`], if it exists.
+pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
+    decode(&OWNER.into(), handle.items.load().get(SECTION, OWNER)?)
+}
+
+/// The token with which a browser signs in for `token`. That is `token` itself, except that
+/// [`OWNER`] replaces the generated one where possible, so that the session outlives this node.
+pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
+    static CREATING: Mutex<()> = Mutex::const_new(());
+    let tokens = Tokens::of(handle);
+    if !tokens.is_generated(&token) || !tokens.has_owner {
+        return token;
+    }
+    let _lock = CREATING.lock().await;
+    // A node that has not synced would overwrite the cluster's token, and so end its sessions.
+    let may_create = handle.is_ready() && reject_older_members(handle, "token").is_ok();
+    if may_create && allow_owner(handle) && owner(handle).is_none() {
+        // Nobody learns the value. After a failure, the generated token is still a way in.
+        drop(insert(handle, OWNER, Role::Admin, &token.name).await);
+    }
+    owner(handle).unwrap_or(token)
+}
+
+/// Deletes a token that was created through the API, also if a config file overrides it.
+pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+    if store(handle, SECTION, name, None).await? != Answer::NotFound {
+        tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
+        let revoked = [Some(serde_json::Value::Null), None];
+        change_log::event(handle, (SECTION, name, None), revoked, by).await;
+        return Ok(());
+    }
+    let local = list(handle).into_iter().find(|it| it.name == name);
+    let detail = match local.ok_or_else(|| not_found(name))?.source.as_str() {
+        "generated" => {
+            "the data directory; delete the file 'token' there, restart the node and revoke 'owner'"
+        }
+        _ => "the config file; remove it there and reload",
+    };
+    Err(Error::conflict(format!(
+        "the token '{name}' is defined in {detail}"
+    )))
+}
+
+/// The error for a token that does not exist.
+pub fn not_found(name: &str) -> Error {
+    Error::not_found(format!("there is no token '{name}'"))
+}

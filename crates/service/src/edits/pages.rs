@@ -1,0 +1,136 @@
+//! The rules for a status page from the API that depend on the node's other settings.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use config::shared::Resolved;
+use config::status_page::{StatusPage, check_sink};
+use health::redact::HIDDEN;
+use serde_json::{Value, json};
+
+use crate::compat::ignoring_settings;
+use crate::error::Error;
+use crate::items::{NAMED_PAGES, SINKS, store};
+use crate::published::{Place, listing};
+
+/// Replaces `***` with the stored password, so that a client can send back what it has read.
+pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), settings: &mut Value) {
+    let items = handle.items.load();
+    let stored = items.get(section, name);
+    if let Some(password) = stored.and_then(|it| it.settings.get("password"))
+        && settings["password"] == HIDDEN
+    {
+        settings["password"] = password.clone();
+    }
+}
+
+/// Refuses a page that would take the address of another page or of the web UI, or that a member cannot serve.
+pub(super) fn admit(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error> {
+    reject_older_members(handle, page)?;
+    if let Some(error) = check_sinks(handle, page).into_iter().find_map(Result::err) {
+        return Err(Error::refused(vec![error]));
+    }
+    // Unlike the pages in effect, the items already include a write that has just completed.
+    let items = NAMED_PAGES.list(handle).into_iter();
+    let mut others = items.map(|it| StatusPage::unavailable(&it.name, &it.settings.into()));
+    let (url, default) = (handle.url(), handle.status_page.load());
+    let error = match page.name {
+        None => others
+            .find_map(|it| it.displacement(None, page))
+            .or_else(|| page.displacement(url.as_deref(), page)),
+        Some(_) => others
+            .filter(|it| it.name != page.name)
+            .find_map(|it| page.collision(&it))
+            .or_else(|| page.displacement(url.as_deref(), &default)),
+    };
+    error.map_or(Ok(()), |error| Err(Error::refused(vec![error])))
+}
+
+/// The warning or error of each sink that `page` notifies.
+pub fn check_sinks(handle: &NodeHandle, page: &StatusPage) -> Vec<Result<Option<String>, String>> {
+    let check = |name: &Arc<str>| {
+        let settings = SINKS.get(handle, name).map(|it| Value::from(it.settings));
+        check_sink(name, settings.ok().as_ref())
+    };
+    page.notify.iter().map(check).collect()
+}
+
+/// An older release would serve the default page without its password, and a named page not at all.
+fn reject_older_members(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error> {
+    let view = handle.view.load();
+    let older = ignoring_settings(handle, &view).next();
+    match older.filter(|_| page.has_newer_settings()) {
+        Some(member) => Err(Error::conflict(format!(
+            "node '{}' is still starting, or runs a release that does not know all settings of this page; \
+             upgrade all nodes and try again",
+            member.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The page that would hide the web UI at the address `url`.
+pub(super) fn displaced_by(handle: &NodeHandle, url: &str) -> Option<String> {
+    let (items, default) = (NAMED_PAGES.list(handle).into_iter(), StatusPage::default());
+    let named = items.map(|it| Arc::new(StatusPage::unavailable(&it.name, &it.settings.into())));
+    let mut pages = named.chain([handle.status_page.load_full()]);
+    let found = pages.find(|it| it.displacement(Some(url), &default).is_some());
+    found.map(|it| it.id().to_owned())
+}
+
+/// Puts restored targets back on their pages, and returns a warning for each page where that failed. The caller
+/// must hold [`super::Service::editing`].
+pub(super) async fn restore_places(
+    handle: &NodeHandle,
+    places: &[&Place],
+    by: &str,
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for key @ (section, name) in
+        BTreeSet::from_iter(places.iter().map(|it| (&it.section, &it.page)))
+    {
+        let item = handle.items.load().get(section, name).cloned();
+        let Some((item, Some(Ok(Resolved::Page(page))))) =
+            item.as_ref().map(|it| (it, &it.resolved))
+        else {
+            warnings.push(format!("the status page '{name}' no longer exists"));
+            continue;
+        };
+        let (mut page, mut settings) = (StatusPage::clone(page), item.settings.clone());
+        let own = places.iter().filter(|it| (&it.section, &it.page) == key);
+        page.targets
+            .extend(own.map(|it| (it.target.as_str().into(), it.name.as_deref().map(Arc::from))));
+        settings["targets"] = page.to_json()["targets"].take();
+        let parsed = config::items::parse(section, name, config::items::node_of(&settings));
+        let error = match parsed {
+            Ok(_) => store(handle, section, name, Some((&settings, by)))
+                .await
+                .err()
+                .map(|it| it.detail().to_owned()),
+            Err(errors) => errors.into_iter().next().map(|it| it.message),
+        };
+        warnings
+            .extend(error.map(|why| format!("the status page '{name}' was not updated: {why}")));
+    }
+    warnings
+}
+
+/// Drops the entries of a deleted target. They would otherwise publish a later target of that name. If there
+/// is an entry, the caller must hold [`super::Service::editing`].
+pub(super) async fn drop_entries(handle: &NodeHandle, target: &str, by: &str) -> Result<(), Error> {
+    for mut it in listing(handle, target).unwrap_or_default() {
+        let mut page = Arc::unwrap_or_clone(it.page);
+        page.targets.remove(target);
+        it.settings["targets"] = page.to_json().get("targets").cloned().unwrap_or(json!([]));
+        store(handle, it.section, &it.name, Some((&it.settings, by))).await?;
+        tracing::info!(
+            target: "roundsman_agent::web::api::published", event = "item_defined",
+            section = it.section,
+            name = &*it.name,
+            by,
+            "status page updated for a deleted target"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,114 @@
+//! The settings of the Access page: who may read, and the public address.
+//!
+//! They are one replicated item with the keys `read` and `url`. `agent::handle::access` combines it with
+//! the config file.
+
+use agent::handle::NodeHandle;
+use agent::handle::access::NAME;
+use config::public_paths::base_url;
+use serde_json::{Map, Value};
+use url::{Host, Url};
+
+use super::pages;
+use crate::compat::ignoring_settings;
+use crate::error::Error;
+use crate::items::SETTINGS;
+
+/// The key that says who may read.
+pub const READ: &str = "read";
+/// The key of the public address.
+pub const URL: &str = "url";
+const URL_MAX: usize = 1_000;
+
+/// The keys that were set through the API.
+pub fn stored(handle: &NodeHandle) -> Map<String, Value> {
+    let items = handle.items.load();
+    let item = items.get(SETTINGS.key, NAME);
+    (item.and_then(|it| it.settings.as_object().cloned())).unwrap_or_default()
+}
+
+/// Whether this node's config file sets `key`.
+pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
+    let file = handle.settings.load();
+    key == READ && file.sets_read() || key == URL && file.url.is_some()
+}
+
+/// Validates new settings. Returns them without the keys that have their default.
+pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
+    let (before, mut after) = (stored(handle), Map::new());
+    let invalid = |message| Error::refused(vec![message]);
+    for (key, value) in settings.as_object().into_iter().flatten() {
+        let value = match (key.as_str(), value.as_str()) {
+            (READ | URL, _) if value.is_null() => continue,
+            (READ, Some("open")) => continue,
+            (READ, Some("tokens")) => value.clone(),
+            (READ, _) => return Err(invalid("'read' must be 'open' or 'tokens'".to_owned())),
+            (URL, text) => (address(handle, text.unwrap_or_default()).map_err(invalid)?).into(),
+            _ => {
+                return Err(invalid(format!(
+                    "unknown key '{key}'; valid keys: read, url"
+                )));
+            }
+        };
+        after.insert(key.clone(), value);
+    }
+    for key in [READ, URL] {
+        // Other nodes may still use a stored value, so it can be kept.
+        let is_changed = after.get(key) != before.get(key) && after.contains_key(key);
+        let is_opened = key == READ && settings[READ] == "open" && handle.are_reads_closed();
+        if (is_changed || is_opened) && is_in_file(handle, key) {
+            return Err(Error::conflict(format!(
+                "'api.{key}' is set in the config file, which overrides the API; change it there and reload"
+            )));
+        }
+    }
+    let is_new = |(key, value): (&String, &Value)| before.get(key) != Some(value);
+    let view = handle.view.load();
+    match ignoring_settings(handle, &view).next() {
+        Some(member) if after.iter().any(is_new) => Err(Error::conflict(format!(
+            "node '{}' is still starting, or runs a release that would ignore this setting; upgrade \
+             all nodes, or forget that one if it is gone, and try again",
+            member.name
+        ))),
+        _ => Ok(after.into()),
+    }
+}
+
+/// The normalized form of a public address. It is stricter than `api.url`, because a mistake reaches every node.
+pub fn address(handle: &NodeHandle, text: &str) -> Result<String, String> {
+    let is_plain = |url: &Url| {
+        let is_safe = |b: u8| b.is_ascii_alphanumeric() || b"/-._~%".contains(&b);
+        matches!(url.scheme(), "http" | "https")
+            && (url.query(), url.fragment(), url.password()) == (None, None, None)
+            && url.username().is_empty()
+            && url.path().bytes().all(is_safe)
+            && !url.path().contains("//")
+    };
+    let url = Url::parse(text).ok().filter(is_plain);
+    let url = url.filter(|it| it.as_str().len() <= URL_MAX && !text.contains("${"));
+    let url = url.ok_or(
+        "the public address must be an http:// or https:// URL with only a host and a simple path, \
+         such as https://checks.example.org",
+    )?;
+    let is_wildcard = match url.host() {
+        Some(Host::Ipv4(ip)) => ip.is_unspecified(),
+        Some(Host::Ipv6(ip)) => ip.is_unspecified(),
+        Some(Host::Domain(_)) | None => false,
+    };
+    if is_wildcard {
+        return Err("a wildcard address leads nowhere; use a host name".to_owned());
+    }
+    let url = url.as_str().trim_end_matches('/');
+    if base_url(url) != url {
+        return Err(format!(
+            "that path belongs to the status page; enter the address of the web UI, such as {}",
+            base_url(url)
+        ));
+    }
+    match pages::displaced_by(handle, url) {
+        Some(page) => Err(format!(
+            "the status page '{page}' has that host or path; change one"
+        )),
+        None => Ok(url.to_owned()),
+    }
+}

@@ -1,0 +1,151 @@
+//! Creates, replaces and deletes targets. A write is confirmed only once it is on disk.
+
+use std::sync::Arc;
+
+use agent::handle::{NodeHandle, found_by};
+use base::Version;
+use discovery::config::FOUND_BY;
+use health::{Answer, Definition, Row, Source, View};
+use serde_json::Value;
+
+use super::{pages, pauses, titles};
+use crate::change_log::{self, TargetVersion};
+use crate::error::{Error, ErrorKind};
+
+/// Reads the definition of the target `name` from `body`, whose JSON value is `keys`.
+pub fn parse(view: &View, name: &str, body: &str, keys: &Value) -> Result<Definition, Error> {
+    let current = view.title_of(name);
+    // Like the path, the body may refer to the target by its title.
+    let called = if keys["name"] == current {
+        current
+    } else {
+        name
+    };
+    // API clients must not read the node's environment, so no variable is defined.
+    let parsed = probes::target::parse_target(called, body, &|_| None)
+        .map_err(|errors| Error::invalid_definition(&errors))?;
+    // A client that knows no titles must not undo a rename.
+    let title = keys
+        .get("title")
+        .map_or(current, |_| parsed.title())
+        .to_owned();
+    let name = name.into();
+    Ok(Definition { name, ..parsed }.with_title(&title))
+}
+
+/// The result of defining a target.
+#[derive(Clone, Copy, Debug)]
+pub struct Defined {
+    /// Whether no target had this name.
+    pub is_new: bool,
+    /// The version of the write.
+    pub version: Version,
+}
+
+/// Creates or replaces a target. Completes once the view shows it.
+pub async fn define(
+    handle: &NodeHandle,
+    mut definition: Definition,
+    by: &str,
+) -> Result<Defined, Error> {
+    let name = &*Arc::clone(&definition.name);
+    reject_reserved_label(&definition)?;
+    reject_discovered(handle, name)?;
+    titles::admit(&handle.view.load(), &definition)?;
+    titles::resolve_dependencies(&handle.view.load(), &mut definition);
+    let old = handle.view.load().get(name).map(Row::definition);
+    let answer = handle
+        .put(definition.clone())
+        .await?
+        .map_err(Error::refused)?;
+    let is_new = matches!(answer, Answer::Created(_));
+    let version = match answer {
+        Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) => version,
+        Answer::NotFound => return Err(Error::no_target(name)),
+        Answer::FromFile => return Err(from_file(name)),
+        Answer::Full => return Err(full()),
+        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+            unreachable!("not a response to a put")
+        }
+    };
+    tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
+    let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
+    change_log::target(handle, old, Some(&definition), by).await;
+    Ok(Defined { is_new, version })
+}
+
+/// Rejects the label that marks discovered targets.
+pub fn reject_reserved_label(definition: &Definition) -> Result<(), Error> {
+    match found_by(definition) {
+        None => Ok(()),
+        Some(_) => Err(Error::malformed(format!(
+            "the label '{FOUND_BY}' is reserved for discovered targets; remove it"
+        ))),
+    }
+}
+
+/// Rejects a change to a discovered target, which the next discovery run would undo.
+pub fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Error> {
+    let definition = handle.view.load().get(name).map(Row::definition);
+    match definition.as_deref().and_then(found_by) {
+        None => Ok(()),
+        Some(list) => Err(Error::conflict(format!(
+            "'{name}' was found by the discovery source '{list}'; change it there"
+        ))),
+    }
+}
+
+/// Deletes a target that was created through the API, with its pause and its entry on the status page.
+pub async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<Version, Error> {
+    reject_discovered(handle, name)?;
+    // The view does not have the API's definition of a target that the file overrides.
+    let view = handle.view.load_full();
+    let row = view.get(name).filter(|it| it.source == Source::Api);
+    let old = row.map(Row::definition);
+    let old = old
+        .as_deref()
+        .map(|it| (it, TargetVersion::before_deletion(handle, it)));
+    match handle.delete(name).await? {
+        Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
+            tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+            match old {
+                Some(_) => change_log::target(handle, old, None, by).await,
+                None => {
+                    change_log::event(
+                        handle,
+                        (change_log::TARGETS, name, None),
+                        [Some(Value::Null), None],
+                        by,
+                    )
+                    .await
+                }
+            }
+            pauses::forget(handle, name).await;
+            if handle.view.load().get(name).is_none() {
+                pages::drop_entries(handle, name, by).await?;
+            }
+            Ok(version)
+        }
+        Answer::NotFound => Err(Error::no_target(name)),
+        Answer::FromFile => Err(from_file(name)),
+        Answer::Full => Err(full()),
+        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+            unreachable!("not a response to a delete")
+        }
+    }
+}
+
+/// The error for a change to a target of the config file.
+pub fn from_file(name: &str) -> Error {
+    Error::conflict(format!(
+        "'{name}' is defined in the config file, which overrides the API; change it \
+                 there and reload"
+    ))
+}
+
+fn full() -> Error {
+    Error::new(
+        ErrorKind::Full,
+        "the node has reached its target limit; remove some targets first",
+    )
+}

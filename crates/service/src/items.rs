@@ -1,0 +1,206 @@
+//! The replicated items: sinks, maintenance windows, status pages and settings.
+//!
+//! An item comes from a config file or from the API. As with targets, the file wins.
+
+pub mod submission;
+
+use std::sync::Arc;
+
+use agent::handle::{NodeHandle, NodeRequest};
+use config::items::{settings_of, without_secrets};
+use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use health::section::MAINTENANCE;
+use health::{Answer, ApiItem, Audience, ItemId, Private};
+use serde_json::Value;
+
+use crate::error::{Error, ErrorKind};
+use crate::format::time;
+
+/// The destinations of notifications.
+pub const SINKS: Section = Section {
+    key: ALERTS,
+    noun: "sink",
+    limit: 100,
+};
+/// The maintenance windows.
+pub const WINDOWS: Section = Section {
+    key: MAINTENANCE,
+    noun: "maintenance window",
+    limit: 500,
+};
+/// The default status page, whose name is [`PAGE`].
+pub const PAGES: Section = Section {
+    key: STATUS_PAGE,
+    noun: "status page",
+    limit: 1,
+};
+/// The other status pages.
+pub const NAMED_PAGES: Section = Section {
+    key: STATUS_PAGES,
+    noun: "status page",
+    limit: config::status_page::PAGES_MAX,
+};
+/// Its only item is `access`.
+pub const SETTINGS: Section = Section {
+    key: agent::handle::access::SECTION,
+    noun: "setting",
+    limit: 1,
+};
+/// The name of the only item of [`PAGES`].
+pub const PAGE: &str = "page";
+
+/// A section of the config file whose items the API can create too.
+#[derive(Clone, Copy, Debug)]
+pub struct Section {
+    /// The section's key in the config file.
+    pub key: &'static str,
+    /// What messages call one item.
+    pub noun: &'static str,
+    /// The most items from the API.
+    pub limit: usize,
+}
+
+impl Section {
+    /// The section with this key.
+    pub fn named(key: &str) -> Option<Self> {
+        [SINKS, WINDOWS, PAGES, NAMED_PAGES, SETTINGS]
+            .into_iter()
+            .find(|it| it.key == key)
+    }
+
+    /// The items in effect, by name, without their secrets and the text of their errors.
+    pub fn list(self, handle: &NodeHandle) -> Vec<api::Item> {
+        self.list_for(handle, Audience::Visitor)
+    }
+
+    /// Like [`Self::list`], with the errors that `audience` may read.
+    pub fn list_for(self, handle: &NodeHandle, audience: Audience) -> Vec<api::Item> {
+        let show = |error: Private| error.show_error(audience).to_owned();
+        let object = |value| match value {
+            Value::Object(fields) => fields,
+            _ => serde_json::Map::new(),
+        };
+        let (running, stored) = (handle.applied.running.load(), handle.items.load());
+        let in_files = running
+            .sections
+            .get(self.key)
+            .into_iter()
+            .flat_map(|it| &it.items);
+        let in_files = in_files.map(|item| api::Item {
+            name: item.name.to_string(),
+            source: "file".into(),
+            settings: object(settings_of(self.key, item)),
+            error: handle
+                .applied
+                .get(self.key, &item.name)
+                .and_then(|it| it.error.map(show)),
+            ..api::Item::default()
+        });
+        let in_api = stored.section(self.key).map(|(name, item)| api::Item {
+            name: name.to_string(),
+            source: "api".into(),
+            settings: object(without_secrets(self.key, &item.settings)),
+            updated_at: Some(time(item.at)),
+            updated_by: Some(item.by.to_string()),
+            error: item
+                .resolved
+                .as_ref()
+                .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
+        });
+        let mut all = Vec::from_iter(in_files.chain(in_api));
+        // The sort is stable, so the file's item stays.
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.dedup_by(|a, b| a.name == b.name);
+        for item in all.iter_mut().filter(|_| self.key == STATUS_PAGES) {
+            item.error =
+                (item.error.take()).or_else(|| Some(show(collision(handle, &item.name)?.into())));
+        }
+        all
+    }
+
+    /// The item in effect, without its secrets and the text of its error.
+    pub fn get(self, handle: &NodeHandle, name: &str) -> Result<api::Item, Error> {
+        self.get_for(handle, name, Audience::Visitor)
+    }
+
+    /// Like [`Self::get`], with the error if `audience` may read it.
+    pub fn get_for(
+        self,
+        handle: &NodeHandle,
+        name: &str,
+        audience: Audience,
+    ) -> Result<api::Item, Error> {
+        let mut items = self.list_for(handle, audience).into_iter();
+        let found = items.find(|item| item.name == name);
+        found.ok_or_else(|| self.not_found(name))
+    }
+}
+
+impl Section {
+    /// The error for an item that does not exist.
+    pub fn not_found(self, name: &str) -> Error {
+        Error::not_found(format!("there is no {} '{name}'", self.noun))
+    }
+
+    /// Fails if the config file defines the item, because a change would have no effect.
+    pub fn reject_from_file(self, handle: &NodeHandle, name: &str) -> Result<(), Error> {
+        match self.get(handle, name) {
+            Ok(item) if item.source == "file" => Err(Error::conflict(format!(
+                "this {} is defined in the config file, which overrides the API; change '{}' there and reload",
+                self.noun, self.key
+            ))),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Writes the settings of an item of any section with their author, or deletes the item. Completes once
+/// another node has stored the change too, and `handle.items` shows it.
+pub(crate) async fn store(
+    handle: &NodeHandle,
+    section: &str,
+    name: &str,
+    item: Option<(&Value, &str)>,
+) -> Result<Answer, Error> {
+    let item = item.map(|(settings, by)| ApiItem {
+        content: agent::handle::items::StoredItem::encode(section, settings).into(),
+        by: by.into(),
+        at: handle.clock.wall(),
+    });
+    if item
+        .as_ref()
+        .is_some_and(|it| it.content.len() > ApiItem::CONTENT_MAX)
+    {
+        let detail = format!(
+            "the settings are too large (limit: {} KiB)",
+            ApiItem::CONTENT_MAX >> 10
+        );
+        return Err(Error::new(ErrorKind::TooLarge, detail));
+    }
+    let id = ItemId {
+        section: section.into(),
+        name: name.into(),
+    };
+    match handle
+        .call(|reply| NodeRequest::Item(id, item.map(Arc::new), reply))
+        .await?
+    {
+        Answer::Full => Err(Error::new(
+            ErrorKind::Full,
+            format!(
+                "'{section}' has too many items (limit: {}); delete one first",
+                ApiItem::COUNT_MAX
+            ),
+        )),
+        answer => Ok(answer),
+    }
+}
+
+/// Why a page is not served at one of its addresses. Concurrent writes and reloads can cause this.
+fn collision(handle: &NodeHandle, name: &str) -> Option<String> {
+    let pages = handle.named_pages.load();
+    let at = pages.iter().position(|it| it.id() == name)?;
+    let default = handle.status_page.load_full();
+    let mut earlier = pages[..at].iter().chain([&default]);
+    earlier.find_map(|it| pages[at].collision(it))
+}

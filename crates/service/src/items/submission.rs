@@ -1,0 +1,146 @@
+//! What lets a duplicate of a form do no harm on another node or after a restart: a replicated record
+//! of the submissions that took effect, and IDs that are derived from the submission.
+
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use base::Duration;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::digest::{Context, SHA256};
+use serde_json::json;
+
+use super::store;
+use crate::random::{random, uuid};
+
+/// The section of the replicated items that has the records.
+const SECTION: &str = "submitted_forms";
+const RECORDS_MAX: usize = 200;
+const RECORD_AGE_MAX_MS: i64 = 24 * 3_600_000;
+/// How long a response waits for its record. The write continues afterwards.
+const RECORD_WAIT: Duration = Duration::from_millis(500);
+/// How long a duplicate waits for another node, which may have died.
+const CLAIM_WAIT: Duration = Duration::from_secs(5);
+const CLAIM_POLL: Duration = Duration::from_millis(20);
+
+tokio::task_local! {
+    static CURRENT: Option<Submission>;
+}
+
+/// The hash of a submitted form. It includes the form's random ID, so it reveals nothing about the input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Submission([u8; 16]);
+
+/// A hash that also depends on where each part ends.
+pub fn digest(parts: &[&[u8]]) -> [u8; 16] {
+    let mut context = Context::new(&SHA256);
+    for part in parts {
+        context.update(&(part.len() as u64).to_be_bytes());
+        context.update(part);
+    }
+    let hash = context.finish();
+    *hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+impl Submission {
+    /// Identifies the form that `author` has posted to `path`.
+    pub fn of(author: &str, path: &str, body: &[u8]) -> Self {
+        Self(digest(&[author.as_bytes(), path.as_bytes(), body]))
+    }
+
+    /// Runs the handler of this submission.
+    pub fn scope<F: Future>(self, handler: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(Some(self), handler)
+    }
+
+    fn derive(self, purpose: &str) -> [u8; 16] {
+        digest(&[&self.0, purpose.as_bytes()])
+    }
+
+    fn name(self) -> String {
+        URL_SAFE_NO_PAD.encode(self.derive("record"))
+    }
+
+    fn claim_name(self) -> String {
+        URL_SAFE_NO_PAD.encode(self.derive("claim"))
+    }
+
+    /// Tells the other nodes that this one is handling the submission. They receive its effect long before its
+    /// record, so this write must be started before the handler's.
+    pub async fn claim(self, handle: &NodeHandle, by: &str) {
+        let (name, empty) = (self.claim_name(), json!({}));
+        let write = store(handle, SECTION, &name, Some((&empty, by)));
+        drop(tokio::time::timeout(RECORD_WAIT, write).await);
+    }
+
+    /// Ends the claim. One that remains is deleted like a record.
+    pub fn release(self, handle: &Arc<NodeHandle>) {
+        let handle = Arc::clone(handle);
+        tokio::spawn(async move { drop(store(&handle, SECTION, &self.claim_name(), None).await) });
+    }
+
+    /// If this submission has taken effect, the path that it led to. That is empty if it led to none. Waits while
+    /// the submission is claimed.
+    pub async fn recorded(self, handle: &NodeHandle) -> Option<String> {
+        let (claim, record) = (self.claim_name(), self.name());
+        let has = |name: &str| handle.items.load().get(SECTION, name).is_some();
+        let outcome = async {
+            while has(&claim) && !has(&record) {
+                tokio::time::sleep(CLAIM_POLL).await;
+            }
+        };
+        let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
+        let items = handle.items.load();
+        let next = items.get(SECTION, &record)?.settings["next"].as_str();
+        next.map(str::to_owned)
+    }
+
+    /// Records that this submission has taken effect. A failure only weakens the protection.
+    pub async fn record(self, handle: &Arc<NodeHandle>, next: &str, by: &str) {
+        delete_oldest(handle);
+        let (handle, by) = (Arc::clone(handle), by.to_owned());
+        let record = json!({ "next": next });
+        let write = tokio::spawn(async move {
+            drop(store(&handle, SECTION, &self.name(), Some((&record, &by))).await);
+        });
+        drop(tokio::time::timeout(RECORD_WAIT, write).await);
+    }
+}
+
+/// Makes room for a record. The next submission repeats the deletions that fail.
+fn delete_oldest(handle: &Arc<NodeHandle>) {
+    let (items, now) = (handle.items.load_full(), handle.clock.wall());
+    let mut all = Vec::from_iter(items.section(SECTION));
+    all.sort_by_key(|(_, item)| item.at);
+    let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - RECORD_AGE_MAX_MS);
+    let excess = all.len().saturating_sub(RECORDS_MAX - 1);
+    // A few at a time, so that they cannot fill the driver's queue.
+    for (name, _) in all.into_iter().take(expired.max(excess).min(8)) {
+        let (handle, name) = (Arc::clone(handle), Arc::clone(name));
+        tokio::spawn(async move { drop(store(&handle, SECTION, &name, None).await) });
+    }
+}
+
+fn current() -> Option<Submission> {
+    CURRENT.try_with(|it| *it).ok().flatten()
+}
+
+/// Unpredictable bytes. While a form is handled, each of its duplicates gets the same for one `purpose`.
+pub fn unique(purpose: &str) -> [u8; 16] {
+    current().map_or_else(random, |it| it.derive(purpose))
+}
+
+/// Whether a form is being handled, so that an ID from [`unique`] may be in use already.
+pub(crate) fn is_active() -> bool {
+    current().is_some()
+}
+
+/// Lets a task that a handler spawns belong to the same submission.
+pub fn inherit<F: Future>(task: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(current(), task)
+}
+
+/// Like [`fresh_id`], but the same for the duplicates of a form.
+pub(crate) fn derived_id(purpose: &str) -> Arc<str> {
+    uuid(unique(purpose))
+}

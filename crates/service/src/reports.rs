@@ -1,0 +1,199 @@
+//! Uptime, downtime and incidents for a month or a range of dates.
+//!
+//! Start reading at [`generate`]. The figures come from the ledger, and `draft.rs` adds them up.
+//! `compat.rs` supplies the time from before the ledger.
+
+pub mod compat;
+mod draft;
+pub mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use api::Report;
+use base::{Duration, Wall};
+use config_reader::text::thousands;
+use health::history::ledger::{Caveat, Caveats, Profile, Record, Span, Status, Timelines};
+use health::journal::{Incident, IncidentKind, Selection};
+use health::{Row, View};
+
+use crate::error::{Error, ErrorKind};
+use crate::parameters::Parameters;
+use crate::state::Service;
+use compat::Conversion;
+use draft::Draft;
+use request::{DefaultMonth, Request};
+
+const ROWS_MAX: usize = 10_000;
+/// How many months are searched for the latest one with data.
+const MONTHS_BACK: usize = 25;
+/// How long a report waits for the ones before it.
+const WAIT: Duration = Duration::from_secs(30);
+
+/// Computes and renders a report.
+///
+/// Reports run one at a time and outside the request threads. They therefore occupy at most one core, and one of
+/// the permits for searches.
+pub async fn generate<T: Send + 'static>(
+    service: &Service,
+    query: &Parameters,
+    default: DefaultMonth,
+    render: impl FnOnce(&Report) -> T + Send + 'static,
+) -> Result<T, Error> {
+    let handle = Arc::clone(&service.handle);
+    let request = Request::read(query, default, &handle.view.load(), handle.clock.wall())?;
+    let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
+    let turn = tokio::time::timeout(WAIT, Arc::clone(&service.reports).acquire_owned()).await;
+    let busy = "the node is busy with other reports; try again later";
+    let turn = turn.map_err(|_| Error::unavailable(busy.to_owned()))?;
+    let search = Arc::clone(&service.searches).acquire_owned().await;
+    let done = tokio::task::spawn_blocking(move || {
+        // Held here, because a computation continues after its client has disconnected.
+        let _permits = (turn, search);
+        let mut report = compute(&handle, &request)?;
+        if is_latest && !has_data(&report) {
+            report = latest_before(&handle, request).unwrap_or(report);
+        }
+        Ok::<_, Error>(render(&report))
+    });
+    let failed = |why: &dyn Display| Error::new(ErrorKind::Internal, why.to_string());
+    done.await.map_err(|why| failed(&why))?
+}
+
+const fn has_data(report: &Report) -> bool {
+    report.total.with_maintenance.observed_ms > 0
+}
+
+/// The report of the latest month with data before that of `request`.
+fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
+    let status = handle.history.with_ledger(|it| it.status()).ok()?;
+    let months = status.months.iter().map(|it| it.start().0);
+    let first = months
+        .chain(status.older.iter().map(|it| it.0.from))
+        .min()?;
+    for _ in 0..MONTHS_BACK {
+        if request.range.from <= first {
+            break;
+        }
+        request = request.month_before()?;
+        let report = compute(handle, &request).ok()?;
+        if has_data(&report) {
+            return Some(report);
+        }
+    }
+    None
+}
+
+fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
+    let (view, now, range) = (handle.view.load_full(), handle.clock.wall(), request.range);
+    let rows = request.present(&view);
+    // A node whose disk has stalled still shows which targets there are, and marks them.
+    let status = handle.history.with_ledger(|it| it.status());
+    let status = status.unwrap_or_else(|_| Status {
+        settled_until: now,
+        silent: vec![Arc::clone(&handle.identity.name)],
+        ..Status::default()
+    });
+    let mut timelines = read(handle, request, &status, &rows)?;
+    let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
+    for (span, _) in &status.older {
+        if let Some(mut conversion) = Conversion::new((handle, &view), *span, range)? {
+            silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
+        }
+    }
+    if timelines.is_full() {
+        return Err(Error::malformed(format!(
+            "this report needs more than {} records; choose a shorter range or fewer targets",
+            thousands(Timelines::RECORDS_MAX)
+        )));
+    }
+    if range.until > now.0 {
+        // The ledger lists a new target a moment later.
+        for row in &rows {
+            if !timelines.knows(row.name()) {
+                timelines.add(Record::Assume(Wall(now.0 - 1), Arc::new(Profile::of(row))));
+            }
+        }
+    }
+    let incidents = outages(handle, &view, range);
+    let (mut draft, mut unseen) = (
+        Draft::new(request, &incidents, now),
+        request.targets.clone(),
+    );
+    for timeline in timelines.finish() {
+        if draft.add(&timeline) || view.get(timeline.name()).is_none() {
+            unseen.remove(&**timeline.name());
+        }
+        if draft.len() > ROWS_MAX {
+            return Err(Error::malformed(format!(
+                "a report has at most {} rows; use 'by' to add up groups, or a 'group' or 'label' filter",
+                thousands(ROWS_MAX)
+            )));
+        }
+    }
+    for name in unseen {
+        let row = view.get(&name).ok_or_else(|| Error::no_target(&name))?;
+        let profile = Some(Profile::of(row)).filter(|it| request.selects(it));
+        profile.iter().for_each(|it| draft.add_unborn(it));
+    }
+    let mut common = Caveats::default();
+    common.mark(
+        Caveat::NotOver,
+        range.until > status.settled_until.min(now).0,
+    );
+    common.mark(Caveat::BeyondRetention, range.from < status.kept_from.0);
+    common.mark(Caveat::SilentReplica, !silent.is_empty());
+    Ok(draft.finish(common, &silent))
+}
+
+/// Reads the months of a report. `rows` are the present targets that it selects.
+fn read(
+    handle: &NodeHandle,
+    request: &Request,
+    status: &Status,
+    rows: &[&Row],
+) -> Result<Timelines, Error> {
+    let chunks = |month| {
+        let mut bytes = Vec::new();
+        for piece in handle.history.chunks(vec![month]) {
+            bytes.extend(piece.map_err(unreadable)?);
+        }
+        Ok::<_, Error>(bytes)
+    };
+    let (mut timelines, months) = (Timelines::default(), status.months_of(request.range));
+    if request.is_filtered() {
+        for month in months {
+            timelines.select(&chunks(*month)?, |it| request.selects(it));
+        }
+        rows.iter().for_each(|row| timelines.include(row.name()));
+    }
+    for month in months {
+        timelines.add_month(&chunks(*month)?, &status.marks);
+    }
+    Ok(timelines)
+}
+
+/// The journal's outages that overlap a span, by target and oldest first.
+fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, Vec<Incident>> {
+    let selection = Selection {
+        kind: Some(IncidentKind::Outage),
+        since: Some(Wall(span.from)),
+        until: Some(Wall(span.until)),
+        limit: usize::MAX,
+        ..Selection::default()
+    };
+    let mut by_target: BTreeMap<Arc<str>, Vec<Incident>> = BTreeMap::new();
+    let found = handle.journal().incidents(view, &selection).into_iter();
+    // An outage of single zones is no downtime of the target.
+    for incident in found.rev().filter(|it| it.zone.is_none()) {
+        let of_target = by_target.entry(Arc::clone(&incident.target));
+        of_target.or_default().push(incident);
+    }
+    by_target
+}
+
+fn unreadable(why: impl Display) -> Error {
+    Error::unavailable(why.to_string())
+}

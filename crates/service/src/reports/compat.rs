@@ -1,0 +1,249 @@
+//! Converts the history that an older release has recorded into records of the ledger.
+//!
+//! That history has only the totals of hours, days and weeks, and only for the targets that exist now. It is
+//! converted once, so that it changes no further. Until then, each report converts the part that it needs.
+
+mod maintenance;
+mod periods;
+mod plan;
+mod summaries;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use base::{Duration, Time, Wall};
+use health::history::ledger::{Month, Profile, Record, Span, Spans, Status};
+use health::history::{Ring, TargetHistory, name_of};
+use health::journal::Incident;
+use health::{Row, State, View};
+use tokio::runtime::Handle;
+
+use super::{outages, unreadable};
+use crate::error::Error;
+use maintenance::Maintenance;
+use periods::{Evidence, SLACK};
+use plan::{Plan, span_of};
+use summaries::summaries;
+
+/// The targets whose history is in memory at once.
+const BATCH: usize = 500;
+/// How often a node looks for history to convert, and repeats a query that a replica did not answer.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// For how long a conversion waits for history that absent nodes may have.
+const WAIT_FOR_ABSENT: Duration = Duration::from_hours(1);
+
+/// The conversion of one span.
+#[derive(Debug)]
+pub(super) struct Conversion<'a> {
+    handle: &'a NodeHandle,
+    view: &'a View,
+    plan: Plan,
+    maintenance: Maintenance,
+    incidents: BTreeMap<Arc<str>, Vec<Incident>>,
+    now: Wall,
+}
+
+impl<'a> Conversion<'a> {
+    /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
+    pub(crate) fn new(
+        (handle, view): (&'a NodeHandle, &'a View),
+        span: Span,
+        range: Span,
+    ) -> Result<Option<Self>, Error> {
+        let now = handle.clock.wall();
+        let kept = Span {
+            from: plan::kept_from(now),
+            until: now.0,
+        };
+        // A process records some more after it has last noted that it runs.
+        let (is_empty, until) = (span.is_empty(), span.until + SLACK);
+        let span = Span { until, ..span };
+        let needed = span.within(kept).within(range);
+        if is_empty || needed.is_empty() {
+            return Ok(None);
+        }
+        let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);
+        let extent = plan.extent().widened(SLACK);
+        let windows = handle.applied.windows.load_full();
+        Ok(Some(Self {
+            handle,
+            view,
+            plan,
+            maintenance: Maintenance::new(&windows, extent.within(kept))?,
+            incidents: outages(handle, view, extent),
+            now,
+        }))
+    }
+
+    /// Passes each target's records to `take`: its profile, then its summaries. Returns the nodes that did not
+    /// respond, and whether a target that was checked has no history. Call it on one of Tokio's blocking threads.
+    pub(crate) fn convert(
+        &mut self,
+        rows: &[&Row],
+        mut take: impl FnMut(Record),
+    ) -> Result<(Vec<Arc<str>>, bool), Error> {
+        let (latest, mut silent, mut is_lacking) =
+            (self.handle.view.load_full(), Vec::new(), false);
+        for rows in rows.chunks(BATCH) {
+            // The latest view knows the nodes that have started since, but not a target that was deleted.
+            let is_current =
+                |row: &&Row| latest.get(row.name()).is_some_and(|it| it.slot == row.slot);
+            let view = if rows.iter().all(is_current) {
+                &latest
+            } else {
+                self.view
+            };
+            let response = self.handle.recall((view, rows), self.plan.slices());
+            let response = Handle::current().block_on(response);
+            silent.extend(response.silent);
+            for (row, history) in rows.iter().zip(&response.histories) {
+                is_lacking |= self.lacks_history(row, history);
+                // An incident whose end was not recorded may have no length.
+                let incidents = self.incidents.get(row.name()).into_iter().flatten();
+                let incidents = Vec::from_iter(incidents.map(|it| {
+                    Span {
+                        from: it.began.0,
+                        until: it
+                            .ended
+                            .map_or(self.now, |(at, _)| at)
+                            .0
+                            .max(it.began.0 + 1),
+                    }
+                }));
+                let evidence = Evidence {
+                    history,
+                    incidents: &incidents,
+                    maintenance: self.maintenance.of(row)?,
+                    checked_at: row.status().recent.first().map(|it| it.at),
+                    lag_ms: 2 * row.pace().0.as_millis() as i64,
+                };
+                let summaries = summaries(&self.plan, &evidence, self.now);
+                if let Some((first, _)) = summaries.first() {
+                    take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
+                }
+                for (span, summary) in summaries {
+                    take(Record::Summary(
+                        name_of(row.name()),
+                        span,
+                        Box::new(summary),
+                    ));
+                }
+            }
+        }
+        Ok((silent, is_lacking))
+    }
+
+    /// Whether a target was up for the last hour of the span, but has no uptime in it.
+    fn lacks_history(&self, row: &Row, history: &TargetHistory) -> bool {
+        let range = self.plan.range;
+        let mut periods = history
+            .iter()
+            .filter(|it| span_of(*it.0).until <= range.until);
+        row.state() == State::Up
+            && !row.awaits_first_heartbeat()
+            && row.since().0.max(range.from) + Ring::Hours.period_ms() < range.until
+            && periods.all(|(_, cell)| cell.up_ms == 0)
+    }
+}
+
+/// Converts older releases' history whenever there is some, and this node is the first.
+pub async fn keep_converting(handle: Arc<NodeHandle>) {
+    let started = handle.clock.now();
+    loop {
+        // Right after an upgrade, the conversion should precede any edit of the targets.
+        let is_starting = handle.clock.now().since(started) < Duration::from_mins(1);
+        tokio::time::sleep(LOOK_EVERY / if is_starting { 20 } else { 1 }).await;
+        if !handle.is_ready() || !handle.history.totals().has_older {
+            continue;
+        }
+        let handle = Arc::clone(&handle);
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(move || convert_all(&handle)).await {
+            let error = error.detail();
+            tracing::warn!(
+                target: "roundsman_web::api::report::older", event = "ledger_conversion_failed",
+                error,
+                "cannot convert the history of an older release; trying again in 10 minutes"
+            );
+            tokio::time::sleep(Duration::from_mins(10)).await;
+        }
+    }
+}
+
+fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
+    let status: Status = handle
+        .history
+        .with_ledger(|it| it.status())
+        .map_err(unreadable)?;
+    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let ended = status.older.iter().filter(|(span, _)| span.until <= now.0);
+    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
+    if !status.is_first
+        || !status.silent.is_empty()
+        || keys.is_empty()
+        || !handle.history.is_ready()
+    {
+        return Ok(());
+    }
+    let store = |records| {
+        let stored = handle.history.with_ledger(|it| it.add_converted(records));
+        stored.map_err(unreadable)
+    };
+    let (rows, deadline) = (
+        Vec::from_iter(view.rows(None)),
+        handle.clock.now() + WAIT_FOR_ABSENT,
+    );
+    for span in Spans::from_iter(spans).parts() {
+        if let Some(mut conversion) = Conversion::new((handle, &view), span, span)? {
+            for rows in rows.chunks(BATCH) {
+                let Some(records) = by_month(&mut conversion, rows, deadline)? else {
+                    return Ok(());
+                };
+                store(records)?;
+            }
+        }
+    }
+    let done = keys.into_iter().map(Record::Converted).collect();
+    store([(Month::UNDATED, done)].into())?;
+    tracing::info!(
+        target: "roundsman_web::api::report::older", event = "ledger_converted",
+        targets = rows.len(),
+        "the history of an older release was added to the ledger"
+    );
+    Ok(())
+}
+
+/// Returns the records of some targets. Each month gets all that it needs, because it is read by itself.
+/// Returns `None` if the node is stopping, or is no longer the first.
+fn by_month(
+    conversion: &mut Conversion<'_>,
+    rows: &[&Row],
+    deadline: Time,
+) -> Result<Option<BTreeMap<Month, Vec<Record>>>, Error> {
+    let (handle, end) = (conversion.handle, conversion.plan.range.until);
+    let is_first = || handle.history.with_ledger(|it| it.status().is_first);
+    while handle.is_ready() && is_first().map_err(unreadable)? {
+        let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
+        let (silent, is_lacking) = conversion.convert(rows, |record| {
+            let (from, until) = match &record {
+                Record::Summary(_, span, _) => (span.from, span.until),
+                Record::Assume(at, _) => (at.0, end),
+                _ => return,
+            };
+            for month in Month::of(Wall(from)).0..=Month::of(Wall(until - 1)).0 {
+                months.entry(Month(month)).or_default().push(record.clone());
+            }
+        })?;
+        // After a full stop, the replicas of some targets may not have started yet.
+        let (view, totals) = (handle.view.load_full(), handle.history.totals());
+        let is_doubtful = !silent.is_empty()
+            || is_lacking && view.cluster_view().is_some()
+            || totals.incoming > 0
+            || totals.clock_offset_ms != 0;
+        if !is_doubtful || handle.clock.now() >= deadline {
+            return Ok(Some(months));
+        }
+        std::thread::sleep(LOOK_EVERY);
+    }
+    Ok(None)
+}

@@ -1,0 +1,296 @@
+//! A report in progress: adds up the figures of its targets, and lists their incidents.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use api::{Report, ReportFigures, ReportIncident, ReportRow};
+use base::Wall;
+use health::history::ledger::{Caveat, Caveats, Figures, Outage, Profile, Span, Tally, Timeline};
+use health::journal::Incident;
+
+use super::request::{MILLION, Request};
+use crate::format::strings;
+use crate::targets::failure::{failure, shown_detail};
+
+const LISTED_MAX: usize = 1_000;
+/// The longest cause, in characters.
+const CAUSE_MAX: usize = 200;
+const NO_CAUSE: &str = "the cause is no longer stored";
+
+/// The figures of a row, with its title if it is one target.
+type Sum = (Tally, Option<Arc<str>>);
+
+#[derive(Debug)]
+pub(super) struct Draft<'a> {
+    request: &'a Request,
+    now: Wall,
+    /// The journal's outages by target, which add the causes to those of the ledger.
+    incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
+    listed: Vec<Listed<'a>>,
+    rows: BTreeMap<Option<Arc<str>>, Sum>,
+    total: Tally,
+}
+
+#[derive(Debug)]
+struct Listed<'a> {
+    outage: Outage,
+    incident: Option<&'a Incident>,
+    /// Its time in the range.
+    millis: i64,
+}
+
+impl<'a> Draft<'a> {
+    pub(crate) fn new(
+        request: &'a Request,
+        incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
+        now: Wall,
+    ) -> Self {
+        Self {
+            request,
+            now,
+            incidents,
+            listed: Vec::new(),
+            rows: BTreeMap::new(),
+            total: Tally::default(),
+        }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.rows.len()
+    }
+
+    /// Adds a target, and returns whether it belongs to any row.
+    pub(crate) fn add(&mut self, timeline: &Timeline) -> bool {
+        let request = self.request;
+        let row_of = |it: &Profile| request.selects(it).then(|| request.row_name(it));
+        let account = timeline.account(request.range, self.now, row_of);
+        if account.rows.is_empty() {
+            return false;
+        }
+        for (name, tally, profile) in account.rows {
+            self.add_to_row(name, &tally, &profile);
+        }
+        self.total.add(&account.total);
+        let incidents = self.incidents.get(timeline.name());
+        let incidents = incidents.map_or(&[][..], Vec::as_slice);
+        let overlapping = |span: Span| {
+            let is_over = |it: &Incident| it.ended.is_some_and(|(at, _)| at.0 <= span.from);
+            let rest = incidents[incidents.partition_point(is_over)..].iter();
+            rest.take_while(move |it| it.began.0 < span.until)
+        };
+        // An outage that begins in a fold and outlasts it is found in both.
+        let mut matched = BTreeSet::new();
+        let fold_ends = BTreeSet::from_iter(account.folds.iter().map(|(span, _)| span.until));
+        for mut outage in account.outages {
+            let incident = overlapping(self.span_of(&outage)).next();
+            // The journal knows the ends that lie beyond the months that were read.
+            if let Some(incident) = incident {
+                matched.insert(incident.began);
+                if outage.began.0 <= request.range.from || fold_ends.contains(&outage.began.0) {
+                    outage.began = outage.began.min(incident.began);
+                }
+                let end = incident.ended.map(|(at, _)| at);
+                outage.ended = outage
+                    .ended
+                    .or(end.filter(|at| at.0 >= request.range.until));
+            }
+            self.list(outage, incident);
+        }
+        for (span, profile) in account.folds {
+            let is_unlisted =
+                |it: &&Incident| it.began.0 >= span.from && !matched.contains(&it.began);
+            for incident in overlapping(span).filter(is_unlisted) {
+                let outage = Outage {
+                    began: incident.began,
+                    ended: incident.ended.map(|(at, _)| at),
+                    is_excused: false,
+                    profile: Arc::clone(&profile),
+                };
+                self.list(outage, Some(incident));
+            }
+        }
+        true
+    }
+
+    /// Adds a target that was requested by name, but did not exist yet.
+    pub(crate) fn add_unborn(&mut self, profile: &Profile) {
+        let mut tally = Tally {
+            targets: 1,
+            ..Tally::default()
+        };
+        tally.caveats.mark(Caveat::BeforeFirstCheck, true);
+        self.add_to_row(self.request.row_name(profile), &tally, profile);
+        self.total.add(&tally);
+    }
+
+    fn add_to_row(&mut self, name: Option<Arc<str>>, tally: &Tally, profile: &Profile) {
+        let (sum, title) = self.rows.entry(name).or_default();
+        sum.add(tally);
+        *title = profile
+            .title
+            .clone()
+            .filter(|_| self.request.by == "target");
+    }
+
+    fn span_of(&self, outage: &Outage) -> Span {
+        Span {
+            from: outage.began.0,
+            until: outage.ended.unwrap_or(self.now).0,
+        }
+    }
+
+    fn list(&mut self, outage: Outage, incident: Option<&'a Incident>) {
+        let millis = self.span_of(&outage).within(self.request.range).length();
+        self.listed.push(Listed {
+            outage,
+            incident,
+            millis,
+        });
+        if self.listed.len() > 4 * LISTED_MAX {
+            self.keep_longest();
+        }
+    }
+
+    fn keep_longest(&mut self) {
+        self.listed
+            .sort_by_key(|it| (Reverse(it.millis), it.order()));
+        self.listed.truncate(LISTED_MAX);
+    }
+
+    /// `common` applies to every row.
+    pub(crate) fn finish(mut self, common: Caveats, silent: &BTreeSet<Arc<str>>) -> Report {
+        self.keep_longest();
+        self.listed.sort_by_key(Listed::order);
+        let (request, mut reasons) = (self.request, BTreeMap::new());
+        let mut row = |name: Option<Arc<str>>, (mut sum, title): Sum| {
+            common.iter().for_each(|it| sum.caveats.mark(it, true));
+            // A paused target is a row without data, but does not make its group incomplete.
+            let is_blank = sum.with.observed == 0 && sum.caveats == Caveats::default();
+            sum.caveats.mark(Caveat::NoData, is_blank);
+            let texts = Vec::from_iter(sum.caveats.iter().map(text));
+            reasons.extend(texts.iter().copied());
+            ReportRow {
+                name: name.as_deref().map(str::to_owned),
+                title: title.as_deref().map(str::to_owned),
+                targets: sum.targets,
+                without_maintenance: figures(sum.without, request.objective),
+                with_maintenance: figures(sum.with, request.objective),
+                observed_percent: share(sum.with.observed, sum.with.observed + sum.unobserved),
+                incomplete: !texts.is_empty(),
+                incomplete_reasons: texts.iter().map(|it| it.0.to_owned()).collect(),
+            }
+        };
+        let rows = self.rows.into_iter().map(|(name, sum)| row(name, sum));
+        let (rows, total) = (rows.collect(), row(None, (self.total, None)));
+        let count = self.total.with.incidents;
+        Report {
+            from: request.dates.0.to_string(),
+            to: request.dates.1.to_string(),
+            time_zone: request.zone.iana_name().unwrap_or("UTC").to_owned(),
+            by: request.by.clone(),
+            objective_percent: request.objective.map(percent),
+            generated_at: request.time(self.now),
+            rows,
+            total,
+            reasons: BTreeMap::from_iter(reasons.into_iter().map(|it| (it.0.into(), it.1.into()))),
+            incidents: self.listed.iter().map(|it| it.describe(request)).collect(),
+            incidents_omitted: count.saturating_sub(self.listed.len() as u64),
+            silent: strings(silent),
+        }
+    }
+}
+
+impl Listed<'_> {
+    fn order(&self) -> (Wall, Arc<str>) {
+        (self.outage.began, Arc::clone(&self.outage.profile.name))
+    }
+
+    fn describe(&self, request: &Request) -> ReportIncident {
+        let (outage, cause) = (&self.outage, self.incident.map(Incident::cause));
+        let error = cause.map_or_else(
+            || NO_CAUSE.to_owned(),
+            |cause| {
+                let detail = shown_detail(cause.reason, cause.detail.as_ref(), request.audience);
+                let error = failure(cause.reason, detail);
+                let error = error.as_deref().or(detail).unwrap_or_default();
+                error.chars().take(CAUSE_MAX).collect()
+            },
+        );
+        ReportIncident {
+            target: outage.profile.name.to_string(),
+            title: outage.profile.title.as_deref().map(str::to_owned),
+            began_at: request.time(outage.began),
+            ended_at: outage.ended.map(|at| request.time(at)),
+            duration_ms: self.millis.unsigned_abs(),
+            in_maintenance: outage.is_excused,
+            reason: cause.map(|it| it.reason.code()).unwrap_or_default(),
+            error,
+        }
+    }
+}
+
+/// The stable code and the description.
+const fn text(caveat: Caveat) -> (&'static str, &'static str) {
+    match caveat {
+        Caveat::NotOver => ("not_over", "The range is not over yet."),
+        Caveat::BeyondRetention => (
+            "beyond_retention",
+            "Part of the range is older than the months that are kept.",
+        ),
+        Caveat::BeforeFirstCheck => (
+            "before_first_check",
+            "The range begins before a target's first recorded check.",
+        ),
+        Caveat::Unchecked => (
+            "unchecked",
+            "A target was not checked for some time, or its results for that time are missing.",
+        ),
+        Caveat::SilentReplica => (
+            "silent_replica",
+            "This node has not received the records of another node. Try again.",
+        ),
+        Caveat::MissingIncidents => (
+            "missing_incidents",
+            "Some incidents from before an upgrade were no longer stored, so their number and the downtime with maintenance may be too low.",
+        ),
+        Caveat::MissingWindow => (
+            "missing_window",
+            "An outage before an upgrade fell in a maintenance window that had been changed or deleted, so the uptime with maintenance may be too low, and the number of incidents without it too high.",
+        ),
+        Caveat::Estimated => (
+            "estimated",
+            "Some downtime is uncertain: its exact time is not known, or nodes that could not reach each other disagree about it.",
+        ),
+        Caveat::NoData => (
+            "no_data",
+            "No time was observed, as with a target that is paused.",
+        ),
+    }
+}
+
+/// The uptime and the allowed downtime are both rounded down, so each agrees with the verdict.
+fn figures(sum: Figures, objective: Option<u32>) -> ReportFigures {
+    let (observed, down) = (sum.observed.unsigned_abs(), sum.down.unsigned_abs());
+    let (whole, million) = (u128::from(observed), u128::from(MILLION));
+    let objective = objective.filter(|_| observed > 0);
+    let allowed = objective.map(|it| (whole * u128::from(MILLION - it) / million) as u64);
+    ReportFigures {
+        uptime_percent: share(sum.observed - sum.down, sum.observed),
+        observed_ms: observed,
+        down_ms: down,
+        incidents: sum.incidents,
+        allowed_down_ms: allowed,
+        objective_met: allowed.map(|allowed| down <= allowed),
+    }
+}
+
+/// A percentage, truncated to four decimals.
+fn share(part: i64, whole: i64) -> Option<f64> {
+    let millionths = (i128::from(part) * i128::from(MILLION)).checked_div(whole.into());
+    millionths.map(|it| percent(it as u32))
+}
+
+fn percent(millionths: u32) -> f64 {
+    f64::from(millionths) / 10_000.0
+}

@@ -1,0 +1,197 @@
+//! Which targets are public, and the state of those that share a public name.
+
+use std::collections::BTreeMap;
+
+use agent::handle::NodeHandle;
+use base::Wall;
+use config::status_page::StatusPage;
+use config::status_page::strings::Text;
+use health::{Row, State, View};
+
+use super::month::Month;
+use crate::published::{is_degraded, public_group, public_name};
+
+/// The public state of a target. A service has the greatest of its targets.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Condition {
+    /// Not checked.
+    #[default]
+    Paused,
+    /// Working.
+    Up,
+    /// In a maintenance window.
+    Maintenance,
+    /// Up, but slow, flapping or down from some zones.
+    Degraded,
+    /// Without a recent result.
+    Unknown,
+    /// Not working.
+    Down,
+}
+
+/// A state as visitors see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Sign {
+    /// The string that names the state.
+    pub word: Text,
+    /// The class in `public.css`.
+    pub look: &'static str,
+}
+
+impl Sign {
+    /// The service works.
+    pub const OPERATIONAL: Self = Self::new(Text::Operational, "up");
+    /// The service works, but has a warning that affects visitors.
+    pub const DEGRADED: Self = Self::new(Text::Degraded, "warning");
+    /// A notice is open.
+    pub const INCIDENT: Self = Self::new(Text::Incident, "warning");
+    /// Some of the service's targets are down.
+    pub const PARTIAL_OUTAGE: Self = Self::new(Text::PartialOutage, "partial");
+    /// The service is down.
+    pub const OUTAGE: Self = Self::new(Text::Outage, "down");
+    /// The service is in a maintenance window.
+    pub const MAINTENANCE: Self = Self::new(Text::Maintenance, "maintenance");
+    /// The service is paused.
+    pub const NOT_MONITORED: Self = Self::new(Text::NotMonitored, "paused");
+    /// The service has no recent result.
+    pub const NO_DATA: Self = Self::new(Text::NoData, "unknown");
+
+    const fn new(word: Text, look: &'static str) -> Self {
+        Self { word, look }
+    }
+}
+
+impl Default for Sign {
+    fn default() -> Self {
+        Self::NO_DATA
+    }
+}
+
+/// What the row and the badge of a service show.
+#[derive(Debug)]
+pub struct Summary {
+    /// The present state.
+    pub sign: Sign,
+    /// The start of the oldest current outage.
+    pub down_since: Option<Wall>,
+    /// The history.
+    pub month: Month,
+}
+
+/// The targets with one public name.
+#[derive(Debug, Default)]
+pub struct Service<'a> {
+    /// The targets.
+    pub rows: Vec<&'a Row>,
+    /// The group that the first of its targets with such a label specifies.
+    group: Option<&'a str>,
+    /// The worst condition of the targets.
+    pub condition: Condition,
+    is_any_up: bool,
+    /// The start of the oldest current outage.
+    pub down_since: Option<Wall>,
+}
+
+impl Service<'_> {
+    /// The state that visitors see.
+    pub const fn sign(&self) -> Sign {
+        match self.condition {
+            Condition::Paused => Sign::NOT_MONITORED,
+            Condition::Up => Sign::OPERATIONAL,
+            Condition::Maintenance => Sign::MAINTENANCE,
+            Condition::Degraded => Sign::DEGRADED,
+            Condition::Unknown => Sign::NO_DATA,
+            Condition::Down if self.is_any_up => Sign::PARTIAL_OUTAGE,
+            Condition::Down => Sign::OUTAGE,
+        }
+    }
+}
+
+/// The services of a page, by public name.
+pub type Services<'a> = BTreeMap<&'a str, Service<'a>>;
+
+/// The services of `page`.
+pub fn services<'a>(
+    handle: &NodeHandle,
+    view: &'a View,
+    page: &'a StatusPage,
+    wall: Wall,
+) -> Services<'a> {
+    let now = handle.clock.now();
+    let mut services = Services::new();
+    for row in view.rows(None) {
+        let Some(name) = public_name(page, row) else {
+            continue;
+        };
+        let condition = match handle.state(row, now) {
+            State::Paused => Condition::Paused,
+            // The state follows a moment later, and is unknown until then.
+            _ if row.is_paused() => Condition::Paused,
+            _ if handle.is_maintained(row, wall) => Condition::Maintenance,
+            _ if row.is_outage() => Condition::Down,
+            _ if row.awaits_first_heartbeat() => Condition::Unknown,
+            State::Up if is_degraded(handle, row, wall) => Condition::Degraded,
+            State::Up => Condition::Up,
+            State::Unknown | State::Down => Condition::Unknown,
+        };
+        let service = services.entry(name).or_default();
+        service.rows.push(row);
+        service.group = service.group.or_else(|| public_group(row));
+        service.condition = service.condition.max(condition);
+        service.is_any_up |= matches!(condition, Condition::Up | Condition::Degraded);
+        if condition == Condition::Down {
+            let since = row.since();
+            service.down_since = Some(service.down_since.map_or(since, |other| other.min(since)));
+        }
+    }
+    services
+}
+
+/// The services that are titles of targets, by the permanent names of those targets.
+pub fn renamed<'a>(services: &Services<'a>) -> BTreeMap<&'a str, &'a str> {
+    let all = services.iter().flat_map(|(name, service)| {
+        let titled = service
+            .rows
+            .iter()
+            .filter(move |row| row.own_title() == Some(name));
+        titled.map(move |row| (row.name(), *name))
+    });
+    all.filter(|it| !services.contains_key(it.0)).collect()
+}
+
+/// A group's name, unless its services have no group, and its services with their names.
+pub type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
+
+/// Sorts the services into groups. The config's order applies, then names, whatever their states.
+pub fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
+    let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    let renamed = renamed(services);
+    for (group, names) in &config.groups {
+        ranks.insert(&**group, ranks.len());
+        for name in names {
+            let name = renamed.get(&**name).copied().unwrap_or(name);
+            listed.insert(name, (listed.len(), &**group));
+        }
+    }
+    let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();
+    for (name, service) in services {
+        let group = listed.get(name).map(|(_, group)| *group).or(service.group);
+        groups.entry(group).or_default().push((*name, service));
+    }
+    let mut groups = Vec::from_iter(groups);
+    for (_, members) in &mut groups {
+        members.sort_by_cached_key(|(name, _)| {
+            let rank = listed.get(name).map_or(usize::MAX, |(rank, _)| *rank);
+            (rank, name.to_lowercase())
+        });
+    }
+    groups.sort_by_cached_key(|(group, _)| {
+        let rank = group.and_then(|group| ranks.get(group).copied());
+        (
+            group.is_none(),
+            rank.unwrap_or(usize::MAX),
+            group.map(str::to_lowercase),
+        )
+    });
+    groups
+}

@@ -1,0 +1,71 @@
+//! `/v1/settings`.
+
+use agent::handle::NodeHandle;
+use agent::handle::access::NAME;
+use api::{AccessSettings, ItemSettings};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use service::edits::settings::{READ, URL, is_in_file};
+use service::items::SETTINGS;
+use url::Url;
+
+use crate::api::JsonResult;
+use crate::extract::{App, Authorized, NoQuery, read_json};
+use crate::problem::Problem;
+
+fn in_effect(handle: &NodeHandle) -> api::Settings {
+    let read = match handle.are_reads_closed() {
+        true => "tokens",
+        false => "open",
+    };
+    let from_file = [READ, URL].into_iter().filter(|it| is_in_file(handle, it));
+    api::Settings {
+        settings: AccessSettings {
+            read: read.to_owned(),
+            url: handle.url().as_deref().map(without_credentials),
+        },
+        from_file: from_file.map(String::from).collect(),
+    }
+}
+
+/// A file's address may have the password of a proxy.
+fn without_credentials(url: &str) -> String {
+    let Ok(mut url) = Url::parse(url) else {
+        return String::new();
+    };
+    let _ = (url.set_username(""), url.set_password(None));
+    url.as_str().trim_end_matches('/').to_owned()
+}
+
+/// `GET /v1/settings`.
+pub(crate) async fn get(State(app): App, _: NoQuery) -> Json<api::Settings> {
+    Json(in_effect(&app.handle))
+}
+
+/// `PUT /v1/settings`.
+pub(crate) async fn put(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+    body: Body,
+) -> JsonResult<api::Settings> {
+    let ItemSettings(settings) = read_json(body, "settings").await?;
+    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
+    let by = caller.author(handle, "");
+    SETTINGS.put(handle, NAME, settings.into(), &by).await?;
+    Ok(Json(in_effect(handle)))
+}
+
+/// `DELETE /v1/settings`.
+pub(crate) async fn delete(
+    State(app): App,
+    caller: Authorized,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
+    let by = caller.author(handle, "");
+    SETTINGS.delete(handle, NAME, &by).await?;
+    Ok(StatusCode::NO_CONTENT)
+}

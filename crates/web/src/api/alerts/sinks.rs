@@ -1,0 +1,22 @@
+//! Tests a sink before it is saved.
+
+use api::{Accepted, ItemSettings};
+use axum::body::Body;
+use axum::extract::State;
+use service::edits::sinks::{trial, validate};
+
+use crate::api::{JsonResult, alerts};
+use crate::extract::{App, Name, NoQuery, read_json};
+
+/// `POST /v1/sinks/{name}/test`.
+pub(crate) async fn test(
+    State(app): App,
+    Name(name): Name,
+    _: NoQuery,
+    body: Body,
+) -> JsonResult<Accepted> {
+    let ItemSettings(settings) = read_json(body, "sink").await?;
+    let (sink, _) = validate(&app.handle, &name, &settings.into()).await?;
+    trial(&app, sink).await?;
+    Ok(alerts::heard())
+}

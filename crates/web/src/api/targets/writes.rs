@@ -1,0 +1,80 @@
+//! The routes that create, replace and delete targets.
+
+use agent::handle::NodeHandle;
+use api::Written;
+use axum::Json;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use base::Version;
+use config_reader::text::encode_target;
+use health::{Audience, Row};
+use serde_json::Value;
+use service::edits::targets::{Defined, define, parse, remove};
+use service::published;
+use service::targets::{self, version};
+
+use crate::extract::{App, Authorized, NoQuery, TargetName, read_body};
+use crate::problem::Problem;
+
+/// The header that carries a deletion's version, because that response has no body.
+const VERSION: &str = "roundsman-version";
+
+/// `PUT /v1/targets/{name}`.
+pub(crate) async fn put(
+    State(app): App,
+    caller: Authorized,
+    TargetName(name): TargetName,
+    _: NoQuery,
+    body: Body,
+) -> Result<Response, Problem> {
+    let handle = &*app.handle;
+    let body = read_body(body).await?;
+    let keys: Value = serde_json::from_str(&body)
+        .map_err(|wrong| Problem::bad_request(format!("the body is not JSON: {wrong}")))?;
+    // Two requests must not take the same title. Other writes need not wait for each other.
+    let _lock = match keys.get("title") {
+        Some(_) => Some(app.editing.lock().await),
+        None => None,
+    };
+    let definition = parse(&handle.view.load(), &name, &body, &keys)?;
+    let Defined { is_new, version } =
+        define(handle, definition, &caller.author(handle, "")).await?;
+    let status = if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
+    };
+    let place = format!("/v1/targets/{}", encode_target(&name));
+    let body = Json(written(handle, &name, version));
+    Ok((status, [(header::LOCATION, place)], body).into_response())
+}
+
+/// The response to a write, which requires a token.
+fn written(handle: &NodeHandle, name: &str, version: Version) -> Written {
+    let view = handle.view.load_full();
+    let row = view.get(name).map(Row::open);
+    Written {
+        version: version::token(handle, version).into(),
+        target: row
+            .map(|row| targets::of(handle, &row, handle.clock.now(), Audience::Authenticated)),
+    }
+}
+
+/// `DELETE /v1/targets/{name}`.
+pub(crate) async fn delete(
+    State(app): App,
+    caller: Authorized,
+    TargetName(name): TargetName,
+    _: NoQuery,
+) -> Result<Response, Problem> {
+    // Other deletions need not wait for each other.
+    let _lock = match published::listing(&app.handle, &name) {
+        Some(_) => Some(app.editing.lock().await),
+        None => None,
+    };
+    let version = remove(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    let version = version::token(&app.handle, version);
+    Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
+}

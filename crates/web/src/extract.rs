@@ -1,0 +1,154 @@
+//! Extractors for the checks that most handlers share. They run in the order of the arguments.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use axum::body::{Body, to_bytes};
+use axum::extract::{FromRequestParts, Path, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use base::Duration;
+use config::Token;
+use serde::de::DeserializeOwned;
+use service::Parameters;
+use service::access::author;
+use service::access::tokens::Tokens;
+
+use crate::caller::Caller;
+use crate::problem::Problem;
+use crate::state::AppState;
+
+const BODY_MAX: usize = 64 << 10;
+const BODY_WAIT: Duration = Duration::from_secs(10);
+
+pub(crate) type App = State<Arc<AppState>>;
+
+/// The token of a request. The middleware has already checked its role.
+pub(crate) struct Authorized(Token);
+
+impl Authorized {
+    /// The author to record for a write. `given` is the name in the request, and may be empty.
+    pub(crate) fn author(&self, handle: &NodeHandle, given: &str) -> String {
+        author(&Tokens::of(handle), &self.0, given)
+    }
+}
+
+/// The decoded path parameter, which must be UTF-8.
+pub(crate) struct Name(pub(crate) String);
+
+/// The permanent name of the target whose name or title is the path parameter, or else that parameter.
+pub(crate) struct TargetName(pub(crate) String);
+
+/// The parameters in the query string, with the audience of the request.
+#[derive(Clone, Debug)]
+pub(crate) struct Query(pub(crate) Parameters);
+
+pub(crate) struct NoQuery;
+
+impl Deref for Query {
+    type Target = Parameters;
+
+    fn deref(&self) -> &Parameters {
+        &self.0
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for Query {
+    type Rejection = std::convert::Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
+        let audience = parts.extensions.get().copied().unwrap_or_default();
+        let parameters = Parameters::read(parts.uri.query().unwrap_or_default());
+        Ok(Self(parameters.by(audience)))
+    }
+}
+
+impl FromRequestParts<Arc<AppState>> for Authorized {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Problem> {
+        let caller = parts.extensions.get::<Caller>();
+        let token = caller.and_then(|caller| caller.token.clone());
+        let missing = || Problem::new(StatusCode::FORBIDDEN, "this request requires a token");
+        token.map(Self).ok_or_else(missing)
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for Name {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let path = Path::from_request_parts(parts, state).await;
+        let Path(name) = path.map_err(|why| Problem::bad_request(why.body_text()))?;
+        Ok(Self(name))
+    }
+}
+
+impl FromRequestParts<Arc<AppState>> for TargetName {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Problem> {
+        let Name(text) = Name::from_request_parts(parts, app).await?;
+        Ok(Self(app.handle.view.load().name_of(&text).to_owned()))
+    }
+}
+
+impl<S: Sync> FromRequestParts<S> for NoQuery {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        let query = Parameters::read(parts.uri.query().unwrap_or_default());
+        query.allow(&[], &[])?;
+        Ok(Self)
+    }
+}
+
+pub(crate) async fn read_body(body: Body) -> Result<String, Problem> {
+    read_limited(body, BODY_MAX).await
+}
+
+/// Reads a JSON body. `what` names it in the error.
+pub(crate) async fn read_json<T: DeserializeOwned>(body: Body, what: &str) -> Result<T, Problem> {
+    serde_json::from_str(&read_body(body).await?)
+        .map_err(|why| Problem::bad_request(format!("invalid {what}: {why}")))
+}
+
+pub(crate) async fn read_limited(body: Body, limit: usize) -> Result<String, Problem> {
+    read_large_body(body, limit, BODY_WAIT).await
+}
+
+/// Reads a body of up to `limit` bytes.
+pub(crate) async fn read_large_body(
+    body: Body,
+    limit: usize,
+    timeout: Duration,
+) -> Result<String, Problem> {
+    let too_slow = |_| {
+        Problem::new(
+            StatusCode::REQUEST_TIMEOUT,
+            format!(
+                "timed out after {} s while reading the body",
+                timeout.as_secs()
+            ),
+        )
+    };
+    let bytes = tokio::time::timeout(timeout, to_bytes(body, limit))
+        .await
+        .map_err(too_slow)?
+        .map_err(|why| {
+            // axum names the limit only in the chain of sources.
+            let is_length = std::error::Error::source(&why)
+                .is_some_and(|s| s.to_string().contains("length limit"));
+            if is_length {
+                Problem::new(
+                    StatusCode::PAYLOAD_TOO_LARGE,
+                    format!("the body is too large (limit: {} KiB)", limit >> 10),
+                )
+            } else {
+                Problem::bad_request("the body ended early")
+            }
+        })?;
+    String::from_utf8(bytes.into())
+        .map_err(|_| Problem::bad_request("the body is not JSON: it is not UTF-8"))
+}

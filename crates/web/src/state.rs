@@ -1,0 +1,60 @@
+//! The state that all handlers share.
+
+pub(crate) mod submissions;
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use axum::http::HeaderMap;
+use service::Service;
+use service::access::tokens::Tokens;
+use service::targets::{inventory, survey};
+use tokio::sync::Semaphore;
+
+use crate::caller::{bearer_token, session};
+use crate::oidc::provider;
+
+/// Whether a request can succeed only if reads are open. A proxy may add a token that means nothing here.
+pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
+    let (handle, tokens) = (&*app.handle, Tokens::of(&app.handle));
+    let session = app.sessions.find(handle, headers);
+    let token = bearer_token(headers).and_then(|it| tokens.find(it));
+    token.is_none()
+        && session.is_none_or(|it| handle.is_catching_up() && tokens.depends_on_peers(&it.token))
+}
+
+/// The service, and the state that only HTTP needs.
+#[derive(Debug)]
+pub(crate) struct AppState {
+    pub(crate) service: Arc<Service>,
+    pub(crate) sessions: session::Sessions,
+    pub(crate) submissions: submissions::Submissions,
+    pub(crate) provider: provider::Provider,
+    pub(crate) survey: survey::SurveyCache,
+    pub(crate) inventories: inventory::InventoryCache,
+    /// Limits the open event streams.
+    pub(crate) streams: Arc<Semaphore>,
+}
+
+impl AppState {
+    pub(crate) fn new(handle: Arc<NodeHandle>, streams: usize) -> Self {
+        Self {
+            service: Arc::new(Service::new(handle)),
+            sessions: session::Sessions::default(),
+            submissions: submissions::Submissions::default(),
+            provider: provider::Provider::default(),
+            survey: survey::SurveyCache::default(),
+            inventories: inventory::InventoryCache::default(),
+            streams: Arc::new(Semaphore::new(streams)),
+        }
+    }
+}
+
+impl Deref for AppState {
+    type Target = Service;
+
+    fn deref(&self) -> &Service {
+        &self.service
+    }
+}
