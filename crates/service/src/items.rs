@@ -21,30 +21,35 @@ pub const SINKS: Section = Section {
     key: ALERTS,
     noun: "sink",
     limit: 100,
+    kind: ItemKind::Sink,
 };
 /// The maintenance windows.
 pub const WINDOWS: Section = Section {
     key: MAINTENANCE,
     noun: "maintenance window",
     limit: 500,
+    kind: ItemKind::Window,
 };
 /// The default status page, whose name is [`PAGE`].
 pub const PAGES: Section = Section {
     key: STATUS_PAGE,
     noun: "status page",
     limit: 1,
+    kind: ItemKind::Page,
 };
 /// The other status pages.
 pub const NAMED_PAGES: Section = Section {
     key: STATUS_PAGES,
     noun: "status page",
     limit: config::status_page::PAGES_MAX,
+    kind: ItemKind::Page,
 };
 /// Its only item is `access`.
 pub const SETTINGS: Section = Section {
     key: agent::handle::access::SECTION,
     noun: "setting",
     limit: 1,
+    kind: ItemKind::Settings,
 };
 /// The name of the only item of [`PAGES`].
 pub const PAGE: &str = "page";
@@ -58,6 +63,16 @@ pub struct Section {
     pub noun: &'static str,
     /// The most items from the API.
     pub limit: usize,
+    pub(crate) kind: ItemKind,
+}
+
+/// Selects the rules that an item must meet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ItemKind {
+    Sink,
+    Window,
+    Page,
+    Settings,
 }
 
 impl Section {

@@ -15,8 +15,8 @@ use overview::Freshness;
 pub struct Service {
     /// The running node.
     pub handle: Arc<NodeHandle>,
-    /// Serializes writes to config items and the UI's writes to targets, so that two forms cannot overwrite each other.
-    pub editing: tokio::sync::Mutex<()>,
+    /// The lock that an `Editor` holds.
+    pub(crate) editing: Arc<tokio::sync::Mutex<()>>,
     /// Limits the concurrent tests of unsaved targets and sinks.
     pub trials: Arc<Semaphore>,
     /// Limits the concurrent searches of the journal and of the targets.
@@ -36,7 +36,7 @@ impl Service {
     pub fn new(handle: Arc<NodeHandle>) -> Self {
         Self {
             handle,
-            editing: tokio::sync::Mutex::default(),
+            editing: Arc::default(),
             trials: Arc::new(Semaphore::new(Self::TRIALS_MAX)),
             searches: Arc::new(Semaphore::new(2)),
             reports: Arc::new(Semaphore::new(1)),

@@ -15,6 +15,7 @@ use service::access::tokens::Tokens;
 use service::access::{Principal, USER_PREFIX, constant_time_eq};
 
 use crate::problem::Problem;
+use service::edits::Author;
 use session::Session;
 
 /// The challenge of a 401 response.
@@ -26,6 +27,8 @@ pub(crate) struct Caller {
     principal: Principal,
     /// Set if the token was identified by a cookie.
     pub(crate) session: Option<Session>,
+    /// The `Host` header.
+    host: Option<String>,
 }
 
 impl Deref for Caller {
@@ -45,6 +48,10 @@ impl Caller {
         Self {
             principal: Principal::new(tokens, token, has_read_credentials),
             session: None,
+            host: headers
+                .get(header::HOST)
+                .and_then(|it| it.to_str().ok())
+                .map(String::from),
         }
     }
 
@@ -60,6 +67,12 @@ impl Caller {
         self.principal.token = session.as_ref().map(|session| session.token.clone());
         self.session = session;
         self
+    }
+
+    /// The caller as the author of a change that is recorded under `name`.
+    pub(crate) fn as_author(&self, name: String) -> Author {
+        let host = self.host.clone();
+        Author { name, host }
     }
 
     /// Whether the caller has lost its access since the request began.

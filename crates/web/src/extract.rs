@@ -14,6 +14,7 @@ use serde::de::DeserializeOwned;
 use service::Parameters;
 use service::access::author;
 use service::access::tokens::Tokens;
+use service::edits::{Author, Editor};
 
 use crate::caller::Caller;
 use crate::problem::Problem;
@@ -24,13 +25,26 @@ const BODY_WAIT: Duration = Duration::from_secs(10);
 
 pub(crate) type App = State<Arc<AppState>>;
 
-/// The token of a request. The middleware has already checked its role.
-pub(crate) struct Authorized(Token);
+/// A caller with a token. The middleware has already checked its role.
+pub(crate) struct Authorized {
+    token: Token,
+    caller: Caller,
+}
 
 impl Authorized {
     /// The author to record for a write. `given` is the name in the request, and may be empty.
     pub(crate) fn author(&self, handle: &NodeHandle, given: &str) -> String {
-        author(&Tokens::of(handle), &self.0, given)
+        author(&Tokens::of(handle), &self.token, given)
+    }
+
+    /// The author of an edit.
+    pub(crate) fn as_author(&self, handle: &NodeHandle) -> Author {
+        self.caller.as_author(self.author(handle, ""))
+    }
+
+    /// Waits for other edits to end.
+    pub(crate) async fn edit(&self, app: &AppState) -> Editor {
+        Editor::begin(app, self.as_author(&app.handle)).await
     }
 }
 
@@ -68,10 +82,10 @@ impl FromRequestParts<Arc<AppState>> for Authorized {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &Arc<AppState>) -> Result<Self, Problem> {
-        let caller = parts.extensions.get::<Caller>();
-        let token = caller.and_then(|caller| caller.token.clone());
+        let caller: Caller = parts.extensions.get().cloned().unwrap_or_default();
         let missing = || Problem::new(StatusCode::FORBIDDEN, "this request requires a token");
-        token.map(Self).ok_or_else(missing)
+        let token = caller.token.clone().ok_or_else(missing)?;
+        Ok(Self { token, caller })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Lists, creates and revokes tokens.
+//! Lists the tokens, and stores those from the API, including `owner`.
 
 use agent::handle::NodeHandle;
 use config::{Role, Token};
@@ -45,33 +45,12 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
     local.chain(stored).collect()
 }
 
-/// Validates and stores a token, and returns its value.
-pub async fn create(service: &Service, name: &str, role: &str, by: &str) -> Result<Secret, Error> {
-    let invalid = |message| Error::refused(vec![message]);
-    Token::check_name(name).map_err(invalid)?;
-    let role = Role::parse(role)
-        .ok_or_else(|| invalid("invalid role; expected read, operate or admin".to_owned()))?;
-    let (handle, _lock) = (&*service.handle, service.editing.lock().await);
-    let tokens = Tokens::of(handle);
-    if [OWNER, Token::DEFAULT_NAME].contains(&name) {
-        let detail = format!("the name '{name}' is reserved; choose another name");
-        return Err(Error::conflict(detail));
-    }
-    let is_stored = tokens.items.get(SECTION, name).is_some();
-    if is_stored || tokens.signers().any(|it| *it.name == *name) {
-        let detail = format!("a token named '{name}' already exists; choose another name");
-        return Err(Error::conflict(detail));
-    }
-    if tokens.items.section(SECTION).count() >= Token::COUNT_MAX {
-        let limit = Token::COUNT_MAX;
-        let detail = format!("too many tokens (limit: {limit}); revoke one first");
-        return Err(Error::new(ErrorKind::Full, detail));
-    }
-    reject_older_members(handle, "token")?;
-    insert(handle, name, role, by).await
-}
-
-async fn insert(handle: &NodeHandle, name: &str, role: Role, by: &str) -> Result<Secret, Error> {
+pub(crate) async fn insert(
+    handle: &NodeHandle,
+    name: &str,
+    role: Role,
+    by: &str,
+) -> Result<Secret, Error> {
     let value = fresh_secret();
     let mut settings = encode(role, &value);
     if name == OWNER {
@@ -109,7 +88,7 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 }
 
 /// Deletes a token that was created through the API, also if a config file overrides it.
-pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
     if store(handle, SECTION, name, None).await? != Answer::NotFound {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];

@@ -16,7 +16,7 @@ use super::credentials::{are_configured, why_disabled};
 use super::named::OWNER;
 
 /// The section of the replicated items that has the tokens from the API.
-pub(super) const SECTION: &str = "tokens";
+pub(crate) const SECTION: &str = "tokens";
 /// The name under which the token of `api.read` appears.
 pub const READER: &str = "reader";
 

@@ -18,6 +18,7 @@ use serde_json::Value;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::{JoinSet, spawn_blocking};
 
+use super::{Author, Editor};
 use super::{hosts, pages, sinks, targets, titles, windows};
 use crate::compat::reject_older_members;
 use crate::error::{Error, ErrorKind};
@@ -50,7 +51,7 @@ pub async fn import(
     service: &Arc<Service>,
     turn: Turn,
     request: ImportRequest,
-    by: &str,
+    author: Author,
 ) -> Result<Vec<ImportOutcome>, Error> {
     if request.items.len() > ITEMS_MAX {
         let detail = format!(
@@ -58,15 +59,16 @@ pub async fn import(
         );
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
-    let (service, by) = (Arc::clone(service), by.to_owned());
+    let service = Arc::clone(service);
     // The task goes on if the client disconnects, which would otherwise leave targets without their sinks.
     let task = tokio::spawn(async move {
         let (_turn, handle) = (turn, Arc::clone(&service.handle));
-        let plan = spawn_blocking(move || Plan::of(&handle, request.items)).await;
+        let planner = author.clone();
+        let plan = spawn_blocking(move || Plan::of(&handle, &planner, request.items)).await;
         let mut plan = plan.expect("the parsers do not panic");
         plan.check_addresses(&service.handle).await;
         if !request.dry_run {
-            return plan.save(&service, &by).await;
+            return plan.save(&Editor::begin(&service, author).await).await;
         }
         plan.outcomes
     });
@@ -84,7 +86,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn of(handle: &NodeHandle, items: Vec<ImportItem>) -> Self {
+    fn of(handle: &NodeHandle, author: &Author, items: Vec<ImportItem>) -> Self {
         let sections = [SINKS, WINDOWS, PAGES, NAMED_PAGES].map(|section| {
             let names = section.list(handle).into_iter().map(|it| it.name);
             (section.key, (section, HashSet::<String>::from_iter(names)))
@@ -102,7 +104,7 @@ impl Plan {
                 None if outcome.section == TARGETS => plan.target(handle, &mut outcome, &settings),
                 None => Err(format!("there is no section '{}'", outcome.section)),
                 Some((_, names)) if names.contains(key_of(&outcome)) => Ok(false),
-                Some((section, _)) => plan.other(handle, *section, &outcome, settings),
+                Some((section, _)) => plan.other(handle, author, *section, &outcome, settings),
             };
             settle(&mut outcome, is_new);
             plan.outcomes.push(outcome);
@@ -141,10 +143,11 @@ impl Plan {
         Ok(true)
     }
 
-    /// Applies the rules of [`Section::put`] without writing.
+    /// Applies the rules of [`Editor::put_item`] without writing.
     fn other(
         &mut self,
         handle: &NodeHandle,
+        author: &Author,
         section: Section,
         outcome: &ImportOutcome,
         settings: Value,
@@ -164,7 +167,7 @@ impl Plan {
             Resolved::Window(it) => {
                 windows::reject_over(&it, handle.clock.wall()).map_err(reason)?
             }
-            Resolved::Page(page) => pages::admit(handle, &page).map_err(reason)?,
+            Resolved::Page(page) => pages::admit(handle, author, &page).map_err(reason)?,
             Resolved::Sink(_) | Resolved::List(_) => {}
         }
         self.take(section.key, name)?;
@@ -206,30 +209,31 @@ impl Plan {
     }
 
     /// Another write may have taken a name during the lookups, so each is checked again.
-    async fn save(mut self, service: &Service, by: &str) -> Vec<ImportOutcome> {
-        let (handle, _editing) = (&service.handle, service.editing.lock().await);
+    async fn save(mut self, editor: &Editor) -> Vec<ImportOutcome> {
+        let handle = editor.handle();
         // A window or a sink must be there before the first check of its targets.
         for (at, section, settings) in self.others {
             let name = key_of(&self.outcomes[at]);
             let is_new = match section.get(handle, name) {
                 Ok(_) => Ok(false),
-                Err(_) => section.put(handle, name, settings, by).await.map(|_| true),
+                Err(_) => editor.put_item(section, name, settings).await.map(|_| true),
             };
             settle(&mut self.outcomes[at], is_new.map_err(reason));
         }
         for batch in self.targets.chunks(BATCH) {
             let writes = batch.iter().cloned().map(|(at, definition)| {
-                let (handle, by) = (Arc::clone(handle), by.to_owned());
+                let editor = editor.clone();
                 async move {
-                    if handle.view.load().resolve(&definition.name).is_some() {
+                    if editor
+                        .handle
+                        .view
+                        .load()
+                        .resolve(&definition.name)
+                        .is_some()
+                    {
                         return (at, Ok(false));
                     }
-                    (
-                        at,
-                        targets::define(&handle, definition, &by)
-                            .await
-                            .map(|_| true),
-                    )
+                    (at, editor.define_target(definition).await.map(|_| true))
                 }
             });
             for (at, is_new) in JoinSet::from_iter(writes).join_all().await {

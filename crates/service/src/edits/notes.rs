@@ -8,42 +8,42 @@ use config_reader::text::thousands;
 use health::ApiItem;
 use serde_json::json;
 
+use super::Editor;
 use crate::error::{Error, ErrorKind};
 use crate::incidents::notes::{SECTION, key, stored};
 use crate::items::store;
 
 const CHARACTERS_MAX: usize = 2_000;
 
-/// Sets the note, or removes it if `text` is empty. The caller must hold [`Service::editing`].
-pub async fn set(
-    handle: &NodeHandle,
-    incident: &Incident,
-    text: &str,
-    by: &str,
-) -> Result<(), Error> {
-    let (items, text) = (handle.items.load_full(), text.trim());
-    if text.chars().count() > CHARACTERS_MAX {
-        let limit = thousands(CHARACTERS_MAX);
-        let detail = format!("the note is too long (limit: {limit} characters); shorten it");
-        return Err(Error::new(ErrorKind::Invalid, detail));
-    }
-    let own = stored(&items, incident);
-    if text.is_empty() {
-        for (name, _) in own {
+impl Editor {
+    /// Sets the note of an incident, or removes it if `text` is empty.
+    pub async fn set_note(&self, incident: &Incident, text: &str) -> Result<(), Error> {
+        let handle = self.handle();
+        let by = self.by();
+        let (items, text) = (handle.items.load_full(), text.trim());
+        if text.chars().count() > CHARACTERS_MAX {
+            let limit = thousands(CHARACTERS_MAX);
+            let detail = format!("the note is too long (limit: {limit} characters); shorten it");
+            return Err(Error::new(ErrorKind::Invalid, detail));
+        }
+        let own = stored(&items, incident);
+        if text.is_empty() {
+            for (name, _) in own {
+                store(handle, SECTION, name, None).await?;
+            }
+            return Ok(());
+        }
+        let key = own
+            .first()
+            .map_or_else(|| key(incident, 0), |it| it.0.to_string());
+        // Notes outlive their incidents, so the oldest must give way.
+        let mut others = Vec::from_iter(items.section(SECTION).filter(|it| **it.0 != *key));
+        others.sort_by_key(|it| Reverse(it.1.at));
+        for (name, _) in others.into_iter().skip(ApiItem::COUNT_MAX - 1) {
             store(handle, SECTION, name, None).await?;
         }
-        return Ok(());
+        let settings = json!({ "text": text });
+        store(handle, SECTION, &key, Some((&settings, by))).await?;
+        Ok(())
     }
-    let key = own
-        .first()
-        .map_or_else(|| key(incident, 0), |it| it.0.to_string());
-    // Notes outlive their incidents, so the oldest must give way.
-    let mut others = Vec::from_iter(items.section(SECTION).filter(|it| **it.0 != *key));
-    others.sort_by_key(|it| Reverse(it.1.at));
-    for (name, _) in others.into_iter().skip(ApiItem::COUNT_MAX - 1) {
-        store(handle, SECTION, name, None).await?;
-    }
-    let settings = json!({ "text": text });
-    store(handle, SECTION, &key, Some((&settings, by))).await?;
-    Ok(())
 }

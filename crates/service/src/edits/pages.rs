@@ -9,6 +9,7 @@ use config::status_page::{StatusPage, check_sink};
 use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
+use super::{Author, Editor};
 use crate::compat::ignoring_settings;
 use crate::error::Error;
 use crate::items::{NAMED_PAGES, SINKS, store};
@@ -26,7 +27,8 @@ pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), sett
 }
 
 /// Refuses a page that would take the address of another page or of the web UI, or that a member cannot serve.
-pub(super) fn admit(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error> {
+pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> Result<(), Error> {
+    reject_own_host(author, page)?;
     reject_older_members(handle, page)?;
     if let Some(error) = check_sinks(handle, page).into_iter().find_map(Result::err) {
         return Err(Error::refused(vec![error]));
@@ -45,6 +47,21 @@ pub(super) fn admit(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error>
             .or_else(|| page.displacement(url.as_deref(), &default)),
     };
     error.map_or(Ok(()), |error| Err(Error::refused(vec![error])))
+}
+
+/// Refuses a page that would lock its author out of the web UI.
+pub fn reject_own_host(author: &Author, page: &StatusPage) -> Result<(), Error> {
+    if !author
+        .host
+        .as_deref()
+        .is_some_and(|host| page.has_host(host))
+    {
+        return Ok(());
+    }
+    let host = page.host.as_deref().unwrap_or_default();
+    Err(Error::refused(vec![format!(
+        "you reach the web UI at the host name {host}, and the page would replace it; use another"
+    )]))
 }
 
 /// The warning or error of each sink that `page` notifies.
@@ -79,13 +96,10 @@ pub(super) fn displaced_by(handle: &NodeHandle, url: &str) -> Option<String> {
     found.map(|it| it.id().to_owned())
 }
 
-/// Puts restored targets back on their pages, and returns a warning for each page where that failed. The caller
-/// must hold [`super::Service::editing`].
-pub(super) async fn restore_places(
-    handle: &NodeHandle,
-    places: &[&Place],
-    by: &str,
-) -> Vec<String> {
+/// Puts restored targets back on their pages, and returns a warning for each page where that failed.
+pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<String> {
+    let handle = editor.handle();
+    let by = editor.by();
     let mut warnings = Vec::new();
     for key @ (section, name) in
         BTreeSet::from_iter(places.iter().map(|it| (&it.section, &it.page)))
@@ -116,9 +130,10 @@ pub(super) async fn restore_places(
     warnings
 }
 
-/// Drops the entries of a deleted target. They would otherwise publish a later target of that name. If there
-/// is an entry, the caller must hold [`super::Service::editing`].
-pub(super) async fn drop_entries(handle: &NodeHandle, target: &str, by: &str) -> Result<(), Error> {
+/// Drops the entries of a deleted target. They would otherwise publish a later target of that name.
+pub(super) async fn drop_entries(editor: &Editor, target: &str) -> Result<(), Error> {
+    let handle = editor.handle();
+    let by = editor.by();
     for mut it in listing(handle, target).unwrap_or_default() {
         let mut page = Arc::unwrap_or_clone(it.page);
         page.targets.remove(target);

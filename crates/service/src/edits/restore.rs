@@ -10,6 +10,7 @@ use health::Selector;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
+use super::Editor;
 use super::changes::{read, reader, writer};
 use super::{pages, pauses, targets, titles};
 use crate::access::Principal;
@@ -70,33 +71,33 @@ pub fn offered(handle: &NodeHandle, by: &str) -> Vec<LoggedChange> {
 
 /// Restores the entry `id`, and returns it with what could not be restored.
 pub async fn one(
-    service: &Service,
-    (caller, by): (&Principal, &str),
+    editor: &Editor,
+    caller: &Principal,
     id: &str,
 ) -> Result<(LoggedChange, Vec<String>), Error> {
-    let items = service.handle.items.load_full();
+    let items = editor.handle.items.load_full();
     let entry = items.change(id).map(|it| read(&items, it));
     let entry = entry.filter(|it| caller.may(reader(it))).ok_or_else(|| {
         Error::not_found(format!(
             "there is no change '{id}'; it may have been dropped from the log"
         ))
     })?;
-    let (mut errors, warnings) = all(service, (caller, by), std::slice::from_ref(&entry)).await;
+    let (mut errors, warnings) = all(editor, caller, std::slice::from_ref(&entry)).await;
     errors.pop().map_or(Ok((entry, warnings)), Err)
 }
 
 /// Restores entries that are given newest first. Returns the errors of those that failed, and the warnings.
 pub async fn all(
-    service: &Service,
-    (caller, by): (&Principal, &str),
+    editor: &Editor,
+    caller: &Principal,
     entries: &[LoggedChange],
 ) -> (Vec<Error>, Vec<String>) {
-    let (handle, _lock) = (&service.handle, service.editing.lock().await);
+    let handle = editor.handle();
     let (mut errors, mut targets) = (Vec::new(), Vec::new());
     for entry in entries {
         let (section, name, _) = subject(entry);
         let done = match (version(handle, caller, entry), Section::named(section)) {
-            (Ok(version), Some(section)) => item(handle, (section, name), version, by).await,
+            (Ok(version), Some(section)) => item(editor, section, name, version).await,
             (Ok(version), None) => {
                 let version: TargetVersion = serde_json::from_value(version).unwrap_or_default();
                 targets.push((Arc::<str>::from(name), version));
@@ -110,13 +111,13 @@ pub async fn all(
     for batch in targets.chunks(BATCH) {
         let mut tasks = JoinSet::new();
         for (at, (name, version)) in batch.iter().enumerate() {
-            let (handle, by) = (Arc::clone(handle), by.to_owned());
+            let editor = editor.clone();
             let (name, settings, pause) = (
                 Arc::clone(name),
                 version.settings.to_string(),
                 version.pause.clone(),
             );
-            tasks.spawn(async move { (at, target(&handle, (&name, &settings), pause, &by).await) });
+            tasks.spawn(async move { (at, target(&editor, &name, &settings, pause).await) });
         }
         let mut results = tasks.join_all().await;
         results.sort_by_key(|it| it.0);
@@ -128,7 +129,7 @@ pub async fn all(
         }
     }
     let places = Vec::from_iter(defined.iter().flat_map(|it| &it.0.places));
-    let mut warnings = pages::restore_places(handle, &places, by).await;
+    let mut warnings = pages::restore_places(editor, &places).await;
     warnings.extend(defined.into_iter().filter_map(|it| it.1));
     (errors, warnings)
 }
@@ -170,15 +171,17 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
 
 /// Writes an item. A status page shows the notices again that its deletion has withdrawn.
 async fn item(
-    handle: &NodeHandle,
-    (section, name): (Section, &str),
+    editor: &Editor,
+    section: Section,
+    name: &str,
     mut version: Value,
-    by: &str,
 ) -> Result<(), Error> {
+    let handle = editor.handle();
+    let by = editor.by();
     let shown = version
         .as_object_mut()
         .and_then(|it| it.remove(SHOWN_NOTICES));
-    section.put(handle, name, version, by).await?;
+    editor.put_item(section, name, version).await?;
     let withdrawn = handle
         .items
         .load()
@@ -194,11 +197,13 @@ async fn item(
 
 /// Defines a target, and returns a warning if it could not be paused again.
 async fn target(
-    handle: &NodeHandle,
-    (name, settings): (&Arc<str>, &str),
+    editor: &Editor,
+    name: &Arc<str>,
+    settings: &str,
     pause: Option<(Option<i64>, String)>,
-    by: &str,
 ) -> Result<Option<String>, Error> {
+    let handle = editor.handle();
+    let by = editor.by();
     let definition = probes::target::parse_target(name, settings, &|_| None)
         .map_err(|errors| Error::refused(errors.into_iter().map(|it| it.message).collect()))?;
     // The usual advice, to choose another name, does not apply here.
@@ -208,7 +213,7 @@ async fn target(
             definition.title()
         ))
     })?;
-    targets::define(handle, definition, by).await?;
+    editor.define_target(definition).await?;
     let now = handle.clock.wall().0;
     let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))
     else {

@@ -8,12 +8,42 @@ use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Row, Source, View};
 use serde_json::Value;
 
+use super::{Author, Editor};
 use super::{pages, pauses, titles};
 use crate::change_log::{self, TargetVersion};
 use crate::error::{Error, ErrorKind};
+use crate::published::listing;
+use crate::state::Service;
+
+/// Creates or replaces the target `name` from JSON. Most such writes need not wait for each other.
+pub async fn put(
+    service: &Service,
+    author: Author,
+    name: &str,
+    body: &str,
+) -> Result<Defined, Error> {
+    let keys: Value = serde_json::from_str(body)
+        .map_err(|why| Error::malformed(format!("the body is not JSON: {why}")))?;
+    // Two requests must not take the same title.
+    let editor = match keys.get("title") {
+        Some(_) => Editor::begin(service, author).await,
+        None => Editor::without_lock(service, author),
+    };
+    let definition = parse(&service.handle.view.load(), name, body, &keys)?;
+    editor.define_target(definition).await
+}
+
+/// Like [`Editor::remove_target`], but waits for other edits only if a status page must change too.
+pub async fn delete(service: &Service, author: Author, name: &str) -> Result<Version, Error> {
+    let editor = match listing(&service.handle, name) {
+        Some(_) => Editor::begin(service, author).await,
+        None => Editor::without_lock(service, author),
+    };
+    editor.remove_target(name).await
+}
 
 /// Reads the definition of the target `name` from `body`, whose JSON value is `keys`.
-pub fn parse(view: &View, name: &str, body: &str, keys: &Value) -> Result<Definition, Error> {
+fn parse(view: &View, name: &str, body: &str, keys: &Value) -> Result<Definition, Error> {
     let current = view.title_of(name);
     // Like the path, the body may refer to the target by its title.
     let called = if keys["name"] == current {
@@ -42,36 +72,38 @@ pub struct Defined {
     pub version: Version,
 }
 
-/// Creates or replaces a target. Completes once the view shows it.
-pub async fn define(
-    handle: &NodeHandle,
-    mut definition: Definition,
-    by: &str,
-) -> Result<Defined, Error> {
-    let name = &*Arc::clone(&definition.name);
-    reject_reserved_label(&definition)?;
-    reject_discovered(handle, name)?;
-    titles::admit(&handle.view.load(), &definition)?;
-    titles::resolve_dependencies(&handle.view.load(), &mut definition);
-    let old = handle.view.load().get(name).map(Row::definition);
-    let answer = handle
-        .put(definition.clone())
-        .await?
-        .map_err(Error::refused)?;
-    let is_new = matches!(answer, Answer::Created(_));
-    let version = match answer {
-        Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) => version,
-        Answer::NotFound => return Err(Error::no_target(name)),
-        Answer::FromFile => return Err(from_file(name)),
-        Answer::Full => return Err(full()),
-        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-            unreachable!("not a response to a put")
-        }
-    };
-    tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
-    let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
-    change_log::target(handle, old, Some(&definition), by).await;
-    Ok(Defined { is_new, version })
+impl Editor {
+    /// Creates or replaces a target. Completes once the view shows it.
+    pub async fn define_target(&self, mut definition: Definition) -> Result<Defined, Error> {
+        let handle = self.handle();
+        let by = self.by();
+        let name = &*Arc::clone(&definition.name);
+        reject_reserved_label(&definition)?;
+        reject_discovered(handle, name)?;
+        titles::admit(&handle.view.load(), &definition)?;
+        titles::resolve_dependencies(&handle.view.load(), &mut definition);
+        let old = handle.view.load().get(name).map(Row::definition);
+        let answer = handle
+            .put(definition.clone())
+            .await?
+            .map_err(Error::refused)?;
+        let is_new = matches!(answer, Answer::Created(_));
+        let version = match answer {
+            Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) => {
+                version
+            }
+            Answer::NotFound => return Err(Error::no_target(name)),
+            Answer::FromFile => return Err(from_file(name)),
+            Answer::Full => return Err(full()),
+            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+                unreachable!("not a response to a put")
+            }
+        };
+        tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
+        let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
+        change_log::target(handle, old, Some(&definition), by).await;
+        Ok(Defined { is_new, version })
+    }
 }
 
 /// Rejects the label that marks discovered targets.
@@ -95,42 +127,46 @@ pub fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Error> {
     }
 }
 
-/// Deletes a target that was created through the API, with its pause and its entry on the status page.
-pub async fn remove(handle: &NodeHandle, name: &str, by: &str) -> Result<Version, Error> {
-    reject_discovered(handle, name)?;
-    // The view does not have the API's definition of a target that the file overrides.
-    let view = handle.view.load_full();
-    let row = view.get(name).filter(|it| it.source == Source::Api);
-    let old = row.map(Row::definition);
-    let old = old
-        .as_deref()
-        .map(|it| (it, TargetVersion::before_deletion(handle, it)));
-    match handle.delete(name).await? {
-        Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
-            tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
-            match old {
-                Some(_) => change_log::target(handle, old, None, by).await,
-                None => {
-                    change_log::event(
-                        handle,
-                        (change_log::TARGETS, name, None),
-                        [Some(Value::Null), None],
-                        by,
-                    )
-                    .await
+impl Editor {
+    /// Deletes a target that was created through the API, with its pause and its entry on the status page.
+    pub async fn remove_target(&self, name: &str) -> Result<Version, Error> {
+        let handle = self.handle();
+        let by = self.by();
+        reject_discovered(handle, name)?;
+        // The view does not have the API's definition of a target that the file overrides.
+        let view = handle.view.load_full();
+        let row = view.get(name).filter(|it| it.source == Source::Api);
+        let old = row.map(Row::definition);
+        let old = old
+            .as_deref()
+            .map(|it| (it, TargetVersion::before_deletion(handle, it)));
+        match handle.delete(name).await? {
+            Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
+                tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+                match old {
+                    Some(_) => change_log::target(handle, old, None, by).await,
+                    None => {
+                        change_log::event(
+                            handle,
+                            (change_log::TARGETS, name, None),
+                            [Some(Value::Null), None],
+                            by,
+                        )
+                        .await
+                    }
                 }
+                pauses::forget(handle, name).await;
+                if handle.view.load().get(name).is_none() {
+                    pages::drop_entries(self, name).await?;
+                }
+                Ok(version)
             }
-            pauses::forget(handle, name).await;
-            if handle.view.load().get(name).is_none() {
-                pages::drop_entries(handle, name, by).await?;
+            Answer::NotFound => Err(Error::no_target(name)),
+            Answer::FromFile => Err(from_file(name)),
+            Answer::Full => Err(full()),
+            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
+                unreachable!("not a response to a delete")
             }
-            Ok(version)
-        }
-        Answer::NotFound => Err(Error::no_target(name)),
-        Answer::FromFile => Err(from_file(name)),
-        Answer::Full => Err(full()),
-        Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-            unreachable!("not a response to a delete")
         }
     }
 }

@@ -10,6 +10,7 @@ use config_reader::text::rfc3339;
 use health::section::MAINTENANCE;
 use notify::MaintenanceWindow;
 
+use super::Editor;
 use crate::change_log;
 use crate::error::Error;
 use crate::items::{WINDOWS, store};
@@ -60,31 +61,35 @@ pub(super) async fn admit(
     store(handle, MAINTENANCE, last, None).await.map(drop)
 }
 
-/// Ends a one-time window that is in progress. The caller must hold [`super::Service::editing`].
-pub async fn end(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
-    let (now, stored) = (handle.clock.wall(), handle.items.load_full());
-    let source = WINDOWS.get(handle, name)?.source;
-    let is_in_progress = |item: &&Arc<StoredItem>| {
-        let period = window_of(item).and_then(MaintenanceWindow::once);
-        source == "api" && period.is_some_and(|(from, until)| from < now && now < until)
-    };
-    let item = stored.get(MAINTENANCE, name).filter(is_in_progress).ok_or_else(|| {
+impl Editor {
+    /// Ends a one-time window that is in progress.
+    pub async fn end_window(&self, name: &str) -> Result<(), Error> {
+        let handle = self.handle();
+        let by = self.by();
+        let (now, stored) = (handle.clock.wall(), handle.items.load_full());
+        let source = WINDOWS.get(handle, name)?.source;
+        let is_in_progress = |item: &&Arc<StoredItem>| {
+            let period = window_of(item).and_then(MaintenanceWindow::once);
+            source == "api" && period.is_some_and(|(from, until)| from < now && now < until)
+        };
+        let item = stored.get(MAINTENANCE, name).filter(is_in_progress).ok_or_else(|| {
         Error::conflict(format!(
             "'{name}' is not a one-time window from the API that is in progress; reload the list"
         ))
     })?;
-    let mut settings = item.settings.clone();
-    settings.as_object_mut().and_then(|it| it.remove("for"));
-    settings["end"] = rfc3339(now).into();
-    store(handle, MAINTENANCE, name, Some((&settings, by))).await?;
-    tracing::info!(
-        target: "roundsman_agent::web::api::windows", event = "item_defined",
-        section = MAINTENANCE,
-        name,
-        by,
-        "maintenance window ended early"
-    );
-    let versions = (&*stored, Some(&settings));
-    change_log::item(handle, (MAINTENANCE, name), versions, by).await;
-    Ok(())
+        let mut settings = item.settings.clone();
+        settings.as_object_mut().and_then(|it| it.remove("for"));
+        settings["end"] = rfc3339(now).into();
+        store(handle, MAINTENANCE, name, Some((&settings, by))).await?;
+        tracing::info!(
+            target: "roundsman_agent::web::api::windows", event = "item_defined",
+            section = MAINTENANCE,
+            name,
+            by,
+            "maintenance window ended early"
+        );
+        let versions = (&*stored, Some(&settings));
+        change_log::item(handle, (MAINTENANCE, name), versions, by).await;
+        Ok(())
+    }
 }

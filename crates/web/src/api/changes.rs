@@ -33,8 +33,8 @@ pub(super) async fn post(
     Name(id): Name,
     _: NoQuery,
 ) -> JsonResult<Restored> {
-    let by = author.author(&app.handle, "");
-    let (entry, warnings) = restore::one(&app, (&caller, &by), &id).await?;
+    let editor = author.edit(&app).await;
+    let (entry, warnings) = restore::one(&editor, &caller, &id).await?;
     let change = entry.changes.into_iter().next().unwrap_or_default();
     Ok(Json(Restored {
         section: change.section,

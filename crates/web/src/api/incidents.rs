@@ -10,7 +10,6 @@ use axum::{Extension, Json};
 use config_reader::text::parse_rfc3339;
 use health::journal::Selection;
 use service::Parameters;
-use service::edits::notes::set;
 use service::incidents::notes::incident;
 use service::incidents::{LIMIT_MAX, Part, find, parse_cursor, parse_kind};
 
@@ -32,14 +31,7 @@ pub(super) async fn put(
 ) -> Result<StatusCode, Problem> {
     let IncidentNoteDraft { text } = read_json(body, "note").await?;
     let incident = incident(&app, &caller, &id).await?;
-    let _lock = app.editing.lock().await;
-    set(
-        &app.handle,
-        &incident,
-        &text,
-        &token.author(&app.handle, ""),
-    )
-    .await?;
+    token.edit(&app).await.set_note(&incident, &text).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -74,9 +74,7 @@ pub(super) async fn delete(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    section
-        .delete(&app.handle, &name, &caller.author(&app.handle, ""))
-        .await?;
+    caller.edit(&app).await.delete_item(section, &name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -116,14 +114,13 @@ async fn write(
     body: Body,
 ) -> Result<Response, Problem> {
     let ItemSettings(settings) = read_json(body, section.noun).await?;
-    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
-    let status = match section
-        .put(handle, name, settings.into(), &caller.author(handle, ""))
-        .await?
-    {
-        true => StatusCode::CREATED,
-        false => StatusCode::OK,
+    let editor = caller.edit(app).await;
+    let is_new = editor.put_item(section, name, settings.into()).await?;
+    let status = if is_new {
+        StatusCode::CREATED
+    } else {
+        StatusCode::OK
     };
-    let item = section.get_for(handle, name, Audience::Authenticated)?;
+    let item = section.get_for(&app.handle, name, Audience::Authenticated)?;
     Ok((status, Json(item)).into_response())
 }

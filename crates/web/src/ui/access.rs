@@ -176,7 +176,8 @@ async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response 
     } else {
         role
     };
-    match named::create(&viewer.app, name, role, viewer.author()).await {
+    let created = viewer.edit().await.create_token(name, role).await;
+    match created {
         Ok(value) => invitation(&viewer, &headers, name, Some(&value)).await,
         Err(error) => {
             let problem = Problem::from(error);
@@ -267,6 +268,6 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
 
 /// `POST /access/revoke`.
 pub(super) async fn revoke(viewer: Viewer, form: Form) -> Response {
-    let result = named::revoke(&viewer.app.handle, form.get("name"), viewer.author()).await;
+    let result = viewer.edit().await.revoke_token(form.get("name")).await;
     viewer.finish(result, "/access")
 }

@@ -191,13 +191,8 @@ fn keys(change: &Change) -> Markup {
 
 /// `POST /-/changes/restore`.
 pub(super) async fn restore(viewer: Viewer, form: Form) -> Response {
-    match restore::one(
-        &viewer.app,
-        (&viewer.caller, viewer.author()),
-        form.get("id"),
-    )
-    .await
-    {
+    let editor = viewer.edit().await;
+    match restore::one(&editor, &viewer.caller, form.get("id")).await {
         Ok((entry, warnings)) => finish(&viewer, &[entry], &[], &warnings),
         Err(problem) => viewer.error(&problem),
     }
@@ -210,8 +205,7 @@ pub(super) async fn undo(viewer: Viewer, form: Form) -> Response {
         // That explains why nothing is left to undo.
         return restore(viewer, form).await;
     }
-    let (errors, warnings) =
-        restore::all(&viewer.app, (&viewer.caller, viewer.author()), &entries).await;
+    let (errors, warnings) = restore::all(&viewer.edit().await, &viewer.caller, &entries).await;
     finish(&viewer, &entries, &errors, &warnings)
 }
 

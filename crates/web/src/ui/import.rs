@@ -104,7 +104,7 @@ async fn preview(viewer: &Viewer, upload: Upload) -> Result<Response, Problem> {
         items,
         dry_run: true,
     };
-    let outcomes = import(&viewer.app.service, turn, request, viewer.author()).await?;
+    let outcomes = import(&viewer.app.service, turn, request, viewer.as_author()).await?;
     let counts = counts(&outcomes);
     let fields = html! {
         input type="hidden" name=(ITEMS) value=(kept::seal(&key(viewer), PATH, &json));
@@ -143,7 +143,7 @@ async fn save(viewer: &Viewer, sealed: &[u8], turn: Turn) -> Result<Response, Pr
         items,
         dry_run: false,
     };
-    let outcomes = import(&viewer.app.service, turn, request, viewer.author()).await?;
+    let outcomes = import(&viewer.app.service, turn, request, viewer.as_author()).await?;
     let counts @ [added, existing, failed] = counts(&outcomes);
     if failed == 0 {
         return Ok(viewer.redirect(&format!("{PATH}?added={added}&existing={existing}")));

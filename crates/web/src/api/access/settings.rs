@@ -52,10 +52,9 @@ pub(crate) async fn put(
     body: Body,
 ) -> JsonResult<api::Settings> {
     let ItemSettings(settings) = read_json(body, "settings").await?;
-    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
-    let by = caller.author(handle, "");
-    SETTINGS.put(handle, NAME, settings.into(), &by).await?;
-    Ok(Json(in_effect(handle)))
+    let editor = caller.edit(&app).await;
+    editor.put_item(SETTINGS, NAME, settings.into()).await?;
+    Ok(Json(in_effect(&app.handle)))
 }
 
 /// `DELETE /v1/settings`.
@@ -64,8 +63,7 @@ pub(crate) async fn delete(
     caller: Authorized,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    let (handle, _lock) = (&*app.handle, app.editing.lock().await);
-    let by = caller.author(handle, "");
-    SETTINGS.delete(handle, NAME, &by).await?;
+    let editor = caller.edit(&app).await;
+    editor.delete_item(SETTINGS, NAME).await?;
     Ok(StatusCode::NO_CONTENT)
 }

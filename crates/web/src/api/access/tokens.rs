@@ -5,7 +5,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use service::access::named::{create, list, revoke};
+use service::access::named::list;
 
 use crate::extract::{App, Authorized, Name, NoQuery, read_json};
 use crate::problem::Problem;
@@ -24,7 +24,7 @@ pub(crate) async fn post(
     body: Body,
 ) -> Result<(StatusCode, Json<CreatedToken>), Problem> {
     let PostedToken { name, role } = read_json(body, "token").await?;
-    let value = create(&app, &name, &role, &caller.author(&app.handle, "")).await?;
+    let value = caller.edit(&app).await.create_token(&name, &role).await?;
     let token = value.expose().to_owned();
     Ok((
         StatusCode::CREATED,
@@ -39,6 +39,6 @@ pub(crate) async fn delete(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    revoke(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    caller.edit(&app).await.revoke_token(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -11,7 +11,7 @@ use base::Version;
 use config_reader::text::encode_target;
 use health::{Audience, Row};
 use serde_json::Value;
-use service::edits::targets::{Defined, define, parse, remove};
+use service::edits::{self, targets::Defined};
 use service::published;
 use service::targets::{self, version};
 
@@ -31,16 +31,8 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     let handle = &*app.handle;
     let body = read_body(body).await?;
-    let keys: Value = serde_json::from_str(&body)
-        .map_err(|wrong| Problem::bad_request(format!("the body is not JSON: {wrong}")))?;
-    // Two requests must not take the same title. Other writes need not wait for each other.
-    let _lock = match keys.get("title") {
-        Some(_) => Some(app.editing.lock().await),
-        None => None,
-    };
-    let definition = parse(&handle.view.load(), &name, &body, &keys)?;
     let Defined { is_new, version } =
-        define(handle, definition, &caller.author(handle, "")).await?;
+        edits::targets::put(&app, caller.as_author(handle), &name, &body).await?;
     let status = if is_new {
         StatusCode::CREATED
     } else {
@@ -69,12 +61,8 @@ pub(crate) async fn delete(
     TargetName(name): TargetName,
     _: NoQuery,
 ) -> Result<Response, Problem> {
-    // Other deletions need not wait for each other.
-    let _lock = match published::listing(&app.handle, &name) {
-        Some(_) => Some(app.editing.lock().await),
-        None => None,
-    };
-    let version = remove(&app.handle, &name, &caller.author(&app.handle, "")).await?;
+    let author = caller.as_author(&app.handle);
+    let version = edits::targets::delete(&app, author, &name).await?;
     let version = version::token(&app.handle, version);
     Ok((StatusCode::NO_CONTENT, [(VERSION, version)]).into_response())
 }

@@ -11,6 +11,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use maud::{Markup, html};
 use service::Parameters;
+use service::edits::Editor;
 use service::edits::settings::{self, address, is_in_file, stored};
 use service::items::SETTINGS;
 
@@ -100,10 +101,7 @@ fn from_file(field: Field, value: &str) -> Markup {
 pub(super) async fn save(viewer: &Viewer, headers: &HeaderMap, form: Form) -> Response {
     let handle = &*viewer.app.handle;
     let prefix = handle.prefix();
-    let write = async |form: &mut Form| {
-        let _lock = viewer.app.editing.lock().await;
-        write(handle, form, viewer.author()).await
-    };
+    let write = async |form: &mut Form| write(&viewer.edit().await, form).await;
     let page = |form: &Form| viewer.page(form.status(), TITLE, &fields(viewer, form));
     let response = viewer.submit(form, write, page).await;
     // The browser would not send the session's cookie to another prefix.
@@ -116,7 +114,8 @@ pub(super) async fn save(viewer: &Viewer, headers: &HeaderMap, form: Form) -> Re
         .into_response()
 }
 
-async fn write(handle: &NodeHandle, form: &mut Form, by: &str) -> Result<Option<String>, Problem> {
+async fn write(editor: &Editor, form: &mut Form) -> Result<Option<String>, Problem> {
+    let handle = editor.handle();
     let (before, mut after) = (stored(handle), stored(handle));
     let is_closed = !form.get(READ.name).is_empty();
     if is_closed == form.get(WAS_READ).is_empty() {
@@ -150,7 +149,7 @@ async fn write(handle: &NodeHandle, form: &mut Form, by: &str) -> Result<Option<
         },
     }
     if after != before {
-        SETTINGS.put(handle, NAME, after.into(), by).await?;
+        editor.put_item(SETTINGS, NAME, after.into()).await?;
     }
     Ok(Some("/access?saved=1".to_owned()))
 }

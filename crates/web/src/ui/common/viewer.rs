@@ -10,6 +10,7 @@ use config::Role;
 use health::Audience;
 use maud::{Markup, html};
 use service::access::sign;
+use service::edits::{Author, Editor};
 use service::random::random;
 
 use super::layout::Frame;
@@ -90,6 +91,16 @@ impl Viewer {
     /// The name of the user's token, as the author of a write.
     pub(crate) fn author(&self) -> &str {
         self.caller.token.as_ref().map_or("", |token| &token.name)
+    }
+
+    /// The user as the author of an edit.
+    pub(crate) fn as_author(&self) -> Author {
+        self.caller.as_author(self.author().to_owned())
+    }
+
+    /// Waits for other edits to end.
+    pub(crate) async fn edit(&self) -> Editor {
+        Editor::begin(&self.app, self.as_author()).await
     }
 
     /// Identifies the settings that a form was opened with. It is keyed so that their secrets cannot be guessed.

@@ -65,8 +65,8 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
         Ok(incident) => incident,
         Err(problem) => return viewer.error(&problem),
     };
-    let (handle, _lock) = (&*viewer.app.handle, viewer.app.editing.lock().await);
-    incident.note = notes::get(&handle.items.load(), &incident);
+    let editor = viewer.edit().await;
+    incident.note = notes::get(&viewer.app.handle.items.load(), &incident);
     let write = async |form: &mut Form| {
         if let Some(note) = &incident.note
             && form.get("revision") != revision(&incident)
@@ -77,7 +77,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
                 note.by, note.text
             )));
         }
-        edits::notes::set(handle, &incident, form.get(TEXT.name), viewer.author()).await?;
+        editor.set_note(&incident, form.get(TEXT.name)).await?;
         Ok(Some(back(form)))
     };
     let page = |form: &Form| page(&viewer, &incident, form);

@@ -208,7 +208,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
             form.set(UNMATCHED, "true");
         }
     }
-    let _lock = viewer.app.editing.lock().await;
+    let editor = viewer.edit().await;
     if !original.is_empty() && !is_unchanged(viewer, &original, form)? {
         return Ok(None);
     }
@@ -222,13 +222,11 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
         return Ok(None);
     }
     if name != original || previous != Some(&settings) {
-        WINDOWS
-            .put(handle, &name, settings, viewer.author())
-            .await?;
+        editor.put_item(WINDOWS, &name, settings).await?;
     }
     // The write may have deleted the original already, if that had ended.
     if name != original && editable(handle, &original).is_ok() {
-        WINDOWS.delete(handle, &original, viewer.author()).await?;
+        editor.delete_item(WINDOWS, &original).await?;
     }
     Ok(Some(PATH.to_owned()))
 }
@@ -263,8 +261,8 @@ fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> 
 
 /// `POST /maintenance/end`.
 pub(in crate::ui) async fn end(viewer: Viewer, form: Form) -> Response {
-    let _lock = viewer.app.editing.lock().await;
-    let result = windows::end(&viewer.app.handle, form.raw("name"), viewer.author()).await;
+    let editor = viewer.edit().await;
+    let result = editor.end_window(form.raw("name")).await;
     viewer.finish(result, PATH)
 }
 
@@ -287,8 +285,10 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, query: Query) -> Response {
 
 /// `POST /maintenance/delete`.
 pub(in crate::ui) async fn delete(viewer: Viewer, form: Form) -> Response {
-    let result = WINDOWS
-        .delete(&viewer.app.handle, form.raw("name"), viewer.author())
+    let result = viewer
+        .edit()
+        .await
+        .delete_item(WINDOWS, form.raw("name"))
         .await;
     viewer.finish(result, PATH)
 }

@@ -7,6 +7,7 @@ use config_reader::Node;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::Value;
+use service::edits::Editor;
 use service::edits::sinks;
 use service::format::yaml;
 use service::items::SINKS;
@@ -311,7 +312,7 @@ async fn apply(
 ) -> Result<Applied, Problem> {
     let handle = &*viewer.app.handle;
     let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
-    let lock = viewer.app.editing.lock().await;
+    let editor = viewer.edit().await;
     if edited.is_some() {
         match filled(viewer, &name) {
             Ok((_, saved)) if saved.revision() == form.revision() => {}
@@ -347,17 +348,22 @@ async fn apply(
         }
     };
     if form.get("action") != "test" {
-        save(viewer, &name, document.root.into_value()).await?;
+        save(viewer, &editor, &name, document.root.into_value()).await?;
         return Ok(Applied::Saved);
     }
-    drop(lock);
+    drop(editor);
     sinks::check_addresses(handle, &sink).await?;
     sinks::trial(&viewer.app, sink).await?;
     Ok(Applied::Tested)
 }
 
 /// Stores valid settings, unless the sink has them already.
-async fn save(viewer: &Viewer, name: &str, mut settings: Value) -> Result<(), Problem> {
+async fn save(
+    viewer: &Viewer,
+    editor: &Editor,
+    name: &str,
+    mut settings: Value,
+) -> Result<(), Problem> {
     let handle = &*viewer.app.handle;
     let stored = handle.items.load().get(SINKS.key, name).cloned();
     if let Some(stored) = stored
@@ -374,7 +380,7 @@ async fn save(viewer: &Viewer, name: &str, mut settings: Value) -> Result<(), Pr
             return Ok(());
         }
     }
-    SINKS.put(handle, name, settings, viewer.author()).await?;
+    editor.put_item(SINKS, name, settings).await?;
     Ok(())
 }
 
@@ -473,9 +479,6 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response
 
 /// `POST /notifications/{name}/delete`.
 pub(in crate::ui) async fn delete(viewer: Viewer, Name(name): Name) -> Response {
-    let _lock = viewer.app.editing.lock().await;
-    let result = SINKS
-        .delete(&viewer.app.handle, &name, viewer.author())
-        .await;
+    let result = viewer.edit().await.delete_item(SINKS, &name).await;
     viewer.finish(result, PATH)
 }

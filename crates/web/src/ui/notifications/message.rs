@@ -82,7 +82,7 @@ pub(super) async fn preview(
     }
     let (root, origin) = (document.root.clone(), viewer.app.handle.origin());
     // As when saving, one template is rendered at a time.
-    let _lock = viewer.app.editing.lock().await;
+    let _editor = viewer.edit().await;
     let previews = spawn_blocking(move || notify::preview(kind, &name, root, &origin)).await;
     match previews.expect("the parser does not panic") {
         Ok(previews) if form.is_valid() => show(&previews),

@@ -102,14 +102,14 @@ fn revision(viewer: &Viewer, subject: &Subject) -> String {
 }
 
 /// `POST /page`.
-pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) -> Response {
+pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
     let (handle, subject) = (&*viewer.app.handle, Subject::of(&form));
     if picker::is_search(&form) {
         return page(&viewer, &subject, &form, false);
     }
     let (section, name) = subject.item();
     let write = async |form: &mut Form| {
-        let _lock = viewer.app.editing.lock().await;
+        let editor = viewer.edit().await;
         if matches!(subject, Subject::New(_)) && section.get(handle, name).is_ok() {
             form.fail("name", "a page with this name exists; choose another");
             return Ok(None);
@@ -132,13 +132,13 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
             );
             return Ok(None);
         }
-        let Some(mut settings) = fields::read(handle, &subject, form, &headers) else {
+        let Some(mut settings) = fields::read(handle, &subject, form, &viewer.as_author()) else {
             return Ok(None);
         };
         if matches!(subject, Subject::New(_))
             || fields::restore_untouched(handle, &subject, &mut settings)
         {
-            section.put(handle, name, settings, viewer.author()).await?;
+            editor.put_item(section, name, settings).await?;
         }
         Ok(Some(match subject {
             Subject::Default => format!("{PATH}?saved=1"),
@@ -159,8 +159,8 @@ pub(in crate::ui) async fn save(viewer: Viewer, headers: HeaderMap, form: Form) 
 
 /// `POST /page/delete`.
 pub(in crate::ui) async fn delete(viewer: Viewer, form: Form) -> Response {
-    let (handle, _lock) = (&*viewer.app.handle, viewer.app.editing.lock().await);
-    let deletion = NAMED_PAGES.delete(handle, form.get("name"), viewer.author());
+    let editor = viewer.edit().await;
+    let deletion = editor.delete_item(NAMED_PAGES, form.get("name"));
     viewer.finish(deletion.await, PATH)
 }
 

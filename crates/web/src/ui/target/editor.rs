@@ -196,10 +196,8 @@ async fn act(
         definition = draft::with_token(definition);
     }
     // Another form may have been saved during the lookups. The lock is held until the view shows this one.
-    let (_lock, name) = (
-        viewer.app.editing.lock().await,
-        Arc::clone(&definition.name),
-    );
+    let editor = viewer.edit().await;
+    let name = Arc::clone(&definition.name);
     match current {
         Some(_) => drop(unchanged(viewer, &name, form)?),
         None => check_new_name(viewer, &name, None, form),
@@ -207,7 +205,7 @@ async fn act(
     if !form.is_valid() {
         return Ok(None);
     }
-    targets::define(handle, definition, viewer.author()).await?;
+    editor.define_target(definition).await?;
     Ok(Some(name))
 }
 
@@ -334,10 +332,10 @@ pub(in crate::ui) async fn delete(
     TargetName(name): TargetName,
     form: Form,
 ) -> Response {
-    let _lock = viewer.app.editing.lock().await;
+    let editor = viewer.edit().await;
     if let Err(problem) = unchanged(&viewer, &name, &form) {
         return viewer.error(&problem);
     }
-    let result = targets::remove(&viewer.app.handle, &name, viewer.author()).await;
+    let result = editor.remove_target(&name).await;
     viewer.finish(result, "/")
 }

@@ -7,6 +7,7 @@ use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
 use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
+use service::edits::Editor;
 use service::edits::{acknowledgements, pauses, silences, targets};
 use service::items::submission;
 use service::published;
@@ -116,18 +117,18 @@ impl Action {
         report: &mut Report,
     ) {
         // One action at a time, so that the writes cannot fill the driver's queue.
-        let _editing = viewer.app.editing.lock().await;
+        let editor = viewer.edit().await;
         if self == Self::Acknowledge {
             keep_unacknowledged(&viewer.app.handle, &mut names, report).await;
         }
         let (mut writes, mut results) = (JoinSet::new(), Vec::new());
         for batch in self.batches(&names) {
-            let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
+            let editor = editor.clone();
             let (batch, input) = (batch.to_vec(), input.clone());
             // Each of these rewrites the status page's settings, so they must not overlap.
             let is_listed =
-                self == Self::Delete && published::listing(&handle, &batch[0]).is_some();
-            let write = async move { (self.write(&handle, &batch, &input, &by).await, batch) };
+                self == Self::Delete && published::listing(editor.handle(), &batch[0]).is_some();
+            let write = async move { (self.write(&editor, &batch, &input).await, batch) };
             match is_listed {
                 true => results.push(write.await),
                 false => drop(writes.spawn(submission::inherit(write))),
@@ -157,13 +158,9 @@ impl Action {
         batches
     }
 
-    async fn write(
-        self,
-        handle: &NodeHandle,
-        names: &[String],
-        input: &Input,
-        by: &str,
-    ) -> Result<(), Problem> {
+    async fn write(self, editor: &Editor, names: &[String], input: &Input) -> Result<(), Problem> {
+        let handle = editor.handle();
+        let by = editor.by();
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
         let until = Wall(handle.clock.wall().0 + input.duration.as_millis() as i64);
         match self {
@@ -175,8 +172,8 @@ impl Action {
                 alerts.retain(|it| !it.is_acknowledged);
                 acknowledgements::acknowledge(handle, &alerts, by, "").await?;
             }
-            Self::Change => input.change.apply(handle, &names[0], by).await?,
-            Self::Delete => _ = targets::remove(handle, &names[0], by).await?,
+            Self::Change => input.change.apply(editor, &names[0]).await?,
+            Self::Delete => _ = editor.remove_target(&names[0]).await?,
         }
         Ok(())
     }

@@ -8,6 +8,7 @@ use base::Duration;
 use health::Definition;
 use maud::{Markup, html};
 use probes::target::parse_target_node;
+use service::edits::Editor;
 use service::edits::targets;
 
 use crate::problem::Problem;
@@ -117,13 +118,13 @@ impl Change {
     }
 
     /// Starts from the stored definition, which has the target's secrets.
-    pub(super) async fn apply(
-        &self,
-        handle: &NodeHandle,
-        name: &str,
-        by: &str,
-    ) -> Result<(), Problem> {
-        let current = handle.view.load().get(name).map(health::Row::definition);
+    pub(super) async fn apply(&self, editor: &Editor, name: &str) -> Result<(), Problem> {
+        let current = editor
+            .handle()
+            .view
+            .load()
+            .get(name)
+            .map(health::Row::definition);
         let current = current.ok_or_else(|| Problem::not_found("no longer there"))?;
         let kept = current
             .labels
@@ -141,7 +142,7 @@ impl Change {
         new.check()
             .map_err(|why| Problem::bad_request(why.to_string()))?;
         if new != *current {
-            targets::define(handle, new, by).await?;
+            editor.define_target(new).await?;
         }
         Ok(())
     }

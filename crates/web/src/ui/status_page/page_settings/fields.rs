@@ -12,6 +12,7 @@ use config_reader::expand::expand;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use service::edits::pages::restore_password;
+use service::edits::{Author, pages};
 use service::format::yaml;
 use service::published::{former_name, public_name};
 
@@ -275,7 +276,7 @@ pub(super) fn read(
     handle: &NodeHandle,
     subject: &Subject,
     form: &mut Form,
-    headers: &HeaderMap,
+    author: &Author,
 ) -> Option<Value> {
     let (mut document, (section, name)) = (Document::of(form, YAML)?, subject.item());
     if let Subject::New(name) = subject
@@ -333,10 +334,8 @@ pub(super) fn read(
     match parse(&document) {
         Ok(Resolved::Page(page)) => {
             reject_unknown_names(handle, subject, form, &page);
-            let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
-            if host.is_some_and(|host| page.has_host(host)) {
-                let message = "you reach the web UI at this host name, and the page would replace it; use another";
-                form.fail(HOST.field.name, message);
+            if let Err(error) = pages::reject_own_host(author, &page) {
+                form.fail(HOST.field.name, error.detail());
             }
         }
         other => document.fail_all(form, &other.err().unwrap_or_default()),

@@ -96,17 +96,23 @@ async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), Li
 
 /// Writes concurrently, so that the targets share disk commits. Returns the failures.
 async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Error> {
-    let _editing = viewer.app.editing.lock().await;
+    let editor = viewer.edit().await;
     let mut tasks = JoinSet::new();
     for definition in definitions {
-        let (handle, by) = (Arc::clone(&viewer.app.handle), viewer.author().to_owned());
+        let editor = editor.clone();
         tasks.spawn(async move {
             // Another form may have been saved during the lookups.
-            if handle.view.load().resolve(&definition.name).is_some() {
+            if editor
+                .handle()
+                .view
+                .load()
+                .resolve(&definition.name)
+                .is_some()
+            {
                 let taken = format!("a target named '{}' already exists", definition.name);
                 return Some(Error::conflict(taken));
             }
-            targets::define(&handle, definition, &by).await.err()
+            editor.define_target(definition).await.err()
         });
     }
     tasks.join_all().await.into_iter().flatten().collect()

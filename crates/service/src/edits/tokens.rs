@@ -1,0 +1,43 @@
+//! Creates and revokes the tokens of the Access page.
+
+use config::{Role, Token};
+use config_reader::Secret;
+
+use super::Editor;
+use crate::access::named::{self, OWNER};
+use crate::access::tokens::{SECTION, Tokens};
+use crate::compat::reject_older_members;
+use crate::error::{Error, ErrorKind};
+
+impl Editor {
+    /// Creates a token, and returns its value.
+    pub async fn create_token(&self, name: &str, role: &str) -> Result<Secret, Error> {
+        let invalid = |message| Error::refused(vec![message]);
+        Token::check_name(name).map_err(invalid)?;
+        let role = Role::parse(role)
+            .ok_or_else(|| invalid("invalid role; expected read, operate or admin".to_owned()))?;
+        let handle = self.handle();
+        let tokens = Tokens::of(handle);
+        if [OWNER, Token::DEFAULT_NAME].contains(&name) {
+            let detail = format!("the name '{name}' is reserved; choose another name");
+            return Err(Error::conflict(detail));
+        }
+        let is_stored = tokens.items.get(SECTION, name).is_some();
+        if is_stored || tokens.signers().any(|it| *it.name == *name) {
+            let detail = format!("a token named '{name}' already exists; choose another name");
+            return Err(Error::conflict(detail));
+        }
+        if tokens.items.section(SECTION).count() >= Token::COUNT_MAX {
+            let limit = Token::COUNT_MAX;
+            let detail = format!("too many tokens (limit: {limit}); revoke one first");
+            return Err(Error::new(ErrorKind::Full, detail));
+        }
+        reject_older_members(handle, "token")?;
+        named::insert(handle, name, role, self.by()).await
+    }
+
+    /// Deletes a token that was created through the API, also if a config file overrides it.
+    pub async fn revoke_token(&self, name: &str) -> Result<(), Error> {
+        named::revoke(self.handle(), name, self.by()).await
+    }
+}
