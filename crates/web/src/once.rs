@@ -1,7 +1,7 @@
 //! Makes a form take effect once, however often it is submitted.
 //!
 //! Each page gives its forms a random ID. Requests with the same ID, path and body are duplicates, and get
-//! the response of the first. `api/submission.rs` covers those that reach another node. Start reading at [`run`].
+//! the response of the first. [`Submission`] covers those that reach another node. Start reading at [`run`].
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
@@ -35,9 +35,6 @@ pub(super) async fn run(
     let has_id = form_urlencoded::parse(&body).any(|it| it.0 == Form::ID && !it.1.is_empty());
     let path = parts.uri.path_and_query().map_or("/", |it| it.as_str());
     let submission = Submission::of(viewer.author(), path, &body);
-    let is_test = viewer.path.starts_with("/notifications/")
-        && (viewer.path.ends_with("/test")
-            || form_urlencoded::parse(&body).any(|it| it.0 == "action" && it.1 == "test"));
     let request = Request::from_parts(parts, Body::from(body));
     let turn = has_id.then(|| viewer.app.submissions.begin(submission));
     let mut outcome = match turn.flatten() {
@@ -47,7 +44,7 @@ pub(super) async fn run(
             let outcome = sender.subscribe();
             // The second click of a double-click cancels the first request, and hyper would drop its handler.
             tokio::spawn(async move {
-                let (reply, effect) = handle(&viewer, submission, is_test, request, next).await;
+                let (reply, effect) = handle(&viewer, submission, request, next).await;
                 viewer.app.submissions.end(submission, &reply, effect);
                 sender.send_replace(Some(reply));
             });
@@ -64,7 +61,6 @@ pub(super) async fn run(
 async fn handle(
     viewer: &Viewer,
     submission: Submission,
-    is_test: bool,
     request: Request,
     next: Next,
 ) -> (Reply, Effect) {
@@ -94,8 +90,8 @@ async fn handle(
     // A task of its own, so that a panic does not leave the submission running forever.
     let response = tokio::spawn(submission.scope(handler)).await;
     let response = response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response());
+    let effect = effect(&response);
     let reply = reply_of(response).await;
-    let effect = effect(&viewer.path, is_test, &reply);
     if effect == Effect::Done && viewer.caller.token.is_some() {
         let location = reply.1.get(header::LOCATION);
         let location = location.and_then(|it| it.to_str().ok()).unwrap_or_default();
@@ -109,20 +105,14 @@ async fn handle(
     (reply, effect)
 }
 
-fn effect(path: &str, is_test: bool, (status, headers, body): &Reply) -> Effect {
-    // A test, a preview and a request for confirmation all show a form again.
-    let is_result = || {
-        let page = String::from_utf8_lossy(body);
-        let field = format!("name=\"{}\"", Form::ID);
-        (page.split_once("<main")).is_some_and(|(_, main)| !main.contains(&field))
-    };
-    let has_succeeded = status.is_redirection() || status.is_success() && is_result();
-    match path.rsplit('/').next().unwrap_or_default() {
-        _ if is_test && (status.is_success() || status.is_redirection()) => Effect::Tested,
-        _ if !has_succeeded => Effect::Repeatable,
-        _ if headers.contains_key(header::SET_COOKIE) => Effect::Switched,
-        "pause" | "resume" => Effect::Switched,
-        _ => Effect::Done,
+fn effect(response: &Response) -> Effect {
+    let status = response.status();
+    match response.extensions().get() {
+        _ if !status.is_success() && !status.is_redirection() => Effect::Repeatable,
+        Some(effect) => *effect,
+        None if status.is_success() => Effect::Repeatable,
+        None if response.headers().contains_key(header::SET_COOKIE) => Effect::Switched,
+        None => Effect::Done,
     }
 }
 

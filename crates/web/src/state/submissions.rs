@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::body::Bytes;
 use axum::http::{HeaderMap, StatusCode};
+use axum::response::Response;
 use base::Duration;
 use service::items::submission::Submission;
 use tokio::sync::watch;
@@ -43,7 +44,7 @@ struct Kept {
 
 pub(crate) type Reply = (StatusCode, HeaderMap, Bytes);
 
-/// What a submission has done, as far as its response tells.
+/// What a submission has done. Unless its handler says otherwise, a redirect is `Done` and a page is `Repeatable`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// It has failed, or does no harm if it is repeated.
@@ -52,7 +53,16 @@ pub(crate) enum Effect {
     Switched,
     /// It has sent a test notification.
     Tested,
+    /// It has made a change, which a duplicate must not repeat.
     Done,
+}
+
+impl Effect {
+    /// Records this effect in a handler's response. It does not count if the response is an error.
+    pub(crate) fn of(self, mut response: Response) -> Response {
+        response.extensions_mut().insert(self);
+        response
+    }
 }
 
 pub(crate) enum Turn {

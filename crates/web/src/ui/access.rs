@@ -22,6 +22,7 @@ use crate::caller;
 use crate::extract::Query;
 use crate::oidc::redirect_uri;
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 
 const NAME: Field = Field::new("name", "Name", "ann@example.org", "");
 const ROLE: Field = Field::new("role", "Role", "", "");
@@ -239,7 +240,7 @@ async fn invitation(
         }
         p.buttons { a.button.primary href="/access" { "Done" } }
     };
-    viewer.page(StatusCode::OK, &format!("Invitation for {name}"), &content)
+    Effect::Done.of(viewer.page(StatusCode::OK, &format!("Invitation for {name}"), &content))
 }
 
 /// `GET /access/revoke`.

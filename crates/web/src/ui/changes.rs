@@ -20,6 +20,7 @@ use super::common::{format, parts};
 use super::{Form, Viewer, bad_request};
 use crate::extract::Query;
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 
 const PAGE: usize = 50;
 /// An edit with more keys than this is folded.
@@ -232,13 +233,13 @@ fn finish(
         } else {
             "Restored in part"
         };
-        return viewer.page(
+        return Effect::Done.of(viewer.page(
             errors
                 .first()
                 .map_or(StatusCode::OK, |it| Problem::from(it).status()),
             title,
             &content,
-        );
+        ));
     }
     let change = entries.first().and_then(|it| it.changes.first());
     let path = match change.map(|it| (&*it.section, it.name.as_deref().unwrap_or_default())) {

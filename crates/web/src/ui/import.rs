@@ -22,6 +22,7 @@ use super::kept::{self, Key};
 use super::{Form, Viewer};
 use crate::extract::Query;
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 use upload::{FILE_MAX, Upload};
 
 pub(super) const TITLE: &str = "Import from Uptime Kuma, Gatus or CSV";
@@ -154,7 +155,7 @@ async fn save(viewer: &Viewer, sealed: &[u8], turn: Turn) -> Result<Response, Pr
         (table(&outcomes, true))
         (done())
     };
-    Ok(viewer.page(Form::default().status(), TITLE, &content))
+    Ok(Effect::Done.of(viewer.page(Form::default().status(), TITLE, &content)))
 }
 
 fn key(viewer: &Viewer) -> Key {

@@ -25,6 +25,7 @@ use service::targets::survey::Survey;
 use super::Viewer;
 use super::common::{format, parts};
 use crate::extract::{Name, Query};
+use crate::state::submissions::Effect;
 use services::{SERVICES, SWITCH};
 
 const PATH: &str = "/notifications";
@@ -299,7 +300,8 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
     let handle = &*viewer.app.handle;
     let Err(problem) = sinks::test_sink(handle, &name).await else {
         let name = url::form_urlencoded::byte_serialize(name.as_bytes());
-        return viewer.redirect(&format!("{PATH}?tested={}", String::from_iter(name)));
+        let next = format!("{PATH}?tested={}", String::from_iter(name));
+        return Effect::Tested.of(viewer.redirect(&next));
     };
     let sink = SINKS
         .get(handle, &name)

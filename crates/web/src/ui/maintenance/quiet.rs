@@ -11,6 +11,7 @@ use service::edits::{acknowledgements, pauses, silences};
 
 use super::{PATH, card};
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 use crate::ui::common::coverage;
 use crate::ui::common::parts::{self, time};
 use crate::ui::{Form, Viewer};
@@ -141,5 +142,5 @@ pub(in crate::ui) async fn resume(viewer: Viewer, form: Form) -> Response {
         return viewer.error(Problem::bad_request("no pause was chosen; reload the list"));
     }
     let result = pauses::resume(&viewer.app.handle, vec![selector], viewer.author()).await;
-    viewer.finish(result, PATH)
+    Effect::Switched.of(viewer.finish(result, PATH))
 }

@@ -17,6 +17,7 @@ use super::services::{self, SWITCH, Service};
 use super::{PATH, failure, message, path};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
@@ -262,10 +263,10 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
         }
         Ok(Applied::Tested) => {
             let text = html! { b { "The test notification was delivered." } " Nothing has been saved yet." };
-            (
-                html! { p.why.up #result role="status" { (text) } },
-                StatusCode::OK,
-            )
+            let result = html! { p.why.up #result role="status" { (text) } };
+            let mut response = page(viewer, (service, edited), &form, &result);
+            *response.status_mut() = StatusCode::OK;
+            return Effect::Tested.of(response);
         }
         Err(problem) => {
             let detail = reworded(service.kind, problem.detail());

@@ -15,6 +15,7 @@ use service::edits::pauses;
 use super::found::Fleet;
 use super::options::ListOptions;
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
 use action::{Input, Report};
@@ -136,15 +137,19 @@ async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Respo
         }
     }
     action.apply(viewer, names, &input, &mut report).await;
+    let effect = match action {
+        Action::Pause | Action::Resume => Effect::Switched,
+        Action::Silence | Action::Acknowledge | Action::Change | Action::Delete => Effect::Done,
+    };
     if report.skipped.is_empty() {
         let done = format!("{}-{}", action.name(), report.done);
-        return Ok(viewer.redirect(&options.address(&[("done", Some(&done))])));
+        return Ok(effect.of(viewer.redirect(&options.address(&[("done", Some(&done))]))));
     }
     let content = html! {
         (skipped(viewer, &report))
         p.buttons { a.button.primary href=(options.address(&[])) { "Back to the targets" } }
     };
-    Ok(viewer.page(StatusCode::OK, &summary(action, report.done), &content))
+    Ok(effect.of(viewer.page(StatusCode::OK, &summary(action, report.done), &content)))
 }
 
 async fn selected(

@@ -16,6 +16,7 @@ use service::targets::alerts;
 use super::{is_editable, origin};
 use crate::extract::TargetName;
 use crate::problem::Problem;
+use crate::state::submissions::Effect;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::incidents::acknowledge as forms;
@@ -211,12 +212,12 @@ pub(in crate::ui) async fn pause(
     };
     let title = format!("Pause {}", viewer.app.handle.view.load().title_of(&name));
     let page = |form: &Form| viewer.page(form.status(), &title, &pause_form(&viewer, &name, form));
-    viewer.submit(form, write, page).await
+    Effect::Switched.of(viewer.submit(form, write, page).await)
 }
 
 /// `POST /targets/{name}/resume`.
 pub(in crate::ui) async fn resume(viewer: Viewer, TargetName(name): TargetName) -> Response {
     let target = vec![Selector::Name(name.as_str().into())];
     let result = pauses::resume(&viewer.app.handle, target, viewer.author()).await;
-    viewer.finish(result, &target_path(&name))
+    Effect::Switched.of(viewer.finish(result, &target_path(&name)))
 }
