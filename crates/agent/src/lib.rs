@@ -5,8 +5,9 @@
 //!
 //! 1. [`driver`] (the event loop) and [`discover`] (target discovery), which the binary starts.
 //! 2. [`handle`]: the state that the driver publishes and the requests that it accepts.
-//! 3. [`storage`] and [`telemetry`].
+//! 3. [`storage`], [`telemetry`] and [`compat`].
 
+pub mod compat;
 pub mod discover;
 pub mod driver;
 pub mod handle;

@@ -178,7 +178,7 @@ pub(crate) async fn store(
     item: Option<(&Value, &str)>,
 ) -> Result<Answer, Error> {
     let item = item.map(|(settings, by)| ApiItem {
-        content: agent::handle::items::StoredItem::encode(section, settings).into(),
+        content: agent::compat::encode_item(section, settings).into(),
         by: by.into(),
         at: handle.clock.wall(),
     });

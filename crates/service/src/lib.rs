@@ -5,7 +5,7 @@
 
 pub mod access;
 pub mod change_log;
-pub mod compat;
+mod compat;
 pub mod edits;
 pub mod error;
 pub mod format;

@@ -10,7 +10,14 @@ use crate::process::root;
 
 const MODULES_MAX: usize = 15;
 /// The layers that `agent/src/lib.rs` describes. Those of `health` are in ARCHITECTURE.md.
-const AGENT: [&str; 5] = ["driver", "discover", "handle", "telemetry", "storage"];
+const AGENT: [&str; 6] = [
+    "driver",
+    "discover",
+    "handle",
+    "telemetry",
+    "storage",
+    "compat",
+];
 
 pub(crate) fn run() -> Result<()> {
     let architecture = fs::read_to_string(root().join("ARCHITECTURE.md"))?;

@@ -17,8 +17,8 @@ use transport::Keyring;
 
 use super::changes::Load;
 use super::{Driver, LocalFile, Message, guard, renames};
+use crate::compat;
 use crate::handle::Settings;
-use crate::handle::running::too_new;
 
 /// Loads and validates the config at a path, with the command-line options applied.
 pub type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
@@ -96,8 +96,9 @@ impl Driver {
             let obstacle = |config: &Config| {
                 let view = handle.view.load_full();
                 let conflict = || renames::conflict(&view, &config.targets).filter(|_| !is_forced);
-                // An older member could not decode some kinds of target.
-                too_new(&view, &config.targets).or_else(conflict)
+                compat::require_config(&view, config)
+                    .err()
+                    .or_else(conflict)
             };
             let accept = |config: Config| match obstacle(&config) {
                 Some(error) if is_applied => Err(vec![file_error(&path, &error)]),

@@ -1,7 +1,4 @@
-//! Keeps targets that need wire version 4 or later out of a cluster with older members.
-//!
-//! An older node cannot decode such a target. It would not notify about it or vote on it, and it
-//! would reject the watermarks of the target's owner and report that owner as down.
+//! Reports the targets and pauses that a member with an older release cannot handle.
 
 use std::sync::Arc;
 
@@ -9,7 +6,7 @@ use base::Duration;
 use health::Definition;
 
 use super::Driver;
-use crate::handle::running::{COMPATIBLE, oldest_member, too_new, unsupported};
+use crate::compat::{self, Feature};
 
 const LOG_EVERY: Duration = Duration::from_mins(1);
 
@@ -19,18 +16,18 @@ impl Driver {
         &self,
         definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
     ) -> Option<String> {
-        too_new(self.node.view(), definitions)
+        compat::require_targets(self.node.view(), definitions).err()
     }
 
     /// An error message if a member would ignore pauses and keep checking.
     pub(super) fn pauses_too_new(&self) -> Option<String> {
-        let oldest = oldest_member(self.node.view()).filter(|it| it.wire <= COMPATIBLE)?;
-        Some(unsupported("pausing", oldest))
+        compat::require(self.node.view(), Feature::Pauses, "pausing").err()
     }
 
     /// Reports such targets if they exist anyway: after a downgrade, or from the file at startup.
     pub(super) fn report_too_new(&mut self) {
-        if self.handle.clock.now() < self.too_new_at || oldest_member(self.node.view()).is_none() {
+        let older = || compat::lacking(self.node.view(), Feature::Target(health::WIRE)).next();
+        if self.handle.clock.now() < self.too_new_at || older().is_none() {
             return;
         }
         // No node checks a target whose zones have only older members.

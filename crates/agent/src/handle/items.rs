@@ -57,33 +57,13 @@ impl ApiItems {
     }
 }
 
-/// Follows the JSON of a window in place of `announce: false`. Release 0.2.0 would refuse the key and send
-/// alerts during the window, but it skips white space.
-const UNANNOUNCED: &[u8] = b"\n";
-
 impl StoredItem {
-    /// The content of an item with these settings.
-    #[must_use]
-    pub fn encode(section: &str, settings: &Value) -> Vec<u8> {
-        if section != MAINTENANCE || settings.get("announce") != Some(&Value::Bool(false)) {
-            return settings.to_string().into_bytes();
-        }
-        let mut rest = settings.clone();
-        rest.as_object_mut().and_then(|it| it.remove("announce"));
-        [rest.to_string().as_bytes(), UNANNOUNCED].concat()
-    }
-
     fn parse(id: &ItemId, item: &ApiItem) -> Self {
-        let mut settings: Value = match super::changes::is_log(&id.section) {
-            true => String::from_utf8_lossy(&item.content).into(),
-            false => serde_json::from_slice(&item.content).unwrap_or_default(),
+        let settings: Value = if super::changes::is_log(&id.section) {
+            String::from_utf8_lossy(&item.content).into()
+        } else {
+            crate::compat::decode_item(&id.section, &item.content)
         };
-        if *id.section == *MAINTENANCE
-            && item.content.ends_with(UNANNOUNCED)
-            && settings.is_object()
-        {
-            settings["announce"] = false.into();
-        }
         let parse = || {
             let node = config::items::node_of(&settings);
             config::items::parse(&id.section, &id.name, node).map_err(|errors| {

@@ -8,13 +8,9 @@ use std::sync::Arc;
 
 use config::{Config, Outline, SharedSections};
 use health::section::Section;
-use health::{Definition, Locations, MemberView, View, WIRE, split_zone};
 use transport::Address;
 
 use super::Identity;
-
-/// Up to this version, it is enough not to assign a target to older nodes.
-pub(crate) const COMPATIBLE: u8 = 3;
 
 /// This node's config file as it was last loaded, and the cluster's sections.
 #[derive(Clone, Debug, Default)]
@@ -99,55 +95,6 @@ impl RestartSettings {
         ];
         keys.into_iter().flatten().collect()
     }
-}
-
-/// The first of `definitions` that a member cannot decode, as an error message.
-pub fn too_new<'d>(
-    view: &View,
-    definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
-) -> Option<String> {
-    let oldest = oldest_member(view)?;
-    let supported = oldest.wire.max(COMPATIBLE);
-    let mut definitions = definitions.into_iter();
-    let target = definitions.find(|it| it.wire_version() > supported)?;
-    let feature = match target.from.is_some() && supported < Locations::WIRE {
-        true => "'from'",
-        false => "the probe",
-    };
-    let target = split_zone(&target.name).0;
-    Some(unsupported(
-        &format!("{feature} of target '{target}'"),
-        oldest,
-    ))
-}
-
-pub(crate) fn unsupported(feature: &str, member: &MemberView) -> String {
-    let (node, wire) = (&member.name, member.wire);
-    let remedy = match member.state {
-        "dead" => format!(", or run `roundsman forget {node}` if that node is gone for good"),
-        _ => String::new(),
-    };
-    format!(
-        "{feature} is not supported by node '{node}' (wire version {wire}); upgrade all nodes \
-         before you use it{remedy}"
-    )
-}
-
-/// A dead member counts, because it may be behind a partition. Version 0 means that this node
-/// has only remembered it since a restart.
-pub(crate) fn oldest_member(view: &View) -> Option<&MemberView> {
-    let cluster_view = view.cluster_view()?;
-    let counts = |member_view: &&MemberView| match member_view.state {
-        "dead" => member_view.wire > 0 && !cluster_view.is_alive(&member_view.name),
-        state => state != "left",
-    };
-    let older = cluster_view
-        .members
-        .iter()
-        .filter(|member_view| member_view.wire < WIRE);
-    older
-        .filter(counts)
-        .min_by_key(|member_view| (member_view.wire, member_view.state == "dead"))
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 //! | 3 | same format as 2; signals support for probes other than plain `http` and `tcp` |
 //! | 4 | the header says 3; signals support for the probe tags 400 to 499 |
 //! | 5 | the header says 3; signals support for the probe tags 500 to 599 |
+//! | 6 | the header says 3; signals support for the probe tags 600 to 699 and the settings of 0.3.0 |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -2,20 +2,34 @@
 //! log, and the token `owner` as which they sign in, also end with any other credential.
 //!
 //! Each member declares in the replicated store what it has. The declaration outlasts the member's
-//! downtime, and ends when the member is forgotten. It also identifies the member's process, which shows that
-//! its release applies the settings of the Access page.
+//! downtime, and ends when the member is forgotten. It also identifies the member's process, from which
+//! members of 0.3.0 learn that its release applies the settings of the Access page.
 
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use agent::handle::items::{ApiItems, StoredItem};
 use health::ApiItem;
+use health::MemberView;
 use serde_json::{Value, json};
 
 use super::named::{OWNER, revoke};
 use super::tokens;
-use crate::compat::{INCARNATIONS_MAX, SECTION, is_current};
 use crate::items::store;
+
+/// The section of the replicated items that has the declarations, by node.
+const SECTION: &str = "credentials";
+
+/// A member's incarnation starts as its boot time in milliseconds, and then rises by one at a time. One
+/// that is this far above the declared one belongs to a later process, as after a rollback.
+const INCARNATIONS_MAX: u64 = 200;
+
+/// Whether the declaration of `member` lags at most `limit` behind its incarnation.
+fn is_current(items: &ApiItems, member: &MemberView, limit: u64) -> bool {
+    let declared = items.get(SECTION, &member.name);
+    let declared = declared.and_then(|it| it.settings["incarnation"].as_u64());
+    declared.is_some_and(|it| member.incarnation.saturating_sub(it) <= limit)
+}
 
 /// The key that marks a token `owner` of a release that has declarations.
 pub(super) const DECLARED: &str = "declared";

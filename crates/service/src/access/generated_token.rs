@@ -17,7 +17,6 @@ use super::links::{self, Kind};
 use super::named::{for_browsers, owner};
 use super::tokens::Tokens;
 use super::{credentials, reads};
-use crate::compat::reject_older_members;
 use crate::random::fresh_secret;
 
 /// The name of the file in the data directory that has the generated token.
@@ -165,11 +164,6 @@ async fn wait(limit: Duration, is_done: impl Fn() -> bool) {
 /// Members that start together take turns, because a second `owner` would void the first one's links.
 async fn wait_for_turn(handle: &NodeHandle) {
     let exists = || owner(handle).is_some();
-    // The release of a peer is unknown at first.
-    wait(TURN, || {
-        exists() || reject_older_members(handle, "token").is_ok()
-    })
-    .await;
     let rank = handle.view.load().cluster_view().map_or(0, |cluster| {
         let members = cluster.members.iter();
         let earlier = members.filter(|it| it.state == "alive" && it.name < cluster.me);

@@ -1,5 +1,6 @@
 //! Lists the tokens, and stores those from the API, including `owner`.
 
+use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::{Role, Token};
 use config_reader::Secret;
@@ -9,7 +10,7 @@ use tokio::sync::Mutex;
 use super::credentials::{DECLARED, allow_owner};
 use super::tokens::{SECTION, Tokens, decode, encode};
 use crate::change_log;
-use crate::compat::reject_older_members;
+use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::store;
@@ -79,7 +80,8 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
     }
     let _lock = CREATING.lock().await;
     // A node that has not synced would overwrite the cluster's token, and so end its sessions.
-    let may_create = handle.is_ready() && reject_older_members(handle, "token").is_ok();
+    let may_create =
+        handle.is_ready() && compat::require(handle, Feature::Items, "this token").is_ok();
     if may_create && allow_owner(handle) && owner(handle).is_none() {
         // Nobody learns the value. After a failure, the generated token is still a way in.
         drop(insert(handle, OWNER, Role::Admin, &token.name).await);

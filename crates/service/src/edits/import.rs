@@ -20,7 +20,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 
 use super::{Author, Editor};
 use super::{hosts, pages, sinks, targets, titles, windows};
-use crate::compat::reject_older_members;
+use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{NAMED_PAGES, PAGE, PAGES, SINKS, Section, WINDOWS};
 use crate::state::Service;
@@ -161,7 +161,7 @@ impl Plan {
             let limit = ApiItem::CONTENT_MAX >> 10;
             return Err(format!("the settings are too large (limit: {limit} KiB)"));
         }
-        reject_older_members(handle, "item").map_err(reason)?;
+        compat::require_item(handle, section, name, &settings).map_err(reason)?;
         match config::items::parse(section.key, name, node_of(&settings)).map_err(reasons)? {
             Resolved::Window(it) if is_scheduled(handle, &it) => return Ok(false),
             Resolved::Window(it) => {

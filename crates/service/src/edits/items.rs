@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::{Editor, pages, settings, sinks, titles, windows};
 use crate::change_log;
-use crate::compat::reject_older_members;
+use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 
@@ -22,7 +22,7 @@ impl Editor {
         let handle = self.handle();
         let by = self.by();
         section.reject_from_file(handle, name)?;
-        reject_older_members(handle, section.noun)?;
+        compat::require_item(handle, section, name, &settings)?;
         let mut settings = self.admit(section, name, settings).await?;
         settings.as_object_mut().and_then(|it| it.remove("name"));
 

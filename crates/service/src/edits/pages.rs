@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::shared::Resolved;
 use config::status_page::{StatusPage, check_sink};
@@ -10,7 +11,7 @@ use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
 use super::{Author, Editor};
-use crate::compat::ignoring_settings;
+use crate::compat;
 use crate::error::Error;
 use crate::items::{NAMED_PAGES, SINKS, store};
 use crate::published::{Place, listing};
@@ -29,7 +30,9 @@ pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), sett
 /// Refuses a page that would take the address of another page or of the web UI, or that a member cannot serve.
 pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> Result<(), Error> {
     reject_own_host(author, page)?;
-    reject_older_members(handle, page)?;
+    if page.has_newer_settings() {
+        compat::require(handle, Feature::PageSettings, "a setting of this page")?;
+    }
     if let Some(error) = check_sinks(handle, page).into_iter().find_map(Result::err) {
         return Err(Error::refused(vec![error]));
     }
@@ -71,20 +74,6 @@ pub fn check_sinks(handle: &NodeHandle, page: &StatusPage) -> Vec<Result<Option<
         check_sink(name, settings.ok().as_ref())
     };
     page.notify.iter().map(check).collect()
-}
-
-/// An older release would serve the default page without its password, and a named page not at all.
-fn reject_older_members(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error> {
-    let view = handle.view.load();
-    let older = ignoring_settings(handle, &view).next();
-    match older.filter(|_| page.has_newer_settings()) {
-        Some(member) => Err(Error::conflict(format!(
-            "node '{}' is still starting, or runs a release that does not know all settings of this page; \
-             upgrade all nodes and try again",
-            member.name
-        ))),
-        None => Ok(()),
-    }
 }
 
 /// The page that would hide the web UI at the address `url`.

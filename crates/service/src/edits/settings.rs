@@ -3,6 +3,7 @@
 //! They are one replicated item with the keys `read` and `url`. `agent::handle::access` combines it with
 //! the config file.
 
+use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use agent::handle::access::NAME;
 use config::public_paths::base_url;
@@ -10,7 +11,7 @@ use serde_json::{Map, Value};
 use url::{Host, Url};
 
 use super::pages;
-use crate::compat::ignoring_settings;
+use crate::compat;
 use crate::error::Error;
 use crate::items::SETTINGS;
 
@@ -63,15 +64,10 @@ pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, E
         }
     }
     let is_new = |(key, value): (&String, &Value)| before.get(key) != Some(value);
-    let view = handle.view.load();
-    match ignoring_settings(handle, &view).next() {
-        Some(member) if after.iter().any(is_new) => Err(Error::conflict(format!(
-            "node '{}' is still starting, or runs a release that would ignore this setting; upgrade \
-             all nodes, or forget that one if it is gone, and try again",
-            member.name
-        ))),
-        _ => Ok(after.into()),
+    if after.iter().any(is_new) {
+        compat::require(handle, Feature::AccessSettings, "this setting")?;
     }
+    Ok(after.into())
 }
 
 /// The normalized form of a public address. It is stricter than `api.url`, because a mistake reaches every node.

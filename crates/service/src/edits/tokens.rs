@@ -1,12 +1,13 @@
 //! Creates and revokes the tokens of the Access page.
 
+use agent::compat::Feature;
 use config::{Role, Token};
 use config_reader::Secret;
 
 use super::Editor;
 use crate::access::named::{self, OWNER};
 use crate::access::tokens::{SECTION, Tokens};
-use crate::compat::reject_older_members;
+use crate::compat;
 use crate::error::{Error, ErrorKind};
 
 impl Editor {
@@ -32,7 +33,7 @@ impl Editor {
             let detail = format!("too many tokens (limit: {limit}); revoke one first");
             return Err(Error::new(ErrorKind::Full, detail));
         }
-        reject_older_members(handle, "token")?;
+        compat::require(handle, Feature::Items, "this token")?;
         named::insert(handle, name, role, self.by()).await
     }
 

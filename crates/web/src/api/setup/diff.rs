@@ -7,7 +7,8 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
-use agent::handle::running::{Running, too_new};
+use agent::compat;
+use agent::handle::running::Running;
 use agent::handle::{NodeHandle, found_by};
 use api::{Change, ConfigDiff, DiffRequest};
 use axum::Json;
@@ -111,7 +112,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     };
     let (config, view) = (&new.config, handle.view.load_full());
     let mut errors = Vec::new();
-    let mut refusal = too_new(&view, &config.targets);
+    let mut refusal = compat::require_config(&view, config).err();
     if is_for_another_member(&running, &view, config) {
         report.0.notes.push(format!(
             "the file belongs to node '{}', so only the cluster-wide sections were compared",

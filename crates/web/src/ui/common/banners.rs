@@ -1,10 +1,10 @@
 //! The problems of the checker itself, which every page of the bar shows above its content.
 
+use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
 use config::status_page::Access;
 use health::{Audience, ClusterView, MemberView, Private, View};
 use maud::{Markup, html};
-use service::compat::ignoring_settings;
 use service::edits::settings::{READ, stored};
 
 use super::parts;
@@ -75,11 +75,8 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
 
 /// The members that have joined or were rolled back after settings that restrict access were saved.
 fn older(handle: &NodeHandle, view: &View) -> Markup {
-    let (settings, now) = (stored(handle), handle.clock.wall().0.unsigned_abs());
-    // An incarnation starts as the boot time.
-    let is_starting =
-        |it: &MemberView| it.is_draining && now.abs_diff(it.incarnation) < STARTING_MS;
-    let older = ignoring_settings(handle, view).filter(|it| it.state != "dead" && !is_starting(it));
+    let settings = stored(handle);
+    let older = compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != "dead");
     let older = Vec::from_iter(older.map(|it| &*it.name));
     let text = html! {
         b { "An older release on " (some(&older)) " ignores the settings of the Access page." }

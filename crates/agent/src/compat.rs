@@ -1,0 +1,153 @@
+//! Everything that this crate does for older releases.
+//!
+//! A feature that an older member would ignore or misread is refused until all members support it.
+//! [`Feature`] lists these features, and [`require`] is the only check.
+
+use std::sync::Arc;
+
+use config::Config;
+use config::items::settings_of;
+use config::shared::ALERTS;
+use health::section::MAINTENANCE;
+use health::{Definition, Locations, MemberView, View, split_zone};
+use serde_json::Value;
+
+/// Something that not every release supports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    /// A target whose probe and settings need this wire version. An older member would neither notify
+    /// about it nor vote on it, and would report its owner as down.
+    Target(u8),
+    /// Pauses. An older member would keep checking.
+    Pauses,
+    /// Sinks, windows, status pages and tokens from the API. An older member would ignore them.
+    Items,
+    /// The settings of the Access page. An older member would leave reads open.
+    AccessSettings,
+    /// The newer keys of a status page. An older member would serve the page without its password.
+    PageSettings,
+    /// The newer keys of a sink, such as `hours`. An older member would send nothing to that sink.
+    SinkSettings,
+}
+
+impl Feature {
+    /// The first wire version that supports the feature.
+    const fn wire(self) -> u8 {
+        match self {
+            // Up to version 3, it is enough not to assign a target to older members.
+            Self::Target(..=3) => 1,
+            Self::Target(wire) => wire,
+            Self::Pauses => 4,
+            Self::Items => 5,
+            Self::AccessSettings | Self::PageSettings | Self::SinkSettings => 6,
+        }
+    }
+}
+
+/// The keys of [`Feature::SinkSettings`].
+const SINK_SETTINGS: [&str; 4] = ["/alerts", "/hours", "/unchecked", "/telegram/topic"];
+
+/// The members that are known to lack `feature`.
+///
+/// A dead member counts, because it may be behind a partition. One that this node has only remembered
+/// since a restart does not, because its version is unknown.
+pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberView> {
+    let counts = |member: &&MemberView| match member.state {
+        "dead" => !view
+            .cluster_view()
+            .is_some_and(|it| it.is_alive(&member.name)),
+        state => state != "left",
+    };
+    let members = view.members().iter();
+    members
+        .filter(move |it| (1..feature.wire()).contains(&it.wire))
+        .filter(counts)
+}
+
+/// Fails if a member lacks `feature`. `subject` names its use, such as `this token`.
+pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), String> {
+    let Some(member) = lacking(view, feature).min_by_key(|it| (it.wire, it.state == "dead")) else {
+        return Ok(());
+    };
+    let MemberView { name, wire, .. } = member;
+    let remedy = match member.state {
+        "dead" => format!(", or run `roundsman forget {name}` if that node is gone for good"),
+        _ => String::new(),
+    };
+    Err(format!(
+        "{subject} is not supported by node '{name}' (wire version {wire}); upgrade all nodes \
+         before you use it{remedy}"
+    ))
+}
+
+/// Fails for the first of `definitions` that a member cannot decode.
+pub fn require_targets<'d>(
+    view: &View,
+    definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
+) -> Result<(), String> {
+    let members = lacking(view, Feature::Target(health::WIRE));
+    let Some(oldest) = members.map(|it| it.wire).min() else {
+        return Ok(());
+    };
+    let feature = |target: &Definition| Feature::Target(target.wire_version());
+    let Some(target) = definitions
+        .into_iter()
+        .find(|it| feature(it).wire() > oldest)
+    else {
+        return Ok(());
+    };
+    let part = if target.from.is_some() && oldest < Locations::WIRE {
+        "'from'"
+    } else {
+        "the probe"
+    };
+    let (name, _) = split_zone(&target.name);
+    require(view, feature(target), &format!("{part} of target '{name}'"))
+}
+
+/// Fails if a member cannot read a key in the settings of the sink `name`.
+pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), String> {
+    let Some(pointer) = SINK_SETTINGS
+        .iter()
+        .find(|it| settings.pointer(it).is_some())
+    else {
+        return Ok(());
+    };
+    let key = pointer[1..].replace('/', ".");
+    require(
+        view,
+        Feature::SinkSettings,
+        &format!("'{key}' of sink '{name}'"),
+    )
+}
+
+/// Fails if a member cannot read a target or a sink of a config file.
+pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
+    require_targets(view, &config.targets)?;
+    let mut sinks = config.shared.items(ALERTS).iter();
+    sinks.try_for_each(|sink| require_sink(view, &sink.name, &settings_of(ALERTS, sink)))
+}
+
+/// Follows the JSON of a window in place of `announce: false`. Release 0.2.0 would refuse the key and send
+/// alerts during the window, but it skips white space.
+const UNANNOUNCED: &[u8] = b"\n";
+
+/// The stored content of an item with these settings.
+#[must_use]
+pub fn encode_item(section: &str, settings: &Value) -> Vec<u8> {
+    if section != MAINTENANCE || settings.get("announce") != Some(&Value::Bool(false)) {
+        return settings.to_string().into_bytes();
+    }
+    let mut rest = settings.clone();
+    rest.as_object_mut().and_then(|it| it.remove("announce"));
+    [rest.to_string().as_bytes(), UNANNOUNCED].concat()
+}
+
+/// The reverse of [`encode_item`]. Content that is not JSON becomes null.
+pub(crate) fn decode_item(section: &str, content: &[u8]) -> Value {
+    let mut settings: Value = serde_json::from_slice(content).unwrap_or_default();
+    if section == MAINTENANCE && content.ends_with(UNANNOUNCED) && settings.is_object() {
+        settings["announce"] = false.into();
+    }
+    settings
+}
