@@ -2,6 +2,7 @@
 //!
 //! An item comes from a config file or from the API. As with targets, the file wins.
 
+pub(crate) mod records;
 pub mod submission;
 
 use std::sync::Arc;

@@ -15,10 +15,7 @@ use serde_json::{Value, json};
 
 use super::named::{OWNER, revoke};
 use super::tokens;
-use crate::items::store;
-
-/// The section of the replicated items that has the declarations, by node.
-const SECTION: &str = "credentials";
+use crate::items::records::{DECLARATIONS, Declaration, TOKENS};
 
 /// A member's incarnation starts as its boot time in milliseconds, and then rises by one at a time. One
 /// that is this far above the declared one belongs to a later process, as after a rollback.
@@ -26,35 +23,34 @@ const INCARNATIONS_MAX: u64 = 200;
 
 /// Whether the declaration of `member` lags at most `limit` behind its incarnation.
 fn is_current(items: &ApiItems, member: &MemberView, limit: u64) -> bool {
-    let declared = items.get(SECTION, &member.name);
-    let declared = declared.and_then(|it| it.settings["incarnation"].as_u64());
+    let declared = DECLARATIONS
+        .get(items, &member.name)
+        .and_then(|it| it.incarnation);
     declared.is_some_and(|it| member.incarnation.saturating_sub(it) <= limit)
 }
 
-/// The key that marks a token `owner` of a release that has declarations.
-pub(super) const DECLARED: &str = "declared";
-
-/// `None` if another node has recorded that the member runs an older release.
-fn is_configured(declaration: &StoredItem) -> Option<bool> {
-    declaration.settings["configured"].as_bool()
+fn read(item: &StoredItem) -> Declaration {
+    DECLARATIONS.read(item).unwrap_or_default()
 }
 
 /// Whether the member's config allows generated tokens. On 0.3.0, which lacks the key, no credential does.
-fn allows_generated(declaration: &StoredItem) -> bool {
-    let declared = declaration.settings["allows_generated"].as_bool();
-    declared.unwrap_or_else(|| is_configured(declaration) != Some(true))
+fn allows_generated(declaration: Declaration) -> bool {
+    let declared = declaration.allows_generated;
+    declared.unwrap_or(declaration.configured != Some(true))
 }
 
 /// Whether the declaration of another member meets `condition`.
-fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(&StoredItem) -> bool) -> bool {
-    let mut others = (items.section(SECTION)).filter(|(name, _)| **name != handle.identity.name);
-    handle.view.load().cluster_view().is_some() && others.any(|(_, it)| condition(it))
+fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(Declaration) -> bool) -> bool {
+    let mut others = DECLARATIONS
+        .items(items)
+        .filter(|(name, _)| **name != handle.identity.name);
+    handle.view.load().cluster_view().is_some() && others.any(|(_, it)| condition(read(it)))
 }
 
 /// Whether the config of this node or of another member is known to have a credential.
 pub(super) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
     handle.settings.load().has_credentials()
-        || is_declared(handle, items, |it| is_configured(it) == Some(true))
+        || is_declared(handle, items, |it| it.configured == Some(true))
 }
 
 /// A member that runs an older release, and so may have credentials without declaring them.
@@ -63,15 +59,14 @@ fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
     let cluster = view.cluster_view()?;
     let member = cluster.members.iter().find(|it| {
         let is_starting = it.state == "alive" && it.is_draining;
-        it.name != cluster.me && !is_starting && items.get(SECTION, &it.name).is_none()
+        it.name != cluster.me && !is_starting && !DECLARATIONS.has(items, &it.name)
     });
     member.map(|it| Arc::clone(&it.name))
 }
 
 /// Whether an older release has created `owner`. Its users must not lose it during their upgrade.
 fn is_inherited(items: &ApiItems) -> bool {
-    let owner = items.get(tokens::SECTION, OWNER);
-    owner.is_some_and(|it| it.settings[DECLARED] != true)
+    TOKENS.get(items, OWNER).is_some_and(|it| !it.declared)
 }
 
 /// Why this node refuses its generated token, or `None` if it accepts it.
@@ -83,7 +78,7 @@ pub(super) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'st
         return Some("the config of another member disables the generated token");
     }
     let has_older = undeclared(handle, items).is_some()
-        || is_declared(handle, items, |it| is_configured(it).is_none());
+        || is_declared(handle, items, |it| it.configured.is_none());
     (has_older && !is_inherited(items))
         .then_some("a member with a release before 0.3.0 disables the generated token")
 }
@@ -93,7 +88,7 @@ pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
     let (view, items) = (handle.view.load(), handle.items.load());
     let are_declared = view.cluster_view().is_none_or(|cluster| {
         let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
-        others.all(|it| items.get(SECTION, &it.name).is_some())
+        others.all(|it| DECLARATIONS.has(&items, &it.name))
     });
     are_declared && !are_configured(handle, &items) && why_disabled(handle, &items).is_none()
 }
@@ -105,55 +100,56 @@ pub(super) async fn reconcile(handle: &NodeHandle) {
     let settings = handle.settings.load_full();
     let configured = settings.has_credentials();
     let allows = settings.allows_generated_token();
-    let declared = items.get(SECTION, name);
+    let declared = DECLARATIONS.get(&items, name);
     let is_accurate = declared
-        .is_some_and(|it| is_configured(it) == Some(configured) && allows_generated(it) == allows);
+        .is_some_and(|it| it.configured == Some(configured) && allows_generated(it) == allows);
     let me = (handle.view.load().members().iter())
         .find(|it| *it.name == *name)
         .cloned();
     if let Some(me) = me
         && (!is_accurate || !is_current(&items, &me, INCARNATIONS_MAX / 2))
     {
-        let declaration = json!({
-            "configured": configured,
-            "allows_generated": allows,
-            "incarnation": me.incarnation,
-        });
-        declare(handle, &items, name, &declaration).await;
+        let declaration = Declaration {
+            configured: Some(configured),
+            allows_generated: Some(allows),
+            incarnation: Some(me.incarnation),
+        };
+        declare(handle, &items, name, declaration).await;
     }
     if !handle.is_ready() {
         return;
     }
     if are_configured(handle, &items) {
-        if items.get(tokens::SECTION, OWNER).is_some() {
+        if TOKENS.has(&items, OWNER) {
             drop(revoke(handle, OWNER, name).await);
         }
     } else if let Some(older) = undeclared(handle, &items).filter(|_| !is_inherited(&items)) {
         // A restarted node does not remember a member that has stopped.
-        declare(handle, &items, &older, &json!({ "configured": null })).await;
+        declare(handle, &items, &older, Declaration::default()).await;
     }
 }
 
-async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, declaration: &Value) {
+async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, declaration: Declaration) {
     if let Some(former) = surplus(handle, items) {
         withdraw(handle, &former).await;
     }
     let by = &*handle.identity.name;
-    drop(store(handle, SECTION, node, Some((declaration, by))).await);
+    drop(DECLARATIONS.put(handle, node, declaration, by).await);
 }
 
 /// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.
 fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
     let view = handle.view.load();
     let members = &view.cluster_view()?.members;
-    let former =
-        (items.section(SECTION)).filter(|(name, _)| members.iter().all(|it| it.name != **name));
-    let (name, _) = former.min_by_key(|(_, it)| (is_configured(it) != Some(false), it.at))?;
-    (items.section(SECTION).count() >= ApiItem::COUNT_MAX / 2).then(|| Arc::clone(name))
+    let former = DECLARATIONS
+        .items(items)
+        .filter(|(name, _)| members.iter().all(|it| it.name != **name));
+    let (name, _) = former.min_by_key(|(_, it)| (read(it).configured != Some(false), it.at))?;
+    (DECLARATIONS.items(items).count() >= DECLARATIONS.limit).then(|| Arc::clone(name))
 }
 
 /// Deletes the declaration of a former member. Returns whether it had one.
 pub async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
-    let exists = handle.items.load().get(SECTION, node).is_some();
-    exists && store(handle, SECTION, node, None).await.is_ok()
+    let exists = DECLARATIONS.has(&handle.items.load(), node);
+    exists && DECLARATIONS.delete(handle, node).await.is_ok()
 }

@@ -20,14 +20,11 @@ use super::tokens::Tokens;
 use super::{constant_time_eq, sign};
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
+use crate::items::records::{USED_LINKS, UsedLink};
 use crate::items::{store, submission};
 use crate::random::random;
 use crate::state::Service;
 
-/// The section of the replicated items that has the nonces.
-const USED: &str = "used_links";
-/// The most nonces of one token, so that its holder cannot fill the section and lock others out.
-const USED_MAX: usize = 100;
 const HOUR_MS: i64 = 3_600_000;
 /// The difference between clocks that is tolerated. A nonce is kept this much longer than its link.
 const SKEW_MS: i64 = HOUR_MS;
@@ -153,9 +150,11 @@ impl Link {
         let used = || Error::new(ErrorKind::Expired, "this link has already been used");
         let (items, now) = (handle.items.load(), handle.clock.wall());
         // A double-click discards the first response with its session, and may reach another node.
-        let record = items.get(USED, &self.nonce);
-        let record = record
-            .filter(|it| it.settings["form"] != form() || now.0.abs_diff(it.at.0) > REPEAT_MS);
+        let record = USED_LINKS.item(&items, &self.nonce);
+        let record = record.filter(|it| {
+            USED_LINKS.read(it).and_then(|used| used.form) != Some(form())
+                || now.0.abs_diff(it.at.0) > REPEAT_MS
+        });
         record.map_or(Ok(()), |_| Err(used()))
     }
 
@@ -166,14 +165,23 @@ impl Link {
         self.reject_used(handle)?;
         delete_expired(handle).await;
         let (items, name) = (handle.items.load_full(), &token.name);
-        if items.section(USED).filter(|it| it.1.by == *name).count() >= USED_MAX {
+        if USED_LINKS
+            .items(&items)
+            .filter(|it| it.1.by == *name)
+            .count()
+            >= USED_LINKS.limit
+        {
+            let limit = USED_LINKS.limit;
             let detail = format!(
-                "too many links of the token '{name}' were used recently (limit: {USED_MAX}); try again later"
+                "too many links of the token '{name}' were used recently (limit: {limit}); try again later"
             );
             return Err(Error::new(ErrorKind::Busy, detail));
         }
-        let record = json!({ "expiry": self.expiry.0, "form": form() });
-        store(handle, USED, &self.nonce, Some((&record, name))).await?;
+        let record = UsedLink {
+            expiry: self.expiry.0,
+            form: Some(form()),
+        };
+        USED_LINKS.put(handle, &self.nonce, record, name).await?;
         Ok(token)
     }
 }
@@ -188,10 +196,13 @@ fn form() -> String {
 async fn delete_expired(handle: &Arc<NodeHandle>) {
     let (items, now) = (handle.items.load_full(), handle.clock.wall());
     let mut deletions = JoinSet::new();
-    for (nonce, item) in items.section(USED) {
-        if item.settings["expiry"].as_i64() < Some(now.0 - SKEW_MS) {
+    for (nonce, item) in USED_LINKS.items(&items) {
+        if USED_LINKS
+            .read(item)
+            .is_none_or(|it| it.expiry < now.0 - SKEW_MS)
+        {
             let (handle, nonce) = (Arc::clone(handle), Arc::clone(nonce));
-            deletions.spawn(async move { drop(store(&handle, USED, &nonce, None).await) });
+            deletions.spawn(async move { drop(USED_LINKS.delete(&handle, &nonce).await) });
         }
     }
     deletions.join_all().await;

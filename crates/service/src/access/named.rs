@@ -7,13 +7,13 @@ use config_reader::Secret;
 use health::Answer;
 use tokio::sync::Mutex;
 
-use super::credentials::{DECLARED, allow_owner};
-use super::tokens::{SECTION, Tokens, decode, encode};
+use super::credentials::allow_owner;
+use super::tokens::{Tokens, decode, encode};
 use crate::change_log;
 use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
-use crate::items::store;
+use crate::items::records::TOKENS;
 use crate::random::fresh_secret;
 use crate::state::Service;
 
@@ -35,7 +35,7 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
         false => describe(&token, "file"),
     });
     // A shadowed token is listed, because other nodes may accept it.
-    let stored = tokens.items.section(SECTION).filter_map(|(name, item)| {
+    let stored = TOKENS.items(&tokens.items).filter_map(|(name, item)| {
         Some(api::Token {
             shadowed: tokens.is_in_file(name),
             created_at: Some(time(item.at)),
@@ -53,21 +53,19 @@ pub(crate) async fn insert(
     by: &str,
 ) -> Result<Secret, Error> {
     let value = fresh_secret();
-    let mut settings = encode(role, &value);
-    if name == OWNER {
-        settings[DECLARED] = true.into();
-    }
-    store(handle, SECTION, name, Some((&settings, by))).await?;
+    TOKENS
+        .put(handle, name, encode(name, role, &value), by)
+        .await?;
     let role = role.name();
     tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_created", name, role, by, "token created");
     let created = [None, Some(serde_json::json!({ "role": role }))];
-    change_log::event(handle, (SECTION, name, None), created, by).await;
+    change_log::event(handle, (change_log::TOKENS, name, None), created, by).await;
     Ok(value)
 }
 
 /// The token [`OWNER`], if it exists.
 pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
-    decode(&OWNER.into(), handle.items.load().get(SECTION, OWNER)?)
+    decode(&OWNER.into(), TOKENS.item(&handle.items.load(), OWNER)?)
 }
 
 /// The token with which a browser signs in for `token`. That is `token` itself, except that
@@ -91,10 +89,10 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 
 /// Deletes a token that was created through the API, also if a config file overrides it.
 pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
-    if store(handle, SECTION, name, None).await? != Answer::NotFound {
+    if TOKENS.delete(handle, name).await? {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];
-        change_log::event(handle, (SECTION, name, None), revoked, by).await;
+        change_log::event(handle, (change_log::TOKENS, name, None), revoked, by).await;
         return Ok(());
     }
     let local = list(handle).into_iter().find(|it| it.name == name);

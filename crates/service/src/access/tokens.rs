@@ -14,9 +14,8 @@ use serde_json::{Value, json};
 use super::constant_time_eq;
 use super::credentials::{are_configured, why_disabled};
 use super::named::OWNER;
+use crate::items::records::{StoredToken, TOKENS};
 
-/// The section of the replicated items that has the tokens from the API.
-pub(crate) const SECTION: &str = "tokens";
 /// The name under which the token of `api.read` appears.
 pub const READER: &str = "reader";
 
@@ -38,7 +37,7 @@ impl Tokens {
     pub fn of(handle: &NodeHandle) -> Self {
         let settings = handle.settings.load_full();
         let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
-        let exists = generated.is_some() || items.get(SECTION, OWNER).is_some();
+        let exists = generated.is_some() || TOKENS.has(&items, OWNER);
         let is_allowed = exists && why_disabled(handle, &items).is_none();
         let has_owner = is_allowed && !are_configured(handle, &items);
         let mut generated = generated.filter(|_| is_allowed).cloned();
@@ -89,7 +88,7 @@ impl Tokens {
     }
 
     fn stored(&self) -> impl Iterator<Item = Token> {
-        let items = self.items.section(SECTION);
+        let items = TOKENS.items(&self.items);
         items
             .filter(|(name, _)| !self.is_in_file(name) && (self.has_owner || ***name != *OWNER))
             .filter_map(|(name, item)| decode(name, item))
@@ -143,16 +142,21 @@ fn sha256(value: &str) -> String {
     bytes.map(|byte| format!("{byte:02x}")).collect()
 }
 
-pub(super) fn encode(role: Role, value: &Secret) -> Value {
-    json!({ "role": role.name(), "sha256": sha256(value.expose()) })
+pub(super) fn encode(name: &str, role: Role, value: &Secret) -> StoredToken {
+    StoredToken {
+        role: role.name().to_owned(),
+        sha256: sha256(value.expose()),
+        declared: name == OWNER,
+    }
 }
 
 /// `None` if the item has a role that this release does not know.
 pub(super) fn decode(name: &Arc<str>, item: &StoredItem) -> Option<Token> {
+    let stored = TOKENS.read(item)?;
     Some(Token {
         name: Arc::clone(name),
-        role: Role::parse(item.settings["role"].as_str()?)?,
-        secret: Secret::new(item.settings["sha256"].as_str()?),
+        role: Role::parse(&stored.role)?,
+        secret: Secret::new(&stored.sha256),
     })
 }
 

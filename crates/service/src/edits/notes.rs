@@ -10,8 +10,8 @@ use serde_json::json;
 
 use super::Editor;
 use crate::error::{Error, ErrorKind};
-use crate::incidents::notes::{SECTION, key, stored};
-use crate::items::store;
+use crate::incidents::notes::{key, stored};
+use crate::items::records::{NOTES, Note};
 
 const CHARACTERS_MAX: usize = 2_000;
 
@@ -29,21 +29,19 @@ impl Editor {
         let own = stored(&items, incident);
         if text.is_empty() {
             for (name, _) in own {
-                store(handle, SECTION, name, None).await?;
+                NOTES.delete(handle, name).await?;
             }
             return Ok(());
         }
         let key = own
             .first()
             .map_or_else(|| key(incident, 0), |it| it.0.to_string());
-        // Notes outlive their incidents, so the oldest must give way.
-        let mut others = Vec::from_iter(items.section(SECTION).filter(|it| **it.0 != *key));
+        let mut others = Vec::from_iter(NOTES.items(&items).filter(|it| **it.0 != *key));
         others.sort_by_key(|it| Reverse(it.1.at));
-        for (name, _) in others.into_iter().skip(ApiItem::COUNT_MAX - 1) {
-            store(handle, SECTION, name, None).await?;
+        for (name, _) in others.into_iter().skip(NOTES.limit - 1) {
+            NOTES.delete(handle, name).await?;
         }
-        let settings = json!({ "text": text });
-        store(handle, SECTION, &key, Some((&settings, by))).await?;
-        Ok(())
+        let text = text.to_owned();
+        NOTES.put(handle, &key, Note { text }, by).await
     }
 }

@@ -6,9 +6,10 @@ use config_reader::Secret;
 
 use super::Editor;
 use crate::access::named::{self, OWNER};
-use crate::access::tokens::{SECTION, Tokens};
+use crate::access::tokens::Tokens;
 use crate::compat;
 use crate::error::{Error, ErrorKind};
+use crate::items::records::TOKENS;
 
 impl Editor {
     /// Creates a token, and returns its value.
@@ -23,13 +24,13 @@ impl Editor {
             let detail = format!("the name '{name}' is reserved; choose another name");
             return Err(Error::conflict(detail));
         }
-        let is_stored = tokens.items.get(SECTION, name).is_some();
+        let is_stored = TOKENS.has(&tokens.items, name);
         if is_stored || tokens.signers().any(|it| *it.name == *name) {
             let detail = format!("a token named '{name}' already exists; choose another name");
             return Err(Error::conflict(detail));
         }
-        if tokens.items.section(SECTION).count() >= Token::COUNT_MAX {
-            let limit = Token::COUNT_MAX;
+        if TOKENS.items(&tokens.items).count() >= TOKENS.limit {
+            let limit = TOKENS.limit;
             let detail = format!("too many tokens (limit: {limit}); revoke one first");
             return Err(Error::new(ErrorKind::Full, detail));
         }

@@ -12,9 +12,8 @@ use super::{Part, find, parse_cursor};
 use crate::access::Principal;
 use crate::error::Error;
 use crate::format::time;
+use crate::items::records::NOTES;
 use crate::state::Service;
-
-pub(crate) const SECTION: &str = "notes";
 
 /// The name of the note that is written for `incident` if it began `later_ms` later. A target's name may be too
 /// long for the name of an item.
@@ -41,7 +40,7 @@ pub(crate) fn stored<'a>(
 ) -> Vec<(&'a Arc<str>, &'a Arc<StoredItem>)> {
     let [first, last] = [0, incident.duration_ms.saturating_sub(1)].map(|it| key(incident, it));
     let is_own = |name: &str| (first.as_str()..=last.as_str()).contains(&name);
-    let mut own = Vec::from_iter(items.section(SECTION).filter(|it| is_own(it.0)));
+    let mut own = Vec::from_iter(NOTES.items(items).filter(|it| is_own(it.0)));
     own.sort_by_key(|it| Reverse(it.1.at));
     own
 }
@@ -50,7 +49,7 @@ pub(crate) fn stored<'a>(
 pub fn get(items: &ApiItems, incident: &Incident) -> Option<IncidentNote> {
     let item = stored(items, incident).first()?.1;
     Some(IncidentNote {
-        text: item.settings["text"].as_str()?.to_owned(),
+        text: NOTES.read(item)?.text,
         by: item.by.to_string(),
         at: time(item.at),
     })

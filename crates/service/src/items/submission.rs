@@ -10,13 +10,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{Context, SHA256};
 use serde_json::json;
 
-use super::store;
+use crate::items::records::{FORM_AGE_MAX_MS, SUBMITTED_FORMS, SubmittedForm};
 use crate::random::{random, uuid};
 
-/// The section of the replicated items that has the records.
-const SECTION: &str = "submitted_forms";
-const RECORDS_MAX: usize = 200;
-const RECORD_AGE_MAX_MS: i64 = 24 * 3_600_000;
 /// How long a response waits for its record. The write continues afterwards.
 const RECORD_WAIT: Duration = Duration::from_millis(500);
 /// How long a duplicate waits for another node, which may have died.
@@ -68,40 +64,46 @@ impl Submission {
     /// Tells the other nodes that this one is handling the submission. They receive its effect long before its
     /// record, so this write must be started before the handler's.
     pub async fn claim(self, handle: &NodeHandle, by: &str) {
-        let (name, empty) = (self.claim_name(), json!({}));
-        let write = store(handle, SECTION, &name, Some((&empty, by)));
+        let name = self.claim_name();
+        let write = SUBMITTED_FORMS.put(handle, &name, SubmittedForm { next: None }, by);
         drop(tokio::time::timeout(RECORD_WAIT, write).await);
     }
 
     /// Ends the claim. One that remains is deleted like a record.
     pub fn release(self, handle: &Arc<NodeHandle>) {
         let handle = Arc::clone(handle);
-        tokio::spawn(async move { drop(store(&handle, SECTION, &self.claim_name(), None).await) });
+        tokio::spawn(
+            async move { drop(SUBMITTED_FORMS.delete(&handle, &self.claim_name()).await) },
+        );
     }
 
     /// If this submission has taken effect, the path that it led to. That is empty if it led to none. Waits while
     /// the submission is claimed.
     pub async fn recorded(self, handle: &NodeHandle) -> Option<String> {
         let (claim, record) = (self.claim_name(), self.name());
-        let has = |name: &str| handle.items.load().get(SECTION, name).is_some();
+        let has = |name: &str| SUBMITTED_FORMS.has(&handle.items.load(), name);
         let outcome = async {
             while has(&claim) && !has(&record) {
                 tokio::time::sleep(CLAIM_POLL).await;
             }
         };
         let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
-        let items = handle.items.load();
-        let next = items.get(SECTION, &record)?.settings["next"].as_str();
-        next.map(str::to_owned)
+        SUBMITTED_FORMS.get(&handle.items.load(), &record)?.next
     }
 
     /// Records that this submission has taken effect. A failure only weakens the protection.
     pub async fn record(self, handle: &Arc<NodeHandle>, next: &str, by: &str) {
         delete_oldest(handle);
         let (handle, by) = (Arc::clone(handle), by.to_owned());
-        let record = json!({ "next": next });
+        let record = SubmittedForm {
+            next: Some(next.to_owned()),
+        };
         let write = tokio::spawn(async move {
-            drop(store(&handle, SECTION, &self.name(), Some((&record, &by))).await);
+            drop(
+                SUBMITTED_FORMS
+                    .put(&handle, &self.name(), record, &by)
+                    .await,
+            );
         });
         drop(tokio::time::timeout(RECORD_WAIT, write).await);
     }
@@ -110,14 +112,14 @@ impl Submission {
 /// Makes room for a record. The next submission repeats the deletions that fail.
 fn delete_oldest(handle: &Arc<NodeHandle>) {
     let (items, now) = (handle.items.load_full(), handle.clock.wall());
-    let mut all = Vec::from_iter(items.section(SECTION));
+    let mut all = Vec::from_iter(SUBMITTED_FORMS.items(&items));
     all.sort_by_key(|(_, item)| item.at);
-    let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - RECORD_AGE_MAX_MS);
-    let excess = all.len().saturating_sub(RECORDS_MAX - 1);
+    let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - FORM_AGE_MAX_MS);
+    let excess = all.len().saturating_sub(SUBMITTED_FORMS.limit - 1);
     // A few at a time, so that they cannot fill the driver's queue.
     for (name, _) in all.into_iter().take(expired.max(excess).min(8)) {
         let (handle, name) = (Arc::clone(handle), Arc::clone(name));
-        tokio::spawn(async move { drop(store(&handle, SECTION, &name, None).await) });
+        tokio::spawn(async move { drop(SUBMITTED_FORMS.delete(&handle, &name).await) });
     }
 }
 

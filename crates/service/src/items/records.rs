@@ -1,0 +1,164 @@
+//! The sections of items that only the node itself reads, with their content, limits and expiry.
+//!
+//! The names of the sections and fields are stored, and older releases read them.
+
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use agent::handle::NodeHandle;
+use agent::handle::items::{ApiItems, StoredItem};
+use config::Token;
+use health::{Answer, ApiItem};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::store;
+use crate::error::Error;
+
+/// The tokens from the API, by name. They stay until they are revoked.
+pub(crate) const TOKENS: Records<StoredToken> = Records::new("tokens", Token::COUNT_MAX);
+/// What each member has declared, by member. At the limit, that of a former member gives way.
+pub(crate) const DECLARATIONS: Records<Declaration> =
+    Records::new("credentials", ApiItem::COUNT_MAX / 2);
+/// The links that have been used, by nonce, until they expire. The limit applies to each token, so that its
+/// holder cannot fill the section and lock others out.
+pub(crate) const USED_LINKS: Records<UsedLink> = Records::new("used_links", 100);
+/// The forms that are being handled or have taken effect, by hash, for [`FORM_AGE_MAX_MS`]. The oldest gives way.
+pub(crate) const SUBMITTED_FORMS: Records<SubmittedForm> = Records::new("submitted_forms", 200);
+/// The notes of incidents. They outlive their incidents, so the oldest gives way.
+pub(crate) const NOTES: Records<Note> = Records::new("notes", ApiItem::COUNT_MAX);
+/// The keys of the cookies of status pages. Each is named after the node that made it, so that two nodes cannot
+/// overwrite each other's. None is added once one is known.
+pub(crate) const PAGE_KEYS: Records<PageKey> = Records::new("status_page_keys", ApiItem::COUNT_MAX);
+
+pub(crate) const FORM_AGE_MAX_MS: i64 = 24 * 3_600_000;
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct StoredToken {
+    pub(crate) role: String,
+    pub(crate) sha256: String,
+    /// Marks a token `owner` of a release that has declarations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) declared: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Declaration {
+    /// Whether the member's config has a credential. `None` if another node has recorded that the member runs
+    /// an older release.
+    pub(crate) configured: Option<bool>,
+    /// Release 0.3.0 lacks this field.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) allows_generated: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) incarnation: Option<u64>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct UsedLink {
+    /// In milliseconds since 1970.
+    pub(crate) expiry: i64,
+    /// Identifies the form that has used the link. Release 0.2.0 lacks this field.
+    pub(crate) form: Option<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct SubmittedForm {
+    /// The path to which the form has led, or `None` while it is being handled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next: Option<String>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(crate) struct Note {
+    pub(crate) text: String,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(crate) struct PageKey {
+    pub(crate) key: String,
+}
+
+/// A section whose items contain a `T`.
+pub(crate) struct Records<T> {
+    key: &'static str,
+    pub(crate) limit: usize,
+    content: PhantomData<fn() -> T>,
+}
+
+impl<T: DeserializeOwned + Serialize> Records<T> {
+    const fn new(key: &'static str, limit: usize) -> Self {
+        Self {
+            key,
+            limit,
+            content: PhantomData,
+        }
+    }
+
+    /// All items by name, including any that [`Self::read`] cannot decode.
+    pub(crate) fn items<'a>(
+        &self,
+        items: &'a ApiItems,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<StoredItem>)> + use<'a, T> {
+        items.section(self.key)
+    }
+
+    pub(crate) fn item<'a>(&self, items: &'a ApiItems, name: &str) -> Option<&'a Arc<StoredItem>> {
+        items.get(self.key, name)
+    }
+
+    pub(crate) fn has(&self, items: &ApiItems, name: &str) -> bool {
+        self.item(items, name).is_some()
+    }
+
+    pub(crate) fn read(&self, item: &StoredItem) -> Option<T> {
+        T::deserialize(&item.settings).ok()
+    }
+
+    pub(crate) fn get(&self, items: &ApiItems, name: &str) -> Option<T> {
+        self.read(self.item(items, name)?)
+    }
+
+    pub(crate) async fn put(
+        &self,
+        handle: &NodeHandle,
+        name: &str,
+        content: T,
+        by: &str,
+    ) -> Result<(), Error> {
+        let settings = serde_json::to_value(content).expect("all keys are strings");
+        store(handle, self.key, name, Some((&settings, by))).await?;
+        Ok(())
+    }
+
+    /// Returns whether the item existed.
+    pub(crate) async fn delete(&self, handle: &NodeHandle, name: &str) -> Result<bool, Error> {
+        Ok(store(handle, self.key, name, None).await? != Answer::NotFound)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn assert_kept<T: DeserializeOwned + Serialize>(released: &Value) {
+        let content = T::deserialize(released).unwrap();
+        assert_eq!(serde_json::to_value(content).unwrap(), *released);
+    }
+
+    #[test]
+    fn the_records_of_released_versions_are_read_and_written_unchanged() {
+        assert_kept::<StoredToken>(&json!({ "role": "read", "sha256": "00" }));
+        assert_kept::<StoredToken>(&json!({ "role": "admin", "sha256": "00", "declared": true }));
+        assert_kept::<Declaration>(&json!({ "configured": null }));
+        assert_kept::<Declaration>(&json!({ "configured": true, "incarnation": 7 }));
+        assert_kept::<UsedLink>(&json!({ "expiry": 1, "form": "a" }));
+        assert_kept::<SubmittedForm>(&json!({}));
+        assert_kept::<SubmittedForm>(&json!({ "next": "" }));
+        assert_kept::<Note>(&json!({ "text": "a" }));
+        assert_kept::<PageKey>(&json!({ "key": "a" }));
+        assert!(UsedLink::deserialize(&json!({ "expiry": 1 })).is_ok());
+    }
+}
