@@ -45,7 +45,8 @@ impl Tracker {
     }
 
     fn leave(&self, work: &Work) {
-        let mut seen = self.0.lock().expect("the lock is not poisoned");
+        // This also runs after a failed assertion, when the runtime drops the work.
+        let Ok(mut seen) = self.0.lock() else { return };
         let by = seen.by.get(work.resource()).map(|(_, token)| *token);
         if by == Some(work.token()) {
             seen.by.remove(work.resource());
@@ -96,11 +97,23 @@ impl Tracker {
             let (tracker, member) = (tracker.clone(), member.clone());
             async move {
                 tracker.enter(&member, &work);
-                work.stopped().await;
-                tracker.leave(&work);
+                let running = Running { tracker, work };
+                running.work.stopped().await;
             }
         };
         group.join_with(config, work).expect("the config is valid")
+    }
+}
+
+/// Work also ends when its future is dropped, as it is if a stalled process outlasts its lease.
+struct Running {
+    tracker: Tracker,
+    work: Work,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.tracker.leave(&self.work);
     }
 }
 
