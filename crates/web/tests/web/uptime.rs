@@ -94,6 +94,8 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
 #[tokio::test]
 async fn uptime_counts_only_observed_time() {
     let handle = fake::populated(3);
+    let clock = handle.clock;
+    let started = clock.wall();
     record_history(&handle, 50);
     let router = web::router(handle);
     for over in ["1h", "24h", "7d", "30d", "90d", "365d"] {
@@ -101,12 +103,13 @@ async fn uptime_counts_only_observed_time() {
         let uptime = read(&router, &path).await;
         let (up, down) = (uptime["up_ms"].as_i64(), uptime["down_ms"].as_i64());
         assert_eq!(up, Some(45 * 60_000), "{over}: {uptime}");
-        assert!(
-            (300_000..301_000).contains(&down.unwrap()),
-            "{over}: {uptime}"
-        );
+        // The outage goes on while the test runs.
+        let longest = 300_000 + clock.wall().0 - started.0;
+        let down = down.unwrap();
+        assert!((300_000..=longest).contains(&down), "{over}: {uptime}");
         let percent = uptime["uptime_percent"].as_f64().unwrap();
-        assert!((89.9..90.01).contains(&percent), "{over}: {uptime}");
+        let expected = 100.0 * 2_700_000.0 / (2_700_000 + down) as f64;
+        assert!((percent - expected).abs() < 0.001, "{over}: {uptime}");
         assert!(uptime["unseen_ms"].as_i64().unwrap() > 0 || over == "1h");
         let median = uptime["latency_ms"]["p50"].as_f64().unwrap();
         assert!((20.0..30.0).contains(&median), "{uptime}");
