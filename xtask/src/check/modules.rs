@@ -1,4 +1,4 @@
-//! Checks that the top-level modules of `health` and `agent` are the listed ones, and import only lower ones.
+//! Checks that the top-level modules of the larger crates are the listed ones, and import only lower ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -9,7 +9,9 @@ use anyhow::{Context, Result, ensure};
 use crate::process::root;
 
 const MODULES_MAX: usize = 15;
-/// The layers that `agent/src/lib.rs` describes. Those of `health` are in ARCHITECTURE.md.
+/// The crates whose layers are drawn in ARCHITECTURE.md.
+const DRAWN: [&str; 3] = ["health", "service", "web"];
+/// The layers that `agent/src/lib.rs` describes.
 const AGENT: [&str; 6] = [
     "driver",
     "discover",
@@ -21,21 +23,42 @@ const AGENT: [&str; 6] = [
 
 pub(crate) fn run() -> Result<()> {
     let architecture = fs::read_to_string(root().join("ARCHITECTURE.md"))?;
-    let diagram = (architecture.split("```text\nhealth/src\n").nth(1))
-        .and_then(|it| it.split("```").next())
-        .context("ARCHITECTURE.md has no diagram that begins with 'health/src'")?;
-    let layers = Vec::from_iter(
-        diagram
-            .lines()
-            .filter_map(|it| it.split_whitespace().nth(1)),
-    );
-    for (name, layers) in [("health", &layers[..]), ("agent", &AGENT)] {
-        let (folder, mut files) = (root().join(format!("crates/{name}/src")), BTreeMap::new());
-        read(&folder, &folder, &mut files)?;
-        let errors = errors(layers, &files);
-        ensure!(errors.is_empty(), "in {name}:\n  {}", errors.join("\n  "));
+    for name in DRAWN {
+        check(name, &diagram(&architecture, name)?)?;
     }
+    check("agent", &AGENT)
+}
+
+/// The modules in the diagram of a crate, highest first. Each line has a mark, a module and its description.
+fn diagram<'a>(architecture: &'a str, name: &str) -> Result<Vec<&'a str>> {
+    let (_, rest) = architecture
+        .split_once(&format!("```text\n{name}/src\n"))
+        .with_context(|| format!("ARCHITECTURE.md has no diagram that begins with '{name}/src'"))?;
+    let lines = rest.lines().take_while(|it| *it != "```");
+    Ok(lines
+        .filter_map(|it| it.split_whitespace().nth(1))
+        .collect())
+}
+
+fn check(name: &str, layers: &[&str]) -> Result<()> {
+    let folder = root().join(format!("crates/{name}/src"));
+    let mut files = BTreeMap::new();
+    read(&folder, &folder, &mut files)?;
+
+    let mut errors = errors(layers, &files);
+    let subjects = subjects_of_api(&files);
+    if subjects > MODULES_MAX {
+        errors.push(format!(
+            "api/ has {subjects} subjects (limit: {MODULES_MAX}); add the route to an existing one"
+        ));
+    }
+    ensure!(errors.is_empty(), "in {name}:\n  {}", errors.join("\n  "));
     Ok(())
+}
+
+fn subjects_of_api(files: &BTreeMap<String, String>) -> usize {
+    let below = files.keys().filter_map(|it| it.strip_prefix("api/"));
+    below.filter(|it| !it.contains('/')).count()
 }
 
 fn read(top: &Path, folder: &Path, files: &mut BTreeMap<String, String>) -> Result<()> {
@@ -132,5 +155,14 @@ mod tests {
         assert_eq!(count("view/a.rs", "use crate::{Row,\n    Output};"), 1);
         assert_eq!(count("view/a.rs", "use super::super::node::Node;"), 1);
         assert_eq!(count("pause.rs", ""), 1);
+    }
+
+    #[test]
+    fn the_ui_is_below_the_api_and_so_cannot_import_its_handlers() {
+        let architecture = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+        let layers = diagram(&architecture, "web").unwrap();
+        let files = [("lib.rs", ""), ("ui/nodes.rs", "use crate::api::node;")];
+        let files = BTreeMap::from(files.map(|(name, text)| (name.to_owned(), text.to_owned())));
+        assert!(errors(&layers, &files)[0].contains("imports 'api'"));
     }
 }

@@ -1,4 +1,7 @@
 //! The `http` probe: a request and conditions on its response.
+//!
+//! Requests are written directly, and responses parsed with `httparse`. An HTTP client library costs about 20% more
+//! CPU for each new connection, and hides the phase timings.
 
 pub mod auth;
 mod codec;
@@ -40,6 +43,9 @@ use request::Request;
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// An HTTP request and the conditions on its response.
+//!
+//! Requests are written directly, and responses parsed with `httparse`. An HTTP client library costs about 20% more
+//! CPU for each new connection, and hides the phase timings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Http {
     /// An `http://` or `https://` URL. May contain `${…}`.

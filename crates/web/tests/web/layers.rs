@@ -1,4 +1,4 @@
-//! Checks the layering of this crate.
+//! Checks the layering of this crate and of `service`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,9 @@ fn sources(path: PathBuf) -> Vec<PathBuf> {
 #[test]
 fn modules_import_only_from_lower_layers() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    for file in sources(root.clone()) {
+    let service = sources(root.join("../../service/src"));
+    assert!(!service.is_empty());
+    for file in sources(root.clone()).into_iter().chain(service) {
         let text = fs::read_to_string(&file).unwrap();
         let drives = text.contains("agent::driver") || text.contains("agent::discover");
         assert!(!drives, "{} bypasses the handle", file.display());
