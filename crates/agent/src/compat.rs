@@ -8,7 +8,7 @@ use std::sync::Arc;
 use config::Config;
 use config::items::settings_of;
 use config::shared::ALERTS;
-use health::section::MAINTENANCE;
+use health::section::{Item, MAINTENANCE};
 use health::{Definition, Locations, MemberView, View, split_zone};
 use serde_json::Value;
 
@@ -47,10 +47,18 @@ impl Feature {
 /// The keys of [`Feature::SinkSettings`].
 const SINK_SETTINGS: [&str; 4] = ["/alerts", "/hours", "/unchecked", "/telegram/topic"];
 
-/// The members that are known to lack `feature`.
-///
-/// A dead member counts, because it may be behind a partition. One that this node has only remembered
-/// since a restart does not, because its version is unknown.
+/// The newest wire version of a member. Of one that this node has only remembered since a restart, just the
+/// release is known.
+fn wire_of(member: &MemberView) -> u8 {
+    match &*member.release {
+        _ if member.wire > 0 => member.wire,
+        "" => 4,
+        "0.2.0" => 5,
+        _ => health::WIRE,
+    }
+}
+
+/// The members that lack `feature`. A dead member counts, because it may be behind a partition.
 pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberView> {
     let counts = |member: &&MemberView| match member.state {
         "dead" => !view
@@ -60,16 +68,18 @@ pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberVie
     };
     let members = view.members().iter();
     members
-        .filter(move |it| (1..feature.wire()).contains(&it.wire))
+        .filter(move |it| wire_of(it) < feature.wire())
         .filter(counts)
 }
 
 /// Fails if a member lacks `feature`. `subject` names its use, such as `this token`.
 pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), String> {
-    let Some(member) = lacking(view, feature).min_by_key(|it| (it.wire, it.state == "dead")) else {
+    let Some(member) = lacking(view, feature).min_by_key(|it| (wire_of(it), it.state == "dead"))
+    else {
         return Ok(());
     };
-    let MemberView { name, wire, .. } = member;
+    let name = &member.name;
+    let wire = wire_of(member);
     let remedy = match member.state {
         "dead" => format!(", or run `roundsman forget {name}` if that node is gone for good"),
         _ => String::new(),
@@ -86,7 +96,7 @@ pub fn require_targets<'d>(
     definitions: impl IntoIterator<Item = &'d Arc<Definition>>,
 ) -> Result<(), String> {
     let members = lacking(view, Feature::Target(health::WIRE));
-    let Some(oldest) = members.map(|it| it.wire).min() else {
+    let Some(oldest) = members.map(wire_of).min() else {
         return Ok(());
     };
     let feature = |target: &Definition| Feature::Target(target.wire_version());
@@ -124,7 +134,12 @@ pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), Str
 /// Fails if a member cannot read a target or a sink of a config file.
 pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
     require_targets(view, &config.targets)?;
-    let mut sinks = config.shared.items(ALERTS).iter();
+    require_sinks(view, config.shared.items(ALERTS))
+}
+
+/// Fails for the first of a file's sinks that a member cannot read.
+pub(crate) fn require_sinks(view: &View, sinks: &[Item]) -> Result<(), String> {
+    let mut sinks = sinks.iter();
     sinks.try_for_each(|sink| require_sink(view, &sink.name, &settings_of(ALERTS, sink)))
 }
 

@@ -38,7 +38,7 @@ pub struct Author {
     pub host: Option<String>,
 }
 
-/// The only way to write targets, items, tokens and notes. Each method validates, stores and logs.
+/// Validates, stores and logs a user's changes to targets and items, and creates tokens and notes.
 ///
 /// An editor and its clones hold the node's lock on edits, so a form can compare what it was opened with
 /// and then write, without another edit in between. Clones may write different targets concurrently.

@@ -150,11 +150,9 @@ impl Section {
         let found = items.find(|item| item.name == name);
         found.ok_or_else(|| self.not_found(name))
     }
-}
 
-impl Section {
     /// The error for an item that does not exist.
-    pub fn not_found(self, name: &str) -> Error {
+    pub(crate) fn not_found(self, name: &str) -> Error {
         Error::not_found(format!("there is no {} '{name}'", self.noun))
     }
 

@@ -4,7 +4,7 @@ mod urls;
 
 use maud::{Markup, PreEscaped, html};
 use pulldown_cmark::{Event, Tag, TagEnd};
-use service::status_pages::markdown::{parse, plain};
+use service::status_pages::markdown::parse;
 
 /// The text as block elements. It has no character that XML cannot represent.
 pub(crate) fn html(text: &str) -> Markup {
@@ -52,6 +52,8 @@ const fn element(tag: TagEnd) -> [&'static str; 2] {
 
 #[cfg(test)]
 mod tests {
+    use service::status_pages::markdown::plain;
+
     use super::*;
 
     #[test]

@@ -1,8 +1,9 @@
-//! Reports the targets and pauses that a member with an older release cannot handle.
+//! Reports the targets, sinks and pauses that a member with an older release cannot handle.
 
 use std::sync::Arc;
 
 use base::Duration;
+use config::shared::ALERTS;
 use health::Definition;
 
 use super::Driver;
@@ -24,7 +25,13 @@ impl Driver {
         compat::require(self.node.view(), Feature::Pauses, "pausing").err()
     }
 
-    /// Reports such targets if they exist anyway: after a downgrade, or from the file at startup.
+    fn sinks_too_new(&self) -> Option<String> {
+        let running = self.handle.applied.running.load();
+        let sinks = &running.sections.get(ALERTS)?.items;
+        compat::require_sinks(self.node.view(), sinks).err()
+    }
+
+    /// Reports such features if they exist anyway: after a downgrade, or from the file at startup.
     pub(super) fn report_too_new(&mut self) {
         let older = || compat::lacking(self.node.view(), Feature::Target(health::WIRE)).next();
         if self.handle.clock.now() < self.too_new_at || older().is_none() {
@@ -41,6 +48,7 @@ impl Driver {
         let checked = newest.map(|it| Arc::new(it.definition()));
         let pause = self.node.view().pauses().iter().next();
         let error = self.too_new(restricted.iter().chain(&checked));
+        let error = error.or_else(|| self.sinks_too_new());
         if let Some(error) = error.or_else(|| pause.and(self.pauses_too_new())) {
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"

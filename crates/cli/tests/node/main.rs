@@ -13,6 +13,7 @@ mod backup;
 mod changes;
 mod client;
 mod cluster;
+mod compat;
 mod crash;
 mod diff;
 mod discover;

@@ -9,12 +9,9 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use agent::handle::items::{ApiItems, StoredItem};
-use health::ApiItem;
 use health::MemberView;
-use serde_json::{Value, json};
 
 use super::named::{OWNER, revoke};
-use super::tokens;
 use crate::items::records::{DECLARATIONS, Declaration, TOKENS};
 
 /// A member's incarnation starts as its boot time in milliseconds, and then rises by one at a time. One

@@ -12,7 +12,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Token;
 use config_reader::text::encode_segment;
-use serde_json::json;
 use tokio::task::JoinSet;
 
 use super::named::{for_browsers, not_found};
@@ -21,7 +20,7 @@ use super::{constant_time_eq, sign};
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::records::{USED_LINKS, UsedLink};
-use crate::items::{store, submission};
+use crate::items::submission;
 use crate::random::random;
 use crate::state::Service;
 

@@ -4,18 +4,16 @@ use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::{Role, Token};
 use config_reader::Secret;
-use health::Answer;
 use tokio::sync::Mutex;
 
 use super::credentials::allow_owner;
 use super::tokens::{Tokens, decode, encode};
 use crate::change_log;
 use crate::compat;
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::format::time;
 use crate::items::records::TOKENS;
 use crate::random::fresh_secret;
-use crate::state::Service;
 
 /// The replicated admin token that signs in on behalf of the generated one, which only one node knows.
 pub const OWNER: &str = "owner";
@@ -88,7 +86,9 @@ pub async fn for_browsers(handle: &NodeHandle, token: Token) -> Token {
 }
 
 /// Deletes a token that was created through the API, also if a config file overrides it.
-pub(crate) async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
+///
+/// This needs no editor, because the revocation of a leaked token must not wait for an import.
+pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Error> {
     if TOKENS.delete(handle, name).await? {
         tracing::info!(target: "roundsman_agent::web::api::access::named", event = "token_revoked", name, by, "token revoked");
         let revoked = [Some(serde_json::Value::Null), None];

@@ -5,7 +5,6 @@ use std::sync::LazyLock;
 use agent::handle::NodeHandle;
 use config_reader::Secret;
 use ring::hmac;
-use serde_json::json;
 
 use crate::items::records::{PAGE_KEYS, PageKey};
 use crate::random::fresh_secret;

@@ -9,7 +9,6 @@ use agent::handle::items::{ApiItems, StoredItem};
 use agent::handle::{NodeHandle, Settings};
 use config::{Role, Token};
 use config_reader::Secret;
-use serde_json::{Value, json};
 
 use super::constant_time_eq;
 use super::credentials::{are_configured, why_disabled};

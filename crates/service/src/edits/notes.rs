@@ -2,11 +2,8 @@
 
 use std::cmp::Reverse;
 
-use agent::handle::NodeHandle;
 use api::Incident;
 use config_reader::text::thousands;
-use health::ApiItem;
-use serde_json::json;
 
 use super::Editor;
 use crate::error::{Error, ErrorKind};

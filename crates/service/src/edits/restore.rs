@@ -12,12 +12,11 @@ use tokio::task::JoinSet;
 
 use super::Editor;
 use super::changes::{read, reader, writer};
-use super::{pages, pauses, targets, titles};
+use super::{pages, pauses, titles};
 use crate::access::Principal;
 use crate::change_log::{BELONGINGS, SHOWN_NOTICES, TARGETS, TargetVersion};
 use crate::error::{Error, ErrorKind};
 use crate::items::{Section, store};
-use crate::state::Service;
 
 /// How long after a deletion its author is offered Undo, in milliseconds.
 const OFFERED_FOR: i64 = 120_000;

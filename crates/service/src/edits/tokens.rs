@@ -1,4 +1,4 @@
-//! Creates and revokes the tokens of the Access page.
+//! Creates the tokens of the Access page.
 
 use agent::compat::Feature;
 use config::{Role, Token};
@@ -36,10 +36,5 @@ impl Editor {
         }
         compat::require(handle, Feature::Items, "this token")?;
         named::insert(handle, name, role, self.by()).await
-    }
-
-    /// Deletes a token that was created through the API, also if a config file overrides it.
-    pub async fn revoke_token(&self, name: &str) -> Result<(), Error> {
-        named::revoke(self.handle(), name, self.by()).await
     }
 }

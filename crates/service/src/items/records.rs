@@ -1,4 +1,4 @@
-//! The sections of items that only the node itself reads, with their content, limits and expiry.
+//! The sections of items that this crate keeps for itself, with their content, limits and expiry.
 //!
 //! The names of the sections and fields are stored, and older releases read them.
 

@@ -8,7 +8,6 @@ use base::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{Context, SHA256};
-use serde_json::json;
 
 use crate::items::records::{FORM_AGE_MAX_MS, SUBMITTED_FORMS, SubmittedForm};
 use crate::random::{random, uuid};

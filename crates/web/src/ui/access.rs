@@ -269,6 +269,6 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
 
 /// `POST /access/revoke`.
 pub(super) async fn revoke(viewer: Viewer, form: Form) -> Response {
-    let result = viewer.edit().await.revoke_token(form.get("name")).await;
+    let result = named::revoke(&viewer.app.handle, form.get("name"), viewer.author()).await;
     viewer.finish(result, "/access")
 }

@@ -24,6 +24,7 @@ mod notifications;
 mod observed;
 mod openapi;
 mod overview;
+mod own_host;
 mod page;
 mod page_options;
 mod page_settings;

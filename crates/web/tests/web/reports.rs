@@ -12,8 +12,8 @@ use health::history::{Cell, TargetHistory, mark_partial, name_of};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
+use service::reports::compat::{Evidence, Plan, summaries};
 use roundsman_web as web;
-use roundsman_service::reports::compat::{Evidence, Plan, summaries};
 use serde_json::json;
 
 use crate::fake;

@@ -5,7 +5,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
-use service::access::named::list;
+use service::access::named::{list, revoke};
 
 use crate::extract::{App, Authorized, Name, NoQuery, read_json};
 use crate::problem::Problem;
@@ -39,6 +39,6 @@ pub(crate) async fn delete(
     Name(name): Name,
     _: NoQuery,
 ) -> Result<StatusCode, Problem> {
-    caller.edit(&app).await.revoke_token(&name).await?;
+    revoke(&app.handle, &name, &caller.author(&app.handle, "")).await?;
     Ok(StatusCode::NO_CONTENT)
 }

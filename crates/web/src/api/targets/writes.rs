@@ -10,9 +10,7 @@ use axum::response::{IntoResponse, Response};
 use base::Version;
 use config_reader::text::encode_target;
 use health::{Audience, Row};
-use serde_json::Value;
 use service::edits::{self, targets::Defined};
-use service::published;
 use service::targets::{self, version};
 
 use crate::extract::{App, Authorized, NoQuery, TargetName, read_body};

@@ -3,7 +3,6 @@
 //! A wrong address changes the prefix of all links and the origin that forms may have. This form depends on
 //! neither, so that it can correct the address.
 
-use agent::handle::NodeHandle;
 use agent::handle::access::NAME;
 use axum::body::Body;
 use axum::extract::Request;

@@ -3,7 +3,7 @@
 use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
 use config::status_page::Access;
-use health::{Audience, ClusterView, MemberView, Private, View};
+use health::{Audience, ClusterView, Private, View};
 use maud::{Markup, html};
 use service::edits::settings::{READ, stored};
 
@@ -12,8 +12,6 @@ use super::parts;
 /// The most nodes, sinks or addresses that are named.
 const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
-/// The time that a starting member has to declare its release.
-const STARTING_MS: u64 = 60_000;
 
 pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Markup {
     let view = handle.view.load();

@@ -4,7 +4,6 @@ use api::Incident;
 use axum::response::Response;
 use config_reader::text::encode_segment;
 use maud::html;
-use service::edits;
 use service::incidents::notes;
 
 use super::entry::{kind, label, subject, wall};

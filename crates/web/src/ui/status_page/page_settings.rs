@@ -8,7 +8,7 @@ mod sinks;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};

@@ -8,7 +8,7 @@ use base::{Duration, Wall};
 use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
 use service::edits::Editor;
-use service::edits::{acknowledgements, pauses, silences, targets};
+use service::edits::{acknowledgements, pauses, silences};
 use service::items::submission;
 use service::published;
 use tokio::task::JoinSet;

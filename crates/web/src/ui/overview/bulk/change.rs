@@ -3,13 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
 use base::Duration;
 use health::Definition;
 use maud::{Markup, html};
 use probes::target::parse_target_node;
 use service::edits::Editor;
-use service::edits::targets;
 
 use crate::problem::Problem;
 use crate::ui::Form;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::{HeaderMap, header};
 use config::items::without_secrets;
 use config::shared::Resolved;
 use config::status_page::StatusPage;
@@ -351,7 +350,7 @@ pub(super) fn restore_untouched(
 ) -> bool {
     let (stored, mut form) = (saved(handle, subject).0, filled(handle, subject));
     form.set(groups::KEPT, "true");
-    if let Some(opened) = read(handle, subject, &mut form, &HeaderMap::new()) {
+    if let Some(opened) = read(handle, subject, &mut form, &Author::default()) {
         untouched::restore(settings, &opened, &stored, &["targets", "groups"]);
     }
     *settings != stored

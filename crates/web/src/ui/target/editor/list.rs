@@ -1,7 +1,6 @@
 //! The page that adds many targets from a pasted list or spreadsheet.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use ::import::Cause;
 use axum::response::Response;

@@ -1,0 +1,48 @@
+//! A cluster refuses the settings that one of its members could not read.
+
+use testkit::free_address;
+
+use crate::cluster::member;
+
+#[test]
+fn a_sink_with_hours_is_refused_until_the_older_member_is_gone() {
+    let addresses = [free_address(), free_address()];
+    let mut old = member(
+        &[],
+        &["--wire-version", "5"],
+        "old",
+        addresses[1],
+        &addresses,
+        "",
+    );
+    let mut new = member(&[], &[], "new", addresses[0], &addresses, "");
+    old.spawn();
+    new.spawn();
+    new.wait_ready();
+    new.wait("both are alive", || new.members_in("alive").len() == 2);
+    let refusal = "'hours' of sink 'chat' is not supported by node 'old'";
+
+    let with_hours = r#"{"webhook": "http://127.0.0.1:1/", "hours": "mon-fri 09:00-17:00"}"#;
+    let problem = new.send("PUT", "/v1/sinks/chat", with_hours);
+    assert!(
+        problem.status == 409 && problem.text.contains(refusal),
+        "{problem:?}"
+    );
+
+    new.write_config(
+        "alerts: [{ name: chat, webhook: 'http://127.0.0.1:1/', hours: 'mon-fri 09:00-17:00' }]",
+    );
+    let problem = new.send("POST", "/-/reload", "");
+    assert!(
+        problem.status == 422 && problem.text.contains(refusal),
+        "{problem:?}"
+    );
+
+    old.kill();
+    new.wait("the member is forgotten", || {
+        new.post("/v1/members/old/forget") == Some(202)
+    });
+    new.wait("the file is accepted", || {
+        new.send("POST", "/-/reload", "").status == 202
+    });
+}
