@@ -112,11 +112,11 @@ pub(crate) const fn noun(subject: &Subject) -> &'static str {
     }
 }
 
-/// The page on which the message's outages can be acknowledged, or else the page about its subjects.
+/// The page on which the message's alerts can be acknowledged, or else the page about its subjects.
 pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
     let page = &origin.page;
     let items = distinct(items);
-    let are_open = are_open_outages(&items);
+    let are_open = !items.is_empty() && items.iter().all(|item| item.ended.is_none());
     if let [only] = items[..] {
         let needs_incident = are_open && (only.joins_group || only.subject.is_node);
         if !needs_incident {

@@ -1,6 +1,6 @@
 //! Messages about several targets, and about flapping ones.
 
-use model::alerting::{Flapping, Item};
+use model::alerting::{Fault, Flapping, Item};
 use model::{Definition, Onset, ProbeKinds, ProbeSpec, Reason, Status};
 
 use super::services::sent;
@@ -200,6 +200,28 @@ fn groups_joining_targets_and_zones_link_to_their_incident() {
 
     let zone = samples::item(samples::zone("lab"), Kind::Outage, None);
     assert_eq!(webhook(&[zone])["url"], incident);
+}
+
+#[test]
+fn several_warnings_and_faults_link_to_their_incident_until_they_end() {
+    let incident = "https://status.example/incidents?key=0000000000000001";
+    let mut warnings = outages(&[REFUSED; 2]);
+    for item in &mut warnings {
+        item.kind = Kind::Certificate;
+    }
+    assert_eq!(webhook(&warnings)["url"], incident);
+    assert_eq!(
+        webhook(&warnings[..1])["url"],
+        "https://status.example/targets/t0"
+    );
+
+    let mut node = Subject::example("n1", State::Up, "");
+    node.is_node = true;
+    let kind = Kind::Fault(Fault::Disk);
+    let fault = samples::item(node.clone(), kind, None);
+    assert_eq!(webhook(&[fault])["url"], incident);
+    let ended = samples::item(node, kind, Some((Wall(90_000), End::Well)));
+    assert_eq!(webhook(&[ended])["url"], "https://status.example/");
 }
 
 #[test]
