@@ -10,7 +10,7 @@ use base::{Time, Wall, hash64};
 use model::State;
 
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
-use super::{Act, Alerts, Answer, End, Item, Kind, Message, Output, Sink, Subject};
+use super::{Act, Alerts, Answer, DeliveryRecord, End, Item, Kind, Message, Output, Sink, Subject};
 use crate::defect::Defect;
 use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};
 
@@ -128,7 +128,8 @@ impl Alerts {
         // A retried alert keeps its id, even if the alert is now batched with other alerts.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
             if alert.record.group == 0 {
-                alert.record.group = *group.get_or_insert_with(|| group_key(sink, alert));
+                alert.record.group =
+                    *group.get_or_insert_with(|| group_key(sink, &alert.id, &alert.record));
             }
             if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
                 // Store the record before sending. If this node dies, the next sender then knows that the
@@ -227,7 +228,7 @@ const fn in_flight_max(batch: &Batch) -> usize {
 
 /// The id shared by the incidents that are first sent in one message, derived from its first alert. Two nodes
 /// that send the same message compute the same id.
-fn group_key(sink: &Sink, Alert { id, record, .. }: &Alert) -> u64 {
+pub(super) fn group_key(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
     let text = format!(
         "{}\0{id}\0{}\0{}",
         sink.name,

@@ -398,7 +398,7 @@ impl Evaluation<'_> {
             last = Some(id);
             for record in records {
                 if let Some(subject) = subject.filter(|_| record.kind == Kind::Outage) {
-                    self.due.groups.add(record, subject);
+                    self.due.groups.add(self.sink, id, record, subject);
                 }
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
                 if !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record) {

@@ -16,6 +16,7 @@ use base::{Duration, Wall};
 use model::State;
 
 use super::delivery::{Alert, Delivery};
+use super::dispatch::group_key;
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
 use crate::timing::{
     BATCH_WAIT_MAX, CLOCK_TOLERANCE, GAP_GRACE, GATHER, GROUP_QUIET, JOIN_WITHIN,
@@ -41,6 +42,9 @@ struct Group {
     size: usize,
     /// When the first alert was sent, or would have been without the sink's `after` and `hours`.
     opened: Option<Wall>,
+    /// The record from which the key is derived still exists. Otherwise, all remaining members may have
+    /// joined later, and `opened` would be too late.
+    has_founder: bool,
     /// The first failed check of any member.
     failed_at: Option<Wall>,
     /// The last passed check of any member.
@@ -90,7 +94,13 @@ impl Groups {
     }
 
     /// Adds the delivery record of an outage.
-    pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
+    pub(super) fn add(
+        &mut self,
+        sink: &Sink,
+        id: &str,
+        record: &DeliveryRecord,
+        subject: &Subject,
+    ) {
         let began = subject
             .outage_start(record.began, record.level)
             .unwrap_or(record.began);
@@ -109,6 +119,7 @@ impl Groups {
             .incident(Kind::Outage)
             .is_some_and(|it| it.level.max(record.level) < CERTAIN);
         if self.has_candidates {
+            group.has_founder = group.has_founder || record.group == group_key(sink, id, record);
             let alert = (sent, record.group);
             for tie in ties(subject) {
                 let latest = self.by_tie.entry(tie).or_insert(alert);
@@ -170,7 +181,8 @@ impl Groups {
         }
         ties(subject).iter().find_map(|tie| {
             let (_, id) = *self.by_tie.get(tie)?;
-            let opened = self.all[&id].opened?;
+            let group = &self.all[&id];
+            let opened = group.opened.filter(|_| group.has_founder)?;
             let is_recent = opened <= after(wall, CLOCK_TOLERANCE)
                 && wall <= after(opened, delay + JOIN_WITHIN);
             let is_resumed = subject.resumed > Some(opened);

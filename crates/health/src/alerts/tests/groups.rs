@@ -55,6 +55,37 @@ fn targets_without_an_ip_address_share_a_key_only_for_one_host_or_one_failing_do
 }
 
 #[test]
+fn the_recovery_of_its_first_target_does_not_renew_a_group() {
+    // The last target has passed since the first alert, or goes down too late.
+    for (has_passed, minutes) in [(true, 1), (false, 15)] {
+        let mut harness = Harness::new();
+        let start = harness.wall();
+        let fails_after = |passed_at| {
+            move |it: &mut Subject| {
+                it.onset = Some(Onset {
+                    passed_at,
+                    failed_at: passed_at,
+                    address: Some([10, 0, 0, 5].into()),
+                });
+            }
+        };
+        harness.set_state_with("first", State::Down, fails_after(start));
+        harness.run_minutes(9);
+        let passed_at = if has_passed { harness.wall() } else { start };
+        harness.run_minutes(1);
+        harness.set_state_with("slow", State::Down, fails_after(start));
+        harness.run_minutes(1);
+        assert!(harness.has_one_key());
+
+        harness.stays("first", State::Up, minutes);
+        harness.received.truncate(1);
+        harness.set_state_with("last", State::Down, fails_after(passed_at));
+        harness.run_minutes(1);
+        assert!(!harness.has_one_key(), "after {minutes} minutes");
+    }
+}
+
+#[test]
 fn a_gap_joins_another_only_within_its_interval() {
     for (minutes, is_one_cause) in [(1, true), (10, false)] {
         let mut harness = Harness::new();
