@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
+use super::silences::Acknowledged;
 use super::{Alerts, Key, Kind, OpenAlert, Silence};
 pub use stored::{AlertId, AlertKind, Scope};
 
@@ -51,7 +52,9 @@ impl<'a> Acknowledgements<'a> {
     }
 
     pub(super) fn cover(&self, alert: &OpenAlert) -> bool {
+        // A notified dependent has reached a sink that its dependency's acknowledgement does not cover.
         self.named(&alert.id.name)
+            .filter(|(scope, _)| scope.cause.is_none() || alert.keys.is_empty())
             .any(|(scope, silence)| self.applies(scope, silence, alert))
     }
 
@@ -91,7 +94,7 @@ impl Alerts {
     /// Applies or ends the acknowledgements that do not follow a status. Call this before each evaluation.
     pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
         let all = Acknowledgements::new(self, now, wall);
-        let mut acknowledged = BTreeMap::new();
+        let mut acknowledged: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut lapsed = BTreeSet::new();
         let mut ended = Vec::new();
         for (scope, silence) in all.by_name.values().flatten() {
@@ -108,7 +111,11 @@ impl Alerts {
                     ..Silence::clone(silence)
                 });
             } else if alert.is_some_and(|it| all.applies(scope, silence, &it)) {
-                acknowledged.insert((id, kind), Arc::clone(silence.title()));
+                let applied = Acknowledged {
+                    title: Arc::clone(silence.title()),
+                    cause: scope.cause.as_ref().map(AlertId::subject),
+                };
+                acknowledged.entry((id, kind)).or_default().push(applied);
             } else {
                 lapsed.insert(Arc::clone(&silence.id));
             }

@@ -130,9 +130,23 @@ impl Evaluation<'_> {
     }
 
     fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {
+        is_subscribed(self.sink, subject, incident) && self.matches(subject, incident.kind)
+    }
+
+    fn matches(&self, subject: &Subject, kind: Kind) -> bool {
         let mut matchers = self.sink.of.iter();
-        is_subscribed(self.sink, subject, incident)
-            && matchers.all(|m| m.holds(subject, incident.kind, self.silences.patterns))
+        matchers.all(|m| m.holds(subject, kind, self.silences.patterns))
+    }
+
+    /// Whether the sink's `match` and `states` allow the alert about the outage of a dependency or zone.
+    fn receives_outage(&self, id: &str) -> bool {
+        self.subjects.get(id).is_some_and(|cause| {
+            // An outage is pending for a moment after a restart, which must not release its dependents.
+            let outage = cause.incident(Kind::Outage);
+            self.matches(cause, Kind::Outage)
+                && outage
+                    .is_none_or(|it| it.level == PENDING || is_subscribed(self.sink, cause, it))
+        })
     }
 
     fn coverage(
@@ -142,6 +156,12 @@ impl Evaluation<'_> {
         kind: Kind,
         at: Option<Wall>,
     ) -> Coverage {
+        let receives = |cause: &str| self.receives_outage(cause);
+        if at.is_none()
+            && let Some(title) = self.silences.acknowledgement(id, subject, kind, receives)
+        {
+            return Coverage::Silenced(Arc::clone(title));
+        }
         let coverage = self.silences.coverage(id, subject, (kind, at));
         self.due.is_incomplete |= coverage == Coverage::Unknown;
         coverage

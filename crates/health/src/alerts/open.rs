@@ -46,7 +46,7 @@ pub struct OpenAlert {
     /// The key of its group at each sink that was notified.
     pub keys: Vec<u64>,
     /// The dependency or zone that suppresses this alert. The acknowledgement ends with that one's, so that a
-    /// dependent which stays down is still notified.
+    /// dependent which stays down is still notified. It applies only to the sinks that receive the cause's alert.
     pub cause: Option<AlertId>,
     /// Whether an acknowledgement covers it.
     pub is_acknowledged: bool,

@@ -27,6 +27,14 @@ pub(super) enum Coverage {
     Unknown,
 }
 
+/// An acknowledgement that `acknowledgements.rs` has found to apply.
+#[derive(Debug)]
+pub(super) struct Acknowledged {
+    pub(super) title: Arc<str>,
+    /// The id of the dependency or zone with which the alert was acknowledged.
+    pub(super) cause: Option<Arc<str>>,
+}
+
 /// The kind of an incident, and the time at which to look for a matching silence. `None` means now.
 type Query = (Kind, Option<Wall>);
 /// A silence, and whether it is still active.
@@ -45,8 +53,8 @@ enum Cached {
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
-    /// The titles of the acknowledgements that `acknowledgements.rs` applies, by subject and incident.
-    pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Arc<str>>,
+    /// The acknowledgements that do not follow a status, by subject and incident.
+    pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
     /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
     rules: BTreeMap<u64, Rule>,
     last: u64,
@@ -150,11 +158,6 @@ impl Silences {
     }
 
     pub(super) fn coverage(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Coverage {
-        if let (kind, None) = query
-            && let Some(title) = self.acknowledgement(id, subject, kind)
-        {
-            return Coverage::Silenced(Arc::clone(title));
-        }
         if self.rules.is_empty() {
             return Coverage::Clear;
         }
@@ -187,11 +190,30 @@ impl Silences {
         found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
     }
 
-    /// A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
-    fn acknowledgement(&self, id: &Arc<str>, subject: &Subject, kind: Kind) -> Option<&Arc<str>> {
-        let zones = subject.depends_on.iter().filter(|it| is_node(it));
-        let mut ids = [id].into_iter().chain(zones);
-        ids.find_map(|id| self.acknowledged.get(&(Arc::clone(id), kind)))
+    /// The title of the acknowledgement that covers an incident at one sink, which [`Self::coverage`] omits.
+    ///
+    /// The acknowledgement of a dependency or zone counts only if the sink `receives` its alert. Any other sink
+    /// may belong to another team, which knows of neither.
+    pub(super) fn acknowledgement(
+        &self,
+        id: &Arc<str>,
+        subject: &Subject,
+        kind: Kind,
+        receives: impl Fn(&str) -> bool,
+    ) -> Option<&Arc<str>> {
+        let all_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
+        let own = all_of(id)
+            .into_iter()
+            .flatten()
+            .filter(|it| it.cause.as_deref().is_none_or(&receives));
+        // A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
+        let of_zones = subject
+            .depends_on
+            .iter()
+            .filter(|it| is_node(it) && receives(it))
+            .filter_map(all_of)
+            .flatten();
+        own.chain(of_zones).next().map(|it| &it.title)
     }
 
     /// Returns the key in `self.rules` of a silence that covers `subject`. Skips the keys up to `checked`.

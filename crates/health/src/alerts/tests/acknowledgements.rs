@@ -171,6 +171,59 @@ fn dependents_are_acknowledged_until_their_dependency_recovers() {
 }
 
 #[test]
+fn an_acknowledged_dependency_does_not_cancel_the_page_of_another_team() {
+    let mut harness = escalating();
+    harness.plan.sinks[1].of = [Matcher::equal("team", "pay")].into();
+    harness.plan.sinks[1].remind = Some(Duration::from_mins(10));
+    harness.boot();
+    harness.set_state("gateway", State::Down);
+    harness.set_state_with("shop", State::Down, |it| {
+        it.depends_on = ["gateway".into()].into();
+        it.labels = [("team".into(), "pay".into())].into();
+    });
+    harness.run_minutes(1);
+    harness.acknowledge(&named("gateway"));
+    assert_eq!(harness.pages(), ["Begins 0 shop"]);
+
+    // The team that was paged can stop its reminders.
+    assert_eq!(harness.acknowledge(&named("shop")), ["outage/shop"]);
+    assert!(harness.pages().is_empty());
+}
+
+#[test]
+fn dependents_stay_acknowledged_while_their_dependency_awaits_a_check() {
+    let mut harness = escalating();
+    harness.plan.sinks[1].subscriptions.unknown = false;
+    harness.set_state("gateway", State::Down);
+    harness.set_state_with("shop", State::Down, |it| {
+        it.depends_on = ["gateway".into()].into()
+    });
+    harness.run_minutes(1);
+    harness.acknowledge(&named("gateway"));
+    harness.boot();
+    let pending = Subject::clone(&harness.subjects["gateway"]).pending();
+    harness.handle(Input::Subject("gateway".into(), Some(Arc::new(pending))));
+    assert!(harness.pages().is_empty());
+}
+
+#[test]
+fn an_acknowledged_zone_does_not_cancel_the_page_of_a_sink_that_ignores_zones() {
+    let mut harness = escalating();
+    harness.plan.sinks[1].of = [Matcher::equal("target", "web")].into();
+    harness.boot();
+    harness.observe("zone/eu", State::Down);
+    harness.set_state_with("web", State::Up, |it| {
+        *it = it.clone().unchecked(
+            (it.since, Wall(0)),
+            ("no live node".into(), None),
+            &["eu".into()],
+        );
+    });
+    harness.acknowledge(&named("eu"));
+    assert_eq!(harness.pages(), ["Begins 0 web"]);
+}
+
+#[test]
 fn an_acknowledged_zone_covers_the_gaps_that_its_loss_causes_later() {
     let mut harness = escalating();
     harness.observe("zone/eu", State::Down);
