@@ -139,9 +139,42 @@ def test_a_client_can_close_itself_when_its_reader_is_cancelled(trial: Trial, sa
     assert sandbox.events("handled")
 
 
-def test_tasks_get_no_time_when_the_lease_runs_out(trial: Trial, sandbox: Sandbox) -> None:
+def test_a_stop_timeout_below_the_stop_budget_has_a_grace_period(trial: Trial, sandbox: Sandbox) -> None:
+    sandbox.environment["REBALANSER_STOP_BUDGET_MS"] = "720000"
+    worker = trial.run("async def begin(work): asyncio.create_task(handle(work))", "a")
+    worker.send("stop", timeout_ms=599_990)
+    trial.expect_no_release_or_restart()
+    trial.skip_to(380)
+    trial.expect_no_release_or_restart()
+    sandbox.open_gate("finish")
+    assert worker.receive() == stopped()
+    assert sandbox.events("handled")
+
+
+@pytest.mark.parametrize("cause", ["lease", "killed member"])
+def test_tasks_get_a_part_of_the_stop_budget_when_the_lease_ends(trial: Trial, sandbox: Sandbox, cause: str) -> None:
     sandbox.environment["REBALANSER_STOP_BUDGET_MS"] = "200000"
-    worker = trial.run("async def begin(work): asyncio.create_task(endless(work))", "a")
+    worker = trial.run("async def begin(work): asyncio.gather(endless(work), handle(work))", "a")
+    if cause == "lease":
+        worker.send("stop", timeout_ms=199_000)
+    else:
+        worker.requests.close()
+    until(lambda: "still used by" in sandbox.log("worker") or sandbox.events("cancelled"))
+    sandbox.open_gate("finish")
+    assert not sandbox.events("cancelled")
+    until(lambda: sandbox.events("handled"))
+    trial.skip_to(150)
+    assert worker.receive()["type"] == "stopped"
+    assert sandbox.events("cancelled")
+
+
+def test_tasks_get_no_time_if_too_little_would_remain_to_cancel_them(trial: Trial, sandbox: Sandbox) -> None:
+    sandbox.environment["REBALANSER_STOP_BUDGET_MS"] = "200000"
+    source = """
+        rebalanser._timing._MIN_CANCEL_S = 200
+        async def begin(work): asyncio.create_task(endless(work))
+    """
+    worker = trial.run(source, "a")
     worker.send("stop", timeout_ms=199_000)
     assert worker.receive() == stopped()
     assert sandbox.events("cancelled")

@@ -9,7 +9,7 @@ from typing import Any
 
 from ._channel import Channel
 from ._job import Job
-from ._timing import grace_period
+from ._timing import grace_period, stop_budget
 
 #: The seconds between checks of the jobs that have outlived their function.
 _CHECK_INTERVAL_S = 0.1
@@ -59,7 +59,8 @@ class Dispatcher:
             job.release()
 
     def _stop_all(self) -> None:
-        grace = 0.0 if self._channel.is_disconnected or self.error else grace_period()
+        time_left = stop_budget() if self._channel.is_disconnected else None
+        grace = 0.0 if self.error else grace_period(time_left)
         if grace == self._shutdown_grace:
             return
         self._shutdown_grace = grace

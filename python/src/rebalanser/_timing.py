@@ -16,13 +16,18 @@ def stop_timeout(default: float = _DEFAULT_STOP_TIMEOUT_S) -> float:
     return _seconds("REBALANSER_STOP_TIMEOUT_MS", default)
 
 
+def stop_budget() -> float:
+    """The least time that the lease leaves for a stop."""
+    return _seconds("REBALANSER_STOP_BUDGET_MS", _DEFAULT_STOP_BUDGET_S)
+
+
 def grace_period(time_left: float | None = None) -> float:
     """The seconds from a stop to the cancellation. `time_left` is that of the `stop` request, if there is one."""
     if time_left is None:
         timeout = stop_timeout()
-    elif time_left <= _seconds("REBALANSER_STOP_BUDGET_MS", _DEFAULT_STOP_BUDGET_S):
-        # The lease is running out.
-        return 0.0
+    elif time_left <= stop_budget():
+        # The lease is running out, or the stop timeout is this short.
+        timeout = min(time_left, stop_timeout(default=time_left))
     else:
         # The request counts only to the end of the current lease, which the member keeps renewing.
         timeout = stop_timeout(default=time_left)
