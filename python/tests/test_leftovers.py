@@ -180,18 +180,27 @@ def test_tasks_get_no_time_if_too_little_would_remain_to_cancel_them(trial: Tria
     assert sandbox.events("cancelled")
 
 
-def test_a_failure_cancels_own_tasks_and_lets_the_others_finish(trial: Trial, sandbox: Sandbox) -> None:
+@pytest.mark.parametrize("mode", ["multiplex", "processes"])
+def test_the_other_messages_finish_after_a_failure(trial: Trial, sandbox: Sandbox, mode: str) -> None:
+    if mode == "processes":
+        sandbox.environment.update(REBALANSER_RESOURCE="a", REBALANSER_TOKEN="7")
     source = """
         async def begin(work):
-            asyncio.gather(endless(work), handle())
+            asyncio.gather(endless(work), handle(work))
             raise OSError
     """
     worker = trial.run(source, "a")
-    until(lambda: sandbox.events("cancelled"))
+    until(lambda: "still used by" in sandbox.log("worker") or sandbox.events("cancelled"))
     sandbox.open_gate("finish")
-    assert worker.receive() == stopped(error="OSError")
-    assert sandbox.events("handled")
-    trial.expect_no_release_or_restart()
+    assert not sandbox.events("cancelled")
+    until(lambda: sandbox.events("handled"))
+    trial.skip_to(450)
+    if mode == "processes":
+        assert worker.process.wait(TIMEOUT_S) == 1
+    else:
+        assert worker.receive() == stopped(error="OSError")
+        trial.expect_no_release_or_restart()
+    assert sandbox.events("cancelled")
 
 
 @pytest.mark.parametrize("opening", ["asyncio.create_task(endless())", "await stack.enter_async_context(pool())"])

@@ -142,9 +142,7 @@ class Job:
 
     def finish(self) -> None:
         """Records the end of the function, in its thread, and stops its remaining users."""
-        if self.failed_before_stop and not self.shares_process:
-            self.stop(0)
-        elif not self.stop_event.is_set():
+        if not self.stop_event.is_set():
             self.stop(grace_period())
         self.threads.pop(threading.get_ident(), None)
         self.finished_at = time.monotonic()

@@ -119,9 +119,6 @@ class _Ending:
     def _wait_for(self, tasks: set[asyncio.Task[Any]]) -> None:
         job = self._job
         self._lasting = tasks if self._lasting is None else self._lasting & tasks
-        if job.failed_before_stop:
-            # The others get their time even now, because each one that finishes may save a restart.
-            self._cancel(own_tasks(job, tasks))
         halfway = (job.finished_at + job.cancel_at) / 2
         if self._lasting and time.monotonic() >= halfway:
             self._restart_for(self._lasting - own_tasks(job, tasks))

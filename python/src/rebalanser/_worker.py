@@ -39,9 +39,9 @@ _was_called = False
 def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[object]]) -> None:
     """Calls `function` for each resource of this member: a plain function in a thread, a coroutine function in a task.
 
-    When the function has ended at a planned stop, its tasks get most of the stop timeout to finish. Then they are
-    cancelled, and its asyncio subprocesses are killed. Under `rebalanser run`, the resource is released when this
-    process and its descendants are gone.
+    When the function has ended, its tasks get most of the stop timeout to finish. Then they are cancelled, and its
+    asyncio subprocesses are killed. Under `rebalanser run`, the resource is released when this process and its
+    descendants are gone.
 
     With `--multiplex`, it is released when those tasks and subprocesses, their calls in executors and the threads that
     use the work have ended. A remaining task that does not refer to the work may be shared, so all work stops and the
