@@ -272,6 +272,23 @@ def test_a_task_that_has_served_another_resource_is_not_own(trial: Trial, sandbo
     assert worker.receive() == stopped("b", completed=True)
 
 
+@pytest.mark.parametrize("reader", ["Client().read(work.resource)", "endless(Client(), work.resource)"])
+def test_the_name_of_its_first_resource_does_not_make_a_client_own(trial: Trial, reader: str) -> None:
+    source = f"""
+        class Client:
+            read = endless
+
+        async def begin(work):
+            if work.resource == "a":
+                asyncio.create_task({reader})
+    """
+    worker = trial.run(source, "a", "b")
+    trial.stop()
+    trial.skip_to(450)
+    assert stopped("b", completed=True) in [worker.receive(), worker.receive()]
+    assert worker.receive() == DIED
+
+
 @pytest.mark.parametrize("argument", ["work.resource", "object()"])
 def test_a_task_that_refers_to_another_work_ends_with_its_starter(
     trial: Trial, sandbox: Sandbox, argument: str

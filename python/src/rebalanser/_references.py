@@ -22,6 +22,7 @@ from ._work import AsyncWork, Work
 _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENERATOR
 #: Limits the inputs of one search, and the attributes of each, because every new task is searched.
 _MAX_VALUES = 256
+_PLAIN_TYPES = (str, bytes, int, float, bool, type(None), FunctionType)
 
 
 def referred_jobs(inputs: Iterable[object]) -> set[Job]:
@@ -37,9 +38,17 @@ def referred_jobs(inputs: Iterable[object]) -> set[Job]:
     return jobs
 
 
-def is_meant_for(job: Job, inputs: list[object]) -> bool:
+def mentions(job: Job, inputs: list[object]) -> bool:
     """Whether a function with these inputs was given the job's work, or the very objects that name it."""
     return any(value is job.resource or value is job.token for value in inputs) or job in referred_jobs(inputs)
+
+
+def is_meant_for(job: Job, inputs: list[object]) -> bool:
+    """Whether a function with these inputs serves only the job."""
+    if not all(type(value) in _PLAIN_TYPES for value in inputs):
+        # Any object may be a shared client, whose reader was given the name of its first subscription.
+        inputs = [value for value in inputs if value is not job.resource]
+    return mentions(job, inputs)
 
 
 def own_tasks(job: Job, tasks: set[asyncio.Task[Any]]) -> set[asyncio.Task[Any]]:

@@ -14,7 +14,7 @@ from collections.abc import AsyncGenerator, Coroutine
 from typing import Any, TypeVar
 
 from ._job import Job, current_job
-from ._references import coroutine_inputs, is_meant_for, referred_jobs
+from ._references import coroutine_inputs, is_meant_for, mentions, referred_jobs
 
 _T = TypeVar("_T")
 
@@ -43,7 +43,7 @@ def admit(starter: Job, function: object, inputs: list[object]) -> Job | None:
     """The job of a new task or call in the context of `starter`, or `None` if it must not run."""
     # A shared connection starts the handlers of all resources in the context of the one that opened it.
     referred = referred_jobs(inputs)
-    if len(referred) == 1 and not is_meant_for(starter, inputs):
+    if len(referred) == 1 and not mentions(starter, inputs):
         [job] = referred
         if not job.is_closed:
             return job
