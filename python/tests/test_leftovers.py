@@ -203,7 +203,10 @@ def test_the_other_messages_finish_after_a_failure(trial: Trial, sandbox: Sandbo
     assert sandbox.events("cancelled")
 
 
-@pytest.mark.parametrize("opening", ["asyncio.create_task(endless())", "await stack.enter_async_context(pool())"])
+@pytest.mark.parametrize(
+    "opening",
+    ["asyncio.create_task(endless())", "await stack.enter_async_context(pool())", "await provider.__anext__()"],
+)
 def test_what_may_be_shared_outlives_the_other_resources(trial: Trial, sandbox: Sandbox, opening: str) -> None:
     source = f"""
         stack = contextlib.AsyncExitStack()
@@ -218,6 +221,8 @@ def test_what_may_be_shared_outlives_the_other_resources(trial: Trial, sandbox: 
                 yield
             finally:
                 note("cancelled")
+
+        provider = pool.__wrapped__()
 
         async def begin(work):
             if work.resource == "a":
@@ -251,6 +256,43 @@ def test_what_may_be_shared_outlives_the_other_resources(trial: Trial, sandbox: 
     assert worker.receive() == stopped("stuck", completed=True)
     assert worker.finish() == [stopped("b", completed=True), DIED]
     assert len(sandbox.events("start")) == 3
+
+
+def test_generators_that_the_application_has_dropped_cause_no_restart(trial: Trial, sandbox: Sandbox) -> None:
+    source = """
+        import gc
+        gc.disable()
+        kept = []
+
+        async def source(*arguments):
+            try:
+                yield
+            finally:
+                note("closed")
+
+        async def messages():
+            async for message in source():
+                yield message
+
+        async def read(work):
+            stream = messages()
+            async for _ in stream:
+                await endless()
+
+        async def begin(work):
+            asyncio.create_task(read(work))
+            cycle = [source()]
+            cycle.append(cycle)
+            await cycle[0].__anext__()
+            kept.append(source(work))
+            await kept[0].__anext__()
+    """
+    worker = trial.run(source, "a")
+    trial.stop()
+    trial.skip_to(450)
+    assert worker.receive() == stopped()
+    assert len(sandbox.events("closed")) == 3
+    assert "restarts" not in sandbox.log("worker")
 
 
 def test_a_task_that_has_served_another_resource_is_not_own(trial: Trial, sandbox: Sandbox) -> None:

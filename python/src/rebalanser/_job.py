@@ -74,8 +74,6 @@ class Job:
         self.subprocesses: set[Callable[[], None]] = set()
         #: The asynchronous generators that it has started, in that order.
         self.generators: WeakKeyDictionary[AsyncGenerator[object, None], None] = WeakKeyDictionary()
-        #: The generators that implement a context manager.
-        self.managers: WeakSet[AsyncGenerator[object, None]] = WeakSet()
         #: The names of the tasks and threads that the release waits for.
         self.lingering: list[str] = []
         self._channel = channel

@@ -8,6 +8,7 @@ while the other resources can still finish their messages with the client.
 from __future__ import annotations
 
 import asyncio
+import gc
 import sys
 import threading
 import time
@@ -75,6 +76,7 @@ class _Ending:
         self._was_busy = False
         #: Keeps the generators from the garbage collector until the tasks have ended.
         self._generators: list[AsyncGenerator[object, None]] = []
+        self._has_shared_generators = False
         self._hold_generators()
 
     def advance(self, tasks: set[asyncio.Task[Any]], threads: list[str]) -> bool:
@@ -83,6 +85,10 @@ class _Ending:
         # Tasks that a cancelled task starts are spared while it runs, because its cleanup may need them.
         if not all(task.done() for task in self._closing):
             return False
+        # A cancelled task keeps its variables, so its generators would seem to be in use.
+        self._closing = set()
+        if self._lasting:
+            self._lasting &= tasks
         self._hold_generators()
         is_in_grace = time.monotonic() < job.cancel_at
         job.lingering = _names(tasks | job.shared_handlers) + threads
@@ -100,12 +106,7 @@ class _Ending:
         if was_busy or (is_in_grace and (job.lingering or job.calls)):
             return False
 
-        if self._generators:
-            shared = self._shared_managers()
-            if shared:
-                job.restart_process(f"has left the context manager {shared[0]} open")
-            if not (shared and is_in_grace):
-                self._close_generators()
+        if self._generators and not self._advance_generators(is_in_grace):
             return False
 
         job.is_closed = True
@@ -149,19 +150,46 @@ class _Ending:
         self._generators.extend(self._job.generators)
         self._job.generators.clear()
 
-    def _shared_managers(self) -> list[str]:
-        """Names the context managers that are still entered without any task, as by a global `AsyncExitStack`."""
-        names = []
-        for generator in self._job.managers if self._job.shares_process else ():
-            frame = getattr(generator, "ag_frame", None)
-            if frame is not None and not is_meant_for(self._job, frame_inputs(frame)):
-                names.append(name_of(generator))
-        return names
+    def _advance_generators(self, is_in_grace: bool) -> bool:
+        """Closes the generators that are not shared, and then the others. Returns whether none is left."""
+        job = self._job
+        self._generators = [it for it in self._generators if _frame(it) is not None]
+        if not self._generators:
+            return True
 
-    def _close_generators(self) -> None:
+        if not self._has_shared_generators:
+            own = self._own_generators()
+            if not own:
+                # Garbage with cycles, such as the traceback of a cancelled task, may hold them.
+                gc.collect()
+                own = self._own_generators()
+            if own:
+                # This also frees the generators that only these hold.
+                self._close_generators(own)
+                return False
+            self._has_shared_generators = True
+            job.restart_process(f"has left the generator or context manager {name_of(self._generators[0])} open")
+        if not is_in_grace:
+            self._close_generators(self._generators)
+        return False
+
+    def _own_generators(self) -> list[AsyncGenerator[object, None]]:
+        """Those that were given the work, or that the application no longer holds, as after a `break`."""
+        job = self._job
+        if not job.shares_process:
+            return self._generators
+        are_held = _are_held_elsewhere(self._generators)
+        return [
+            generator
+            for generator, is_held in zip(self._generators, are_held)
+            if not is_held or is_meant_for(job, frame_inputs(_frame(generator)))
+        ]
+
+    def _close_generators(self, generators: list[AsyncGenerator[object, None]]) -> None:
         # `create_task` would refuse it if the job is closed.
-        self._closing = {context_for(self._job).run(asyncio.Task, _close(self._generators))}
-        self._generators = []
+        self._closing = {context_for(self._job).run(asyncio.Task, _close(generators))}
+        closing = set(generators)
+        self._generators = [it for it in self._generators if it not in closing]
         self._job.lingering = ["the cleanup of an asynchronous generator"]
 
 
@@ -182,6 +210,20 @@ def busy_threads(job: Job, frames: Mapping[int, FrameType]) -> list[str]:
 
 def _names(tasks: Iterable[asyncio.Task[Any]]) -> list[str]:
     return sorted({name_of(task.get_coro()) for task in tasks})
+
+
+def _frame(generator: AsyncGenerator[object, None]) -> FrameType | None:
+    """`None` if it has finished."""
+    return getattr(generator, "ag_frame", None)
+
+
+def _are_held_elsewhere(values: list[Any]) -> list[bool]:
+    """Whether anything but this list refers to each value."""
+    # The count of a new object shows how many references the counting itself adds.
+    values.append(object())
+    *counts, least = map(sys.getrefcount, values)
+    values.pop()
+    return [count > least for count in counts]
 
 
 async def _close(generators: list[AsyncGenerator[object, None]]) -> None:

@@ -98,9 +98,6 @@ def track_generators() -> None:
         job = current_job.get()
         if job is not None:
             job.generators[generator] = None
-            caller = sys._getframe().f_back
-            if caller is not None and caller.f_code.co_name == "__aenter__":
-                job.managers.add(generator)
         if original is not None:
             original(generator)
 
