@@ -258,6 +258,52 @@ def test_what_may_be_shared_outlives_the_other_resources(trial: Trial, sandbox: 
     assert len(sandbox.events("start")) == 3
 
 
+def test_a_subprocess_that_may_be_shared_outlives_the_other_resources(trial: Trial, sandbox: Sandbox) -> None:
+    source = """
+        async def begin(work):
+            global helper
+            if work.resource == "a":
+                helper = await asyncio.create_subprocess_exec("cat", "-", "/data/a-1", stdin=-1, stdout=-1)
+                note("opened")
+            else:
+                await work.wait()
+                helper.stdin.write(b"handled\\n")
+                note((await helper.stdout.readline()).decode().strip())
+    """
+    worker = trial.run(source, "a", "b")
+    until(lambda: sandbox.events("opened"))
+    trial.stop()
+    trial.skip_to(230)
+    assert worker.receive() == stopped("b", completed=True)
+    assert sandbox.events("handled")
+    assert re.search("subprocess .*create_shared_task", sandbox.log("worker"))
+    trial.skip_to(450)
+    assert worker.receive() == stopped()
+    assert worker.receive() == DIED
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        'await spawn("sh", "-c", "exec sleep 100", "/queues/a.log")',
+        'await (await spawn("true")).wait()',
+        '(await spawn("sleep", "100")).kill()',
+    ],
+)
+def test_a_subprocess_that_is_own_or_has_ended_causes_no_restart(trial: Trial, statement: str) -> None:
+    source = f"""
+        spawn = asyncio.create_subprocess_exec
+
+        async def begin(work):
+            await work.wait()
+            {statement}
+    """
+    worker = trial.run(source, "a")
+    worker.stop()
+    assert worker.receive() == stopped()
+    trial.expect_no_release_or_restart()
+
+
 def test_generators_that_the_application_has_dropped_cause_no_restart(trial: Trial, sandbox: Sandbox) -> None:
     source = """
         import gc

@@ -22,7 +22,7 @@ APPLICATION = """
         except BlockingIOError:
             note("overlap", work.resource)
         with lock:
-            await asyncio.create_subprocess_exec("sleep", "100", stdout=lock)
+            await asyncio.create_subprocess_exec("sh", "-c", "exec sleep 100", work.resource, stdout=lock)
         note("start", work.resource, os.getpid())
         await work.wait()
 

@@ -11,11 +11,14 @@ import time
 import traceback
 from collections.abc import AsyncGenerator, Callable
 from contextvars import ContextVar
-from typing import Any
+from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet
 
 from ._channel import Channel
 from ._timing import grace_period, stop_timeout
+
+if TYPE_CHECKING:
+    from ._subprocesses import Subprocess
 
 #: Progress is written about this many times per progress deadline.
 _REPORTS_PER_DEADLINE = 10
@@ -70,8 +73,8 @@ class Job:
         self.tasks_given_away: set[asyncio.Task[Any]] = set()
         #: The unfinished calls in executors and starts of subprocesses.
         self.calls: set[object] = set()
-        #: For each subprocess, the function that kills it.
-        self.subprocesses: set[Callable[[], None]] = set()
+        #: Its asyncio subprocesses, until shortly after their end.
+        self.subprocesses: set[Subprocess] = set()
         #: The asynchronous generators that it has started, in that order.
         self.generators: WeakKeyDictionary[AsyncGenerator[object, None], None] = WeakKeyDictionary()
         #: The names of the tasks and threads that the release waits for.
@@ -127,13 +130,13 @@ class Job:
             self._has_refused = True
             self._print(f"has ended, so its new tasks and calls in executors are cancelled; {_SHARING_ADVICE}\n")
 
-    def restart_process(self, reason: str) -> None:
+    def restart_process(self, reason: str, proof: str = "`work`") -> None:
         """Stops all work and has the program start a new process, unless this one will serve nothing else anyway."""
         if not self.shares_process or self._channel.is_shutting_down:
             return
         self._print(
             f"{reason}, which other resources may depend on, so all work stops and the process restarts. To avoid "
-            f"this, {_SHARING_ADVICE}; end all else before the function returns, or pass it `work`\n"
+            f"this, {_SHARING_ADVICE}; end all else before the function returns, or pass it {proof}\n"
         )
         self._channel.is_restarting = True
         self._channel.shut_down()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import re
 import signal
 import sys
 from collections.abc import Callable, Coroutine
@@ -18,6 +19,26 @@ _Spawn = Callable[..., Coroutine[Any, Any, _Started]]
 
 #: The seconds between checks of a process group. Its id must be forgotten before the system reuses it.
 _CHECK_INTERVAL_S = 0.1
+
+
+class Subprocess:
+    """A process with its group."""
+
+    def __init__(self, transport: asyncio.SubprocessTransport, command: list[str], resource: str) -> None:
+        self._transport = transport
+        self.pid = transport.get_pid()
+        #: The command line names the resource, and not merely as a part of a word, a number or an address.
+        self.is_own = bool(re.search(rf"(?<![\w.-]){re.escape(resource)}(?![\w-]|\.\d)", " ".join(command)))
+
+    def is_running(self) -> bool:
+        return self._transport.get_returncode() is None or _group_exists(self.pid)
+
+    def kill(self) -> None:
+        with contextlib.suppress(OSError):
+            os.killpg(self.pid, signal.SIGKILL)
+        if self._transport.get_returncode() is None:
+            with contextlib.suppress(OSError):
+                os.kill(self.pid, signal.SIGKILL)
 
 
 def track_subprocesses(loop: asyncio.AbstractEventLoop) -> None:
@@ -37,7 +58,7 @@ def _tracking(original: _Spawn) -> _Spawn:
         # A start that is cancelled halfway would not reveal the process id.
         starting = create_shared_task(original(*arguments, **options))
         job.calls.add(starting)
-        starting.add_done_callback(lambda _: _record(job, starting))
+        starting.add_done_callback(lambda _: _record(job, starting, arguments))
         try:
             return await asyncio.shield(starting)
         except asyncio.CancelledError:
@@ -52,27 +73,20 @@ def _abandon(starting: asyncio.Task[_Started]) -> None:
         starting.result()[0].close()
 
 
-def _record(job: Job, starting: asyncio.Task[_Started]) -> None:
+def _record(job: Job, starting: asyncio.Task[_Started], arguments: tuple[object, ...]) -> None:
     job.calls.remove(starting)
     if starting.cancelled() or starting.exception() is not None:
         return
-    transport = starting.result()[0]
-    pid = transport.get_pid()
-
-    def kill() -> None:
-        with contextlib.suppress(OSError):
-            os.killpg(pid, signal.SIGKILL)
-        if transport.get_returncode() is None:
-            with contextlib.suppress(OSError):
-                os.kill(pid, signal.SIGKILL)
+    command = [os.fsdecode(it) for it in arguments if isinstance(it, (str, bytes, os.PathLike))]
+    process = Subprocess(starting.result()[0], command, job.resource)
 
     def check() -> None:
-        if transport.get_returncode() is None or _group_exists(pid):
+        if process.is_running():
             starting.get_loop().call_later(_CHECK_INTERVAL_S, check)
         else:
-            job.subprocesses.remove(kill)
+            job.subprocesses.remove(process)
 
-    job.subprocesses.add(kill)
+    job.subprocesses.add(process)
     check()
 
 

@@ -108,20 +108,39 @@ class _Ending:
 
         if self._generators and not self._advance_generators(is_in_grace):
             return False
+        if not self._may_kill_subprocesses():
+            return False
 
         job.is_closed = True
-        for kill in job.subprocesses:
-            kill()
+        for process in job.subprocesses:
+            process.kill()
         # The threads of a process with one resource end with it.
         if job.shares_process and threads:
             return False
         return not job.subprocesses and not job.calls
 
+    @property
+    def _halfway(self) -> float:
+        return (self._job.finished_at + self._job.cancel_at) / 2
+
+    def _may_kill_subprocesses(self) -> bool:
+        """Treats those that may be shared like such tasks."""
+        job = self._job
+        shared = [it for it in job.subprocesses if not it.is_own and it.is_running()]
+        if not shared or not job.shares_process:
+            return True
+        now = time.monotonic()
+        job.lingering.append(f"the subprocess {shared[0].pid}")
+        # The function or a cancelled task may have sent a signal without awaiting the exit.
+        if now < max(self._halfway, self._settles_at):
+            return False
+        job.restart_process(f"has left the subprocess {shared[0].pid} running", "the resource's name as an argument")
+        return now >= job.cancel_at
+
     def _wait_for(self, tasks: set[asyncio.Task[Any]]) -> None:
         job = self._job
         self._lasting = tasks if self._lasting is None else self._lasting & tasks
-        halfway = (job.finished_at + job.cancel_at) / 2
-        if self._lasting and time.monotonic() >= halfway:
+        if self._lasting and time.monotonic() >= self._halfway:
             self._restart_for(self._lasting - own_tasks(job, tasks))
             self._lasting = set()
 
