@@ -11,6 +11,8 @@ const AMPERSAND: &str = "an '&' before a space or in an entity, as in join(' & '
     write %26, or add '| safe' to the string if it separates fields, in the body of";
 const PLUS: &str = "a '+' in a string, as in default('+49'), is sent as written and means a space; \
     write %2B for a plus or %20 for a space in the body of";
+const SEMICOLON: &str = "a ';' in a string, as in join('; '), is sent as written, and some receivers \
+    split or reject the field; write %3B in the body of";
 const LINK: &str = "an '&' in a string with a link is sent as written and starts a new form field; \
     add '| urlencode' to the link in the body of";
 
@@ -26,8 +28,11 @@ pub(super) fn of_form(source: &str, rendered: &str) -> Vec<&'static str> {
     if rendered.contains(TEXT_AMPERSAND) {
         caveats.push(AMPERSAND);
     }
-    if values.clone().any(has_plus_sign) {
+    if values.clone().any(|it| has_plus_sign(source, it)) {
         caveats.push(PLUS);
+    }
+    if values.clone().any(|it| it.contains(protected(';'))) {
+        caveats.push(SEMICOLON);
     }
     if values.any(has_divided_link) {
         caveats.push(LINK);
@@ -61,12 +66,16 @@ fn lacks_name(field: &str) -> bool {
 }
 
 /// Whether a plus of the template is unlikely to stand for the space between two words.
-fn has_plus_sign(value: &str) -> bool {
+fn has_plus_sign(source: &str, value: &str) -> bool {
     value.match_indices(protected('+')).any(|(at, plus)| {
-        let before = &value[..at];
-        let starts_value = before.is_empty() || before.ends_with(protected('='));
-        let precedes_digit = value[at + plus.len()..].starts_with(|c: char| c.is_ascii_digit());
-        starts_value && precedes_digit || before.ends_with([protected(' '), protected('(')])
+        let (before, after) = (&value[..at], &value[at + plus.len()..]);
+        let starts_value = before.is_empty() || before.ends_with(['=', ':'].map(protected));
+        // Elsewhere, a digit of the data may follow the plus of `join('+')`.
+        let digit = after.chars().next().filter(char::is_ascii_digit);
+        let is_sign = digit.is_some_and(|it| starts_value || source.contains(&format!("+{it}")));
+        let mut words = after.split([' ', '&', '+'].map(protected));
+        let is_in_address = words.next().is_some_and(|it| it.contains(protected('@')));
+        is_sign || is_in_address || before.ends_with([' ', '('].map(protected))
     })
 }
 

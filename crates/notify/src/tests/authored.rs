@@ -182,6 +182,25 @@ fn an_ampersand_that_starts_no_field_stays_text() {
 }
 
 #[test]
+fn a_plus_or_semicolon_that_is_meant_as_text_is_named() {
+    for (expression, remedy) in [
+        ("'ops+alerts@example.com'", "%2B"),
+        ("'UTC+1'", "%2B"),
+        ("'whatsapp:+14155550100'", "%2B"),
+        ("'tel:+' ~ x", "%2B"),
+        ("[x, x] | join('; ')", "%3B"),
+        ("'State:+down'", ""),
+        ("'HTTP 500' | replace(' ', '+')", ""),
+        ("team ~ ';' | urlencode", ""),
+    ] {
+        let template = Template::Escaped(format!("a={{{{ {expression} }}}}"), Escape::Form);
+        let caveats = template.caveats(&variables(HARMLESS)).concat();
+        assert!(caveats.contains(remedy), "{expression}: {caveats}");
+        assert_eq!(caveats.is_empty(), remedy.is_empty(), "{expression}");
+    }
+}
+
+#[test]
 fn the_limits_apply_to_the_strings_of_a_form() {
     for source in [
         "{{ '%99999999999s' | format(1) }}",
