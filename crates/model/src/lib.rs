@@ -7,6 +7,7 @@
 pub mod alerting;
 mod calendar;
 pub mod definition;
+mod detail;
 mod expiry;
 pub mod file;
 mod network;
@@ -25,6 +26,7 @@ pub use definition::{
     encode as encode_definition, get_source, probe_wire_version, put_source, split_zone,
     zone_check_name,
 };
+pub use detail::{ByZone, Detail};
 pub use expiry::{Asset, Expiry};
 pub use file::{Cause, File, Targets};
 pub use network::Network;

@@ -18,7 +18,7 @@ pub struct Outcome {
     /// The duration of each phase.
     pub phases: Phases,
     /// Values that explain the result, such as "expected 200-299". After a pass it is usually `None`,
-    /// but may name an address that did not respond.
+    /// but may name an address that did not respond. Write text that other code reads with [`crate::Detail`].
     pub detail: Option<Arc<str>>,
     /// The address that was probed, if the name was resolved.
     pub address: Option<IpAddr>,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use config_reader::secret::Redactor;
-use model::{CheckResult, Outcome};
+use model::{CheckResult, Detail, Outcome};
 
 /// The size limit of the error text. With a step name and a trace id, a detail stays within the
 /// 1 KiB that nodes send to each other.
@@ -43,7 +43,7 @@ impl Remarks {
         // status of a target with several zones also takes it from there.
         if let Some(id) = self.trace_id {
             let separator = if detail.is_empty() { "" } else { "; " };
-            detail = format!("{detail}{separator}trace id {id:032x}");
+            detail = format!("{detail}{separator}{}", Detail::TraceId(id));
         }
         outcome.detail = (!detail.is_empty()).then(|| detail.into());
     }

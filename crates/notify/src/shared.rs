@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::alerting::{Item, Kind, Subject};
-use model::{Network, Phase, Reason, Scope};
+use model::{Detail, Network, Phase, Reason, Scope};
 
 use crate::layout::is_link;
 use crate::wording::{first_detail, has_reason};
@@ -199,9 +199,8 @@ fn is_silent(subject: &Subject) -> bool {
 
 /// A lost ping has the same reason as a slow application, so only its detail distinguishes it.
 fn has_lost_all_pings(subject: &Subject) -> bool {
-    let detail = first_detail(subject).unwrap_or_default();
-    let words: Vec<&str> = detail.split(' ').take(4).collect();
-    let is_total = matches!(words[..], [lost, "of", sent, "packets"] if lost == sent);
+    let detail = first_detail(subject).map(Detail::parse);
+    let is_total = matches!(detail, Some(Detail::LostPackets { lost, sent, .. }) if lost == sent);
     is_total && fails_with(subject, &[Reason::Timeout(Phase::Processing)])
 }
 

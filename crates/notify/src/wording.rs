@@ -7,8 +7,8 @@ use base::{Duration, Wall};
 use config_reader::text::{encode_target, rfc3339};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use model::State;
 use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Message, Subject};
+use model::{ByZone, Detail, State};
 use serde_json::{Value, json};
 
 use crate::cause::cause;
@@ -368,21 +368,35 @@ pub(crate) fn by_zone(item: &Item) -> Option<String> {
             Kind::Outage | Kind::Condition(Condition::Partial)
         );
     let detail = item.subject.detail.as_deref().filter(|_| is_about_zones)?;
-    match detail.split_once(" from ")? {
+    let Detail::ByZone(zones) = Detail::parse(detail) else {
+        return None;
+    };
+    match (zones.down, zones.unconfirmed) {
         // A site that is cut off cannot confirm what it sees.
-        ("down", _) if item.subject.state == State::Unknown => {
+        (Some(_), _) if item.subject.state == State::Unknown => {
             Some(format!("failing (unconfirmed): {detail}"))
         }
-        ("down", _) => Some(detail.to_owned()),
-        ("unconfirmed", rest) => Some(format!("failing (unconfirmed) from {rest}")),
-        _ => None,
+        (Some(_), _) => Some(detail.to_owned()),
+        (None, Some(names)) => {
+            let others = ByZone {
+                unconfirmed: None,
+                ..zones
+            }
+            .to_string();
+            let separator = if others.is_empty() { "" } else { ", " };
+            Some(format!(
+                "failing (unconfirmed) from {names}{separator}{others}"
+            ))
+        }
+        (None, None) => None,
     }
 }
 
 /// The state from each zone, if an alert ends while a zone that saw the failure has no data.
 fn lost_zones(item: &Item) -> Option<&str> {
     let zones = item.subject.detail.as_deref().filter(|_| !item.is_gap)?;
-    (item.subject.is_overall && zones.contains("no data from")).then_some(zones)
+    let has_lost = matches!(Detail::parse(zones), Detail::ByZone(it) if it.no_data.is_some());
+    (item.subject.is_overall && has_lost).then_some(zones)
 }
 
 /// The states from each zone get at most `width` bytes.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Slot, Wall};
-use model::{Definition, Locations, Reason, State, Status, Zones, zone_check_name};
+use model::{Definition, Detail, Locations, Reason, State, Status, Zones, zone_check_name};
 
 use super::Targets;
 use super::row::Row;
@@ -173,7 +173,7 @@ impl Targets {
         };
         if !row.is_paused() {
             (status.state, status.reason) = (State::Unknown, Reason::NoLiveNode);
-            status.detail = Some(format!("no live node in zone {}", zones.join(" or ")).into());
+            status.detail = Some(Detail::NoLiveNode(&zones.join(" or ")).to_string().into());
         }
         let shown = row.with_status(&status, &None);
         self.zones.masked.insert(slot, row);

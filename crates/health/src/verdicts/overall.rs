@@ -12,7 +12,7 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use model::alerting::{Condition, Kind, Warning};
 use model::{
-    CheckResult, Definition, DownIf, InconclusiveReason, Locations, Reason, State, Status,
+    CheckResult, Definition, Detail, DownIf, InconclusiveReason, Locations, Reason, State, Status,
     split_zone,
 };
 
@@ -270,7 +270,7 @@ impl Verdicts {
         let detail = status
             .as_ref()
             .and_then(|it| Some(it.detail.as_ref()?.for_node()));
-        let trace_id = detail.and_then(rules::trace_id);
+        let trace_id = detail.and_then(Detail::trace_id);
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();

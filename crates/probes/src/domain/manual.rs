@@ -4,7 +4,7 @@ use base::Wall;
 use config_reader::text::rfc3339;
 use jiff::civil::Date;
 use jiff::tz::Offset;
-use model::Reason;
+use model::{Detail, Reason};
 use net::ProbeError;
 
 use crate::Run;
@@ -25,7 +25,10 @@ pub(super) fn check(run: &Run<'_>, name: &str, expiry: Wall) -> Result<(), Probe
         let detail = format!("{name} expired at {at}; if it was renewed, update 'expires'");
         return Err(ProbeError::new(Reason::DomainExpired, detail));
     }
-    let note = format!("{name} is registered according to 'expires', and was not looked up");
-    run.trace.note(&note);
+    let note = Detail::Registered {
+        domain: name,
+        rest: " according to 'expires', and was not looked up",
+    };
+    run.trace.note(&note.to_string());
     Ok(())
 }

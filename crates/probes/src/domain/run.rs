@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use base::Wall;
 use config_reader::text::rfc3339;
-use model::{CheckResult, InconclusiveReason, Reason};
+use model::{CheckResult, Detail, InconclusiveReason, Reason};
 use net::{Close, ConnectOptions, ProbeError};
 use ring::digest::{SHA256, digest};
 use url::Url;
@@ -104,7 +104,11 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         (Registration::Missing, None) => Err(missing(run, name).await),
     };
     if result.is_ok() {
-        run.trace.note(&format!("{name} is registered"));
+        let note = Detail::Registered {
+            domain: name,
+            rest: "",
+        };
+        run.trace.note(&note.to_string());
     }
     if let Some(error) = refresh_error {
         let (at, why) = (rfc3339(received.wall), error.description());

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use model::Reason;
+use model::{Detail, Reason};
 use net::ProbeError;
 
 use super::json::{self, JsonCheck};
@@ -141,10 +141,11 @@ impl Conditions {
             let detail = match check {
                 _ if Instant::now() >= deadline => return Err(overrun()),
                 BodyCheck::Match(regex) if !regex.is_match(&text) => {
-                    format!("no match of {regex} in the body ({} bytes)", text.len())
+                    Detail::NoMatch(&format!("{regex} in the body ({} bytes)", text.len()))
+                        .to_string()
                 }
                 BodyCheck::NotMatch(regex) if regex.is_match(&text) => {
-                    format!("the body matches {regex}")
+                    Detail::ForbiddenMatch(&regex.to_string()).to_string()
                 }
                 BodyCheck::Match(_) | BodyCheck::NotMatch(_) => continue,
                 BodyCheck::Json(check) => {
@@ -211,7 +212,7 @@ pub(crate) fn check_status(expected: &Statuses, status: u16) -> Result<(), Probe
         .collect();
     Err(ProbeError::new(
         Reason::Status(status),
-        format!("expected {}", ranges.join(", ")),
+        Detail::Expected(&ranges.join(", ")).to_string(),
     ))
 }
 

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 use std::time::Instant;
 
-use model::Reason;
+use model::{Detail, Reason};
 use net::ProbeError;
 use serde_json::Value;
 
@@ -200,7 +200,8 @@ impl JsonCheck {
             0 | 1 => String::new(),
             count => format!(" among {count} values"),
         };
-        let detail = format!("expected {}, found {found}{among}", self.description);
+        let comparison = format!("{}, found {found}{among}", self.description);
+        let detail = Detail::Expected(&comparison).to_string();
         Err(ProbeError::new(Reason::JsonMismatch, detail))
     }
 

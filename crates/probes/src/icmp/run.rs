@@ -8,7 +8,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
-use model::{InconclusiveReason, Phase, Reason};
+use model::{Detail, InconclusiveReason, Phase, Reason};
 use net::{ProbeError, each_address};
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::UdpSocket;
@@ -80,7 +80,12 @@ async fn ping(
     }
     let lost = usize::from(icmp.packets) - pinger.round_trips().count();
     let ip = pinger.address.ip();
-    let detail = format!("{lost} of {} packets to {ip} lost", icmp.packets);
+    let detail = Detail::LostPackets {
+        lost,
+        sent: usize::from(icmp.packets),
+        rest: &format!("to {ip} lost"),
+    }
+    .to_string();
     Err(ProbeError::new(Reason::Timeout(Phase::Processing), detail))
 }
 

@@ -3,7 +3,8 @@
 use agent::telemetry::statistics::Reading;
 use health::journal::Incident;
 use health::{
-    Audience, CheckResult, FIRST_HEARTBEAT, InconclusiveReason, Phase, Private, Reason, Row, State,
+    Audience, CheckResult, Detail, FIRST_HEARTBEAT, InconclusiveReason, Phase, Private, Reason,
+    Row, State,
 };
 
 /// The detail of a check or status with this reason, if `audience` may read it.
@@ -18,7 +19,7 @@ pub(crate) fn shown_detail(
     detail?.show_if(audience, |text| match reason {
         Reason::None => [FIRST_HEARTBEAT, Incident::NO_CAUSE].contains(&text),
         // Any other detail may be the error of a token endpoint.
-        Reason::Status(_) => text.starts_with("expected "),
+        Reason::Status(_) => matches!(Detail::parse(text), Detail::Expected(_)),
         Reason::Refused
         | Reason::Unreachable
         | Reason::Timeout(Phase::Resolve | Phase::Connect)
@@ -56,10 +57,8 @@ pub fn last_detail(reading: &Reading, audience: Audience) -> Option<&str> {
         }
         // The date is never shown without its domain. It may be left from before an edit of the kind.
         CheckResult::Passed if reading.domain_expiry.is_some() => {
-            let names_domain = |text: &str| {
-                text.split_once(' ')
-                    .is_some_and(|it| it.1.starts_with("is registered"))
-            };
+            let names_domain =
+                |text: &str| matches!(Detail::parse(text), Detail::Registered { .. });
             return reading.detail.as_ref()?.show_if(audience, names_domain);
         }
         CheckResult::Passed | CheckResult::Inconclusive(_) => Reason::None,
@@ -70,9 +69,10 @@ pub fn last_detail(reading: &Reading, audience: Audience) -> Option<&str> {
 /// The detail of an overall status, which names the zones, and those that fail with their reasons.
 pub(super) fn zones_detail(detail: Option<&Private>, audience: Audience) -> Option<&str> {
     // A target that has just been given `each` still has the detail of its last check.
-    let starts = ["down from ", "unconfirmed from ", "no live node in zone "];
-    detail?.show_if(audience, |text| {
-        starts.iter().any(|it| text.starts_with(it))
+    detail?.show_if(audience, |text| match Detail::parse(text) {
+        Detail::ByZone(zones) => zones.has_failure(),
+        Detail::NoLiveNode(_) => true,
+        _ => false,
     })
 }
 

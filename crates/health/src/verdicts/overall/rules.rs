@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{DownIf, Reason, State};
+use model::{ByZone, Detail, DownIf, Reason, State};
 
 /// How far a zone's last state can be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,12 +24,6 @@ pub(crate) struct ZoneState<'a> {
     pub(crate) data: Data,
 }
 
-/// Parses the trace id that a probe appends to the detail of a failure.
-pub(crate) fn trace_id(detail: &str) -> Option<u128> {
-    let (_, id) = detail.rsplit_once("trace id ")?;
-    u128::from_str_radix(id, 16).ok().filter(|_| id.len() == 32)
-}
-
 impl ZoneState<'_> {
     pub(crate) fn is_fresh(&self, state: State) -> bool {
         self.data == Data::Fresh && self.state == state
@@ -38,6 +32,24 @@ impl ZoneState<'_> {
     /// Whether the target fails in this zone, but too few of the zone's nodes could confirm that.
     pub(crate) fn is_unconfirmed(&self) -> bool {
         self.is_fresh(State::Unknown) && self.reason == Reason::Unconfirmed
+    }
+
+    fn name(&self) -> String {
+        if self.zone.is_empty() {
+            "all nodes".to_owned()
+        } else {
+            self.zone.to_owned()
+        }
+    }
+
+    /// The name with the reason of the failure, as in `ap (refused)`.
+    fn with_reason(&self) -> String {
+        let name = self.name();
+        let reason = self.reason.description();
+        match self.trace_id {
+            Some(id) => format!("{name} ({reason}; {})", Detail::TraceId(id)),
+            None => format!("{name} ({reason})"),
+        }
     }
 }
 
@@ -84,13 +96,6 @@ fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
 
 /// Describes the zones, as in `down from ap (timeout in connect), up from eu, us`; `None` if none has failed.
 pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
-    let heading = |zone: &ZoneState<'_>| match zone.state {
-        _ if zone.is_unconfirmed() => "unconfirmed",
-        _ if zone.data == Data::Missing => "no data",
-        State::Down => "down",
-        State::Up => "up",
-        State::Unknown | State::Paused => "no data",
-    };
     // A zone that last saw the target down counts as failed, even if the zone has no data now. This keeps the
     // loss of a zone from looking like a recovery of the target.
     if !zones
@@ -99,30 +104,32 @@ pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     {
         return None;
     }
-    let clauses = ["down", "unconfirmed", "up", "no data"].map(|title| {
-        let of_title = zones.iter().filter(|zone| heading(zone) == title);
-        let names = of_title.map(|it| {
-            let zone = if it.zone.is_empty() {
-                "all nodes"
-            } else {
-                it.zone
-            };
-            match (title, it.trace_id) {
-                ("down", Some(id)) => {
-                    format!("{zone} ({}; trace id {id:032x})", it.reason.description())
-                }
-                ("down", None) => format!("{zone} ({})", it.reason.description()),
-                _ => zone.to_owned(),
-            }
-        });
-        let names = names.collect::<Vec<_>>().join(", ");
-        (!names.is_empty()).then(|| format!("{title} from {names}"))
+    let has_data = |zone: &ZoneState<'_>, state| zone.data != Data::Missing && zone.state == state;
+    let down = list(zones, |it| {
+        has_data(it, State::Down).then(|| it.with_reason())
     });
-    Some(
-        Vec::from_iter(clauses.into_iter().flatten())
-            .join(", ")
-            .into(),
-    )
+    let unconfirmed = list(zones, |it| it.is_unconfirmed().then(|| it.name()));
+    let up = list(zones, |it| has_data(it, State::Up).then(|| it.name()));
+    let no_data = list(zones, |it| {
+        let is_listed = has_data(it, State::Down) || it.is_unconfirmed() || has_data(it, State::Up);
+        (!is_listed).then(|| it.name())
+    });
+    let detail = Detail::ByZone(ByZone {
+        down: down.as_deref(),
+        unconfirmed: unconfirmed.as_deref(),
+        up: up.as_deref(),
+        no_data: no_data.as_deref(),
+    });
+    Some(detail.to_string().into())
+}
+
+/// Joins the texts that `text` returns for the zones; `None` if there are none.
+fn list(
+    zones: &[ZoneState<'_>],
+    text: impl Fn(&ZoneState<'_>) -> Option<String>,
+) -> Option<String> {
+    let texts = Vec::from_iter(zones.iter().filter_map(text));
+    (!texts.is_empty()).then(|| texts.join(", "))
 }
 
 #[cfg(test)]
@@ -173,10 +180,9 @@ mod tests {
     #[test]
     fn the_description_has_the_trace_id_of_a_failing_zone() {
         let (mut zones, id) = (zones("du"), "0bf92f3577b34da6a3ce929d0e0e4736");
-        zones[0].trace_id = trace_id(&format!("10.0.0.9:80; trace id {id}"));
+        zones[0].trace_id = Detail::trace_id(&format!("10.0.0.9:80; trace id {id}"));
         let expected = format!("down from ap (refused; trace id {id}), up from eu");
         assert_eq!(describe(&zones).as_deref(), Some(&*expected));
-        assert_eq!(trace_id("no trace id 17"), None);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use config_reader::secret::Redactor;
-use model::Reason;
+use model::{Detail, Reason};
 use net::ProbeError;
 use net::connect::connect;
 use net::proxy::basic;
@@ -248,7 +248,10 @@ fn issued(response: &Response, style: Style) -> Result<Issued, ProbeError> {
             Reason::Status(status),
             "redirects are not followed; set 'token_url' to the final URL",
         ),
-        _ if error.is_empty() => (Reason::Status(status), "expected 200-299"),
+        _ if error.is_empty() => {
+            let detail = Detail::Expected("200-299").to_string();
+            return Err(ProbeError::new(Reason::Status(status), detail));
+        }
         _ => (Reason::Status(status), &*error),
     };
     Err(ProbeError::new(reason, detail))

@@ -4,7 +4,7 @@
 //! failure. So the rules before the failing one have passed, and those after it have no result.
 
 use agent::telemetry::statistics::Reading;
-use health::{Audience, CheckResult, Definition, Reason};
+use health::{Audience, CheckResult, Definition, Detail, Reason};
 use maud::{Markup, html};
 use probes::Probe;
 use probes::http::{BodyRule, Expect, HeaderCondition, JsonRule};
@@ -72,9 +72,10 @@ pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audienc
 /// The rules in the order of their evaluation.
 fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audience) -> Vec<Rule> {
     let detail = last_detail(reading, audience);
-    let rule = |text: String, kind: Reason, start: &str| Rule {
+    // The detail of a rule's failure begins with `start`, and continues with what the check found.
+    let rule = |text: String, kind: Reason, start: Detail<'_>| Rule {
         text,
-        is_suspect: reason == kind && detail.is_none_or(|it| it.starts_with(start)),
+        is_suspect: reason == kind && detail.is_none_or(|it| it.starts_with(&start.to_string())),
     };
     let range = |&(from, to): &(u16, u16)| match from == to {
         true => from.to_string(),
@@ -85,7 +86,11 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
         ranges => Vec::from_iter(ranges.iter().map(range)).join(", "),
     };
     let status = Reason::Status(reading.http_status.unwrap_or(0));
-    let mut all = vec![rule(format!("status {ranges}"), status, "expected ")];
+    let mut all = vec![rule(
+        format!("status {ranges}"),
+        status,
+        Detail::Expected(""),
+    )];
     for header in &expect.headers {
         let test = match &header.condition {
             HeaderCondition::Present => "is present".to_owned(),
@@ -97,23 +102,23 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
         all.push(rule(
             format!("header {start}{test}"),
             Reason::HeaderMismatch,
-            &start,
+            Detail::Other(&start),
         ));
     }
     all.extend(expect.body.iter().map(|body| match body {
         BodyRule::Matches(pattern) => rule(
             format!("body matches {pattern}"),
             Reason::BodyMismatch,
-            "no match of ",
+            Detail::NoMatch(""),
         ),
         BodyRule::NotMatches(pattern) => {
             let text = format!("body does not match {pattern}");
-            rule(text, Reason::BodyMismatch, "the body matches ")
+            rule(text, Reason::BodyMismatch, Detail::ForbiddenMatch(""))
         }
         BodyRule::Json(json) => {
             let test = json_test(json);
             let text = format!("{test}{}", json.value);
-            rule(text, Reason::JsonMismatch, &format!("expected {test}"))
+            rule(text, Reason::JsonMismatch, Detail::Expected(&test))
         }
     }));
     all
