@@ -6,7 +6,7 @@ const WITHOUT_DATE: [&str; 26] = [
     "me", "mx", "no", "nz", "pt", "ru", "se", "tr", "us", "za",
 ];
 /// Ends each warning.
-pub const REMEDY: &str = "set 'expires: YYYY-MM-DD' in its 'domain' probe";
+const REMEDY: &str = "set 'expires: YYYY-MM-DD' in its 'domain' probe";
 
 /// A warning if a `domain` probe cannot be expected to find the expiry date of `host`.
 #[must_use]

@@ -42,20 +42,33 @@ pub struct Target {
     pub labels: Vec<(String, String)>,
 }
 
-/// Something about a target that the author of its row may not expect.
+/// Something about a list or one of its targets that its author may not expect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
     /// The difference and its remedy.
     pub text: String,
-    /// Whether the check can miss an outage because of it.
-    pub is_weaker: bool,
+    /// What the author loses by it.
+    pub effect: Effect,
+}
+
+/// The consequence of a [`Warning`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// Recipients that the list names are not notified.
+    LostAlerts,
+    /// The check has no result until its target is edited.
+    LostCheck,
+    /// The check can miss an outage.
+    WeakerCheck,
+    /// Any other difference.
+    Changed,
 }
 
 impl Warning {
     fn of(text: &str) -> Self {
         Self {
             text: text.to_owned(),
-            is_weaker: false,
+            effect: Effect::Changed,
         }
     }
 }
@@ -72,7 +85,7 @@ pub struct List {
     /// The names of the listed targets that exist already.
     pub existing: Vec<String>,
     /// Differences between the list and its result.
-    pub notes: Vec<String>,
+    pub notes: Vec<Warning>,
     /// For each column, a sentence on what it becomes.
     pub columns: Vec<String>,
     /// The names of the rows that are skipped because they are heartbeats.
@@ -108,7 +121,7 @@ pub fn read(text: &str, limit: usize, lookup: Lookup<'_>) -> Result<List, LineEr
         let first = *seen.entry(content).or_insert(line);
         if first != line {
             let note = format!("line {line} repeats line {first} and is skipped");
-            list.notes.push(note);
+            list.notes.push(Warning::of(&note));
         } else if let Err(why) = add(row, &mut names, &mut list) {
             errors.push((line, why));
         }
@@ -131,7 +144,7 @@ fn add(row: &Row, names: &mut Names<'_>, list: &mut List) -> Result<(), String> 
     if !row.name.is_empty() && name != row.name {
         let (line, given) = (row.line, &row.name);
         let note = format!("line {line} repeats the name '{given}', so its target is '{name}'");
-        list.notes.push(note);
+        list.notes.push(Warning::of(&note));
     }
     target.name = name;
     match is_new {
@@ -160,7 +173,10 @@ impl Target {
         }
         if kind == "domain" && probe.get("expires").is_none() {
             let note = crate::expiry::manual_date_note(&address::complete(kind, given));
-            warnings.extend(note.as_deref().map(Warning::of));
+            warnings.extend(note.map(|text| Warning {
+                text,
+                effect: Effect::LostCheck,
+            }));
         }
         if row
             .labels

@@ -5,6 +5,7 @@
 mod defaults;
 mod harm;
 mod items;
+mod message;
 mod names;
 mod output;
 mod pages;
@@ -19,18 +20,15 @@ use config_reader::expand::escape;
 use crate::Imported;
 use crate::input::Input;
 use crate::render::pair;
-use harm::Harm;
-pub(crate) use harm::{ALERTS_AT_RISK, NO_ALERT};
+pub(crate) use harm::Harm;
 pub use items::{Item, Items};
+pub(crate) use message::Message;
 pub(crate) use names::{Taken, unique_name};
 pub(crate) use pages::{Page, Service, check_section};
 pub use warnings::Cause;
-use warnings::{Warning, is_predicate};
-
-/// Ends a warning about a check that is weaker than the original.
-pub(crate) const WEAKER: &str = "; THE CHECK MAY PASS WHERE THE ORIGINAL FAILS";
-/// Starts a warning about a difference that no key of the input causes.
-pub(crate) const GENERAL: &str = "general difference: ";
+#[cfg(test)]
+pub(crate) use warnings::GENERAL;
+pub(crate) use warnings::Warning;
 
 /// A YAML value.
 #[derive(Clone, Debug, PartialEq)]
@@ -202,7 +200,7 @@ pub(crate) struct Entry {
     pub(crate) group: Option<String>,
     /// The other keys. If there are none, only the warnings are written.
     pub(crate) keys: Keys,
-    pub(crate) warnings: Vec<String>,
+    pub(crate) warnings: Vec<Warning>,
     /// The names of the sinks that are notified about this target.
     pub(crate) sinks: Vec<String>,
     /// Whether the import paused the target, which then counts as left out.
@@ -221,19 +219,18 @@ impl Entry {
         }
     }
 
-    pub(crate) fn warn(&mut self, warning: impl Into<String>) {
+    pub(crate) fn warn(&mut self, warning: impl Into<Warning>) {
         self.warnings.push(warning.into());
     }
 
-    /// Warns about a difference that can hide an outage. It is not for a check that merely
-    /// tolerates more of a healthy service, or whose original could never pass.
-    pub(crate) fn warn_weaker(&mut self, warning: impl Into<String>) {
-        self.warn(format!("{}{WEAKER}", warning.into()));
+    /// Warns about a difference that can hide an outage. See [`Warning::weaker`].
+    pub(crate) fn warn_weaker(&mut self, warning: impl Into<Warning>) {
+        self.warnings.push(warning.into().weaker());
     }
 
     /// Pauses a target that would check something other than the original does.
-    pub(crate) fn pause(&mut self, reason: &str) {
-        self.warn(format!("PAUSED because {reason}"));
+    pub(crate) fn pause(&mut self, reason: impl Into<Message>) {
+        self.warn(Warning::paused(reason));
         if !self.keys.has("paused") {
             self.keys.put("paused", Node::plain(true));
         }
@@ -269,8 +266,9 @@ impl Entry {
     /// Warns about each value below `input` that was not read. Call it after the conversion.
     pub(crate) fn report_unread(&mut self, input: Input<'_>) {
         for path in input.unread() {
-            self.warn(format!(
-                "'{path}' is not imported; set an equivalent by hand if you need it"
+            self.warn(Message::new(
+                "{} is not imported; set an equivalent by hand if you need it",
+                [Message::quoted(path)],
             ));
         }
     }
@@ -318,45 +316,32 @@ impl Builder {
     }
 
     /// Records a top-level setting that is not imported.
-    pub(crate) fn skip(&mut self, what: impl Into<String>) {
-        let mut text = what.into();
-        // A line that begins with a quote names a key.
-        if text.starts_with('\'') {
-            text.insert_str(0, "not imported: ");
-        }
-        self.warnings.push(Warning {
-            item: None,
-            harm: Harm::of(&text),
-            text,
-        });
+    pub(crate) fn skip(&mut self, warning: impl Into<Warning>) {
+        self.warnings.push(warning.into());
+    }
+
+    /// Like [`Self::skip`], for a message that begins with the name of a key.
+    pub(crate) fn skip_key(&mut self, key: impl Into<Message>) {
+        self.skip(Warning::not_imported(key));
     }
 
     /// Adds a warning that matters more than those about single settings.
-    pub(crate) fn warn_first(&mut self, warning: &str) {
-        let text = warning.to_owned();
-        self.warnings.insert(
-            0,
-            Warning {
-                item: None,
-                harm: Harm::LostCheck,
-                text,
-            },
-        );
+    pub(crate) fn warn_first(&mut self, warning: &'static str) {
+        self.warnings
+            .insert(0, Warning::new(Harm::LostCheck, warning));
     }
 
     /// Warns about a named item of the input, without affecting the counts of checks.
-    pub(crate) fn warn_about(&mut self, item: &str, warning: impl Into<String>) {
-        let (item, text) = (Some(item.to_owned()), warning.into());
+    pub(crate) fn warn_about(&mut self, item: &str, warning: impl Into<Warning>) {
         self.warnings.push(Warning {
-            item,
-            harm: Harm::of(&text),
-            text,
+            item: Some(item.to_owned()),
+            ..warning.into()
         });
     }
 
     /// Warns about a difference that applies to every check of a kind.
     pub(crate) fn warn_general(&mut self, difference: &str) {
-        self.skip(format!("{GENERAL}{difference}"));
+        self.skip(Warning::general(difference));
     }
 
     /// Whether any target has all of `keys`, at any depth.
@@ -391,18 +376,10 @@ impl Builder {
         if let Some(defaults) = self.sections.get("defaults") {
             pair(&mut head, 0, "defaults", defaults);
         }
-        let loss = if section == "alerts" {
-            format!("; {NO_ALERT} to it until you correct that")
-        } else {
-            String::new()
-        };
         for entry in entries.iter_mut().filter(|it| !it.keys.is_empty()) {
             match validate("", &format!("{head}{section}:\n{}", self.item(entry))) {
                 Ok(()) => entry.is_valid = true,
-                Err(errors) => entry.warn(format!(
-                    "skipped because the result is invalid: {}{loss}",
-                    reasons(&errors)
-                )),
+                Err(errors) => entry.warn(invalid(section, &errors)),
             }
         }
         *list(self) = entries;
@@ -417,22 +394,31 @@ impl Builder {
     }
 }
 
-/// Makes the names unique, and removes them from the start of warnings so that these can be grouped.
+/// Makes the names unique.
 fn name_entries(entries: &mut [Entry]) {
     let mut names = Taken::default();
     for entry in entries {
-        let subject = format!("{} ", entry.name);
-        for warning in &mut entry.warnings {
-            if warning.strip_prefix(&subject).is_some_and(is_predicate) {
-                warning.replace_range(..subject.len(), "");
-            }
-        }
         entry.name = unique_name(&mut names, entry);
     }
 }
 
-fn reasons(errors: &[ConfigError]) -> String {
-    Vec::from_iter(errors.iter().map(|error| &*error.message)).join("; ")
+/// The warning about an entry of `section` that has these errors.
+fn invalid(section: &str, errors: &[ConfigError]) -> Warning {
+    let skipped = Message::new(
+        "skipped because the result is invalid: {}",
+        [reasons(errors)],
+    );
+    if section != "alerts" {
+        return skipped.into();
+    }
+    let template = "{}; NO ALERT IS SENT to it until you correct that";
+    Warning::new(Harm::LostAlerts, Message::new(template, [skipped]))
+}
+
+/// The messages of `errors`, without their positions.
+pub(crate) fn reasons(errors: &[ConfigError]) -> Message {
+    let messages = Vec::from_iter(errors.iter().map(|error| &*error.message));
+    Message::foreign(&messages.join("; "))
 }
 
 /// Validates a config without the environment and the files of the service.

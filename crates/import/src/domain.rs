@@ -8,7 +8,7 @@ use std::time::Duration;
 use config_reader::duration_text;
 use url::Url;
 
-use crate::builder::{Builder, Entry, Node};
+use crate::builder::{Builder, Entry, Harm, Message, Node, Warning};
 
 #[cfg(test)]
 mod tests;
@@ -63,9 +63,9 @@ impl Domains {
         }
         for (domain, mut usage) in self.0 {
             let mut target = Entry::named(format!("domain {domain}"));
-            target
-                .warnings
-                .extend(config::expiry::manual_date_note(&domain));
+            if let Some(note) = config::expiry::manual_date_note(&domain) {
+                target.warn(Warning::new(Harm::LostCheck, Message::foreign(&note)));
+            }
             target.keys.put("domain", Node::Text(domain));
             let period = Duration::from_hours(usage.period.as_secs() / 3_600);
             if period != DEFAULT_PERIOD {

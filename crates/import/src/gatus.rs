@@ -20,7 +20,9 @@ use std::path::PathBuf;
 use config_reader::error::ConfigError;
 use config_reader::text::encode_segment;
 
-use crate::builder::{Builder, Entry, Keys, Node, Page, Taken, check_section, unique_name};
+use crate::builder::{
+    Builder, Entry, Keys, Message, Node, Page, Taken, Warning, check_section, unique_name,
+};
 use crate::domain::Domains;
 use crate::file_error;
 use crate::input::{Document, Input};
@@ -89,7 +91,7 @@ pub(crate) fn import_text(file: &str, text: &str) -> Result<Builder, Vec<ConfigE
 }
 
 fn import_document(
-    (document, warnings): (Document, Vec<String>),
+    (document, warnings): (Document, Vec<Warning>),
 ) -> Result<Builder, Vec<ConfigError>> {
     let mut builder = crate::convert(&[document], convert)?;
     for warning in warnings {
@@ -176,7 +178,7 @@ fn settings(root: Input<'_>, builder: &mut Builder) {
     connectivity(root.get("connectivity").get("checker"), builder);
     if root.get("remote").exists() {
         root.get("remote").skip_all();
-        builder.skip("'remote' (import the configs of the other instances too)");
+        builder.skip_key("'remote' (import the configs of the other instances too)");
     }
 }
 
@@ -192,7 +194,10 @@ fn connectivity(checker: Input<'_>, builder: &mut Builder) {
             builder.comment("'node.uplink' replaces 'connectivity'. Add a second server, in case this one fails.");
             builder.section("node", node);
         }
-        Err(why) => builder.skip(format!("'connectivity' ({why}; set 'node.uplink' by hand)")),
+        Err(why) => builder.skip_key(Message::new(
+            "'connectivity' ({}; set 'node.uplink' by hand)",
+            [why],
+        )),
     }
 }
 
@@ -282,12 +287,16 @@ impl<'a> Importer<'a> {
         let name = encode_segment(&target.name);
         let mut push = Keys::default();
         let every = Span::read(input.get("heartbeat").get("interval"));
-        let remedy = format!("send its results to /v1/push/{name}");
+        let remedy = Message::new(
+            "send its results to {}",
+            [Message::value(format!("/v1/push/{name}"))],
+        );
         match every {
             Some(_) => target.warn(remedy),
             // Nothing would reveal that the job still reports to Gatus.
-            None => target.warn_weaker(format!(
-                "{remedy}; it has no heartbeat interval, so missing results cause no alert"
+            None => target.warn_weaker(Message::new(
+                "{}; it has no heartbeat interval, so missing results cause no alert",
+                [remedy],
             )),
         }
         let short = match every {

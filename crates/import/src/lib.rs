@@ -26,12 +26,11 @@ use config_reader::source;
 use config_reader::yaml::{self, Reader, SyntaxError};
 use serde_json::Value;
 
-use builder::{Builder, Node};
+use builder::{Builder, Message, Node};
 pub use builder::{Cause, Item, Items};
 use input::Document;
 pub use upload::upload;
 
-const LOGO_REMEDY: &str = "save the image as a file and set 'status_page.logo_file'";
 const PING_NOTE: &str = "a ping tries further addresses of a name if the first one does not reply";
 
 /// The format to import.
@@ -180,9 +179,10 @@ fn convert(
     let mut builder = importer(documents)?;
     for document in documents {
         for path in document.remainder() {
-            builder.skip(match documents {
-                [_] => format!("'{path}'"),
-                _ => format!("'{path}' of {}", document.file().display()),
+            let key = Message::quoted(path);
+            builder.skip_key(match documents {
+                [_] => key,
+                _ => Message::new("{} of {}", [key, Message::value(document.file().display())]),
             });
         }
     }
@@ -235,7 +235,8 @@ fn blackbox(files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
     builder.section("probe_modules", Node::text(path));
     for warning in &modules.warnings {
         let place = format!("{}:{}:{}", warning.file, warning.line, warning.column);
-        builder.warn_about(&place, warning.message.trim_start_matches("warning: "));
+        let text = warning.message.trim_start_matches("warning: ");
+        builder.warn_about(&place, Message::foreign(text));
     }
     Ok(builder)
 }

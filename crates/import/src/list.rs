@@ -4,13 +4,13 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use config::list::{HEARTBEAT_NOTE, Target};
+use config::list::{Effect, HEARTBEAT_NOTE, Target};
 use config_reader::source::TARGETS_MAX;
 use config_reader::{ConfigError, Position};
 use encoding_rs::{Encoding, WINDOWS_1252};
 use serde_json::Value;
 
-use crate::builder::{Builder, Entry, Keys, Node};
+use crate::builder::{Builder, Entry, Harm, Keys, Message, Node, Warning};
 use crate::file_error;
 
 const FILE_MAX: u64 = 256 << 20;
@@ -56,7 +56,7 @@ pub(crate) fn add(
         }))
     })?;
     for note in list.notes {
-        builder.skip(format!("{prefix}{note}"));
+        builder.skip(warning(note.effect, &format!("{prefix}{}", note.text)));
     }
     builder
         .columns
@@ -64,7 +64,7 @@ pub(crate) fn add(
     builder.targets.extend(list.targets.into_iter().map(entry));
     for name in list.heartbeats {
         let mut skipped = Entry::named(name);
-        skipped.warn(HEARTBEAT_NOTE);
+        skipped.warn(Warning::predicate(HEARTBEAT_NOTE));
         builder.targets.push(skipped);
     }
     Ok(())
@@ -99,9 +99,10 @@ fn decode(path: &Path, bytes: &[u8], builder: &mut Builder) -> Result<String, St
         (None, Ok(text)) => text.into(),
         // Excel's plain "CSV" has the encoding of the system.
         (None, Err(_)) => {
-            builder.skip(format!(
-                "{} is not UTF-8 and was read as Windows-1252; if a name looks wrong, save it as \"CSV UTF-8\"",
-                path.display()
+            builder.skip(Message::new(
+                "{} is not UTF-8 and was read as Windows-1252; if a name looks wrong, \
+                 save it as \"CSV UTF-8\"",
+                [Message::value(path.display())],
             ));
             WINDOWS_1252.decode(bytes).0
         }
@@ -129,13 +130,20 @@ fn entry(target: Target) -> Entry {
         .keys
         .put_plain("paused", target.keys["paused"].as_bool());
     entry.keys.put("labels", Node::pairs(target.labels));
-    for warning in target.warnings {
-        match warning.is_weaker {
-            true => entry.warn_weaker(warning.text),
-            false => entry.warn(warning.text),
-        }
+    for own in target.warnings {
+        entry.warn(warning(own.effect, &own.text));
     }
     entry
+}
+
+fn warning(effect: Effect, text: &str) -> Warning {
+    let message = Message::foreign(text);
+    match effect {
+        Effect::LostAlerts => Warning::new(Harm::LostAlerts, message),
+        Effect::LostCheck => Warning::new(Harm::LostCheck, message),
+        Effect::WeakerCheck => Warning::from(message).weaker(),
+        Effect::Changed => message.into(),
+    }
 }
 
 fn node(value: &Value) -> Node {

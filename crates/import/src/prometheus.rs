@@ -14,7 +14,7 @@ use std::time::Duration;
 use config_reader::error::ConfigError;
 use config_reader::{duration_text, quantity};
 
-use crate::builder::{Builder, Entry, Keys, NO_ALERT, Node, WEAKER};
+use crate::builder::{Builder, Entry, Harm, Keys, Message, Node, Warning};
 use crate::file_error;
 use crate::input::{Document, Input};
 use job::Job;
@@ -112,15 +112,17 @@ impl Importer<'_> {
         global.irrelevant(&["evaluation_interval", "query_log_file", "rule_query_offset"]);
         ignore_metrics(global);
         if !root.get("rule_files").strings().is_empty() {
-            self.builder.skip(
+            self.builder.skip_key(
                 "'rule_files' (set 'fall' for a rule's 'for', and 'expect' or 'warn' for rules on \
                  latency or certificates)",
             );
         }
         if root.get("alerting").exists() {
             root.irrelevant(&["alerting"]);
-            let message = format!("'alerting' ({NO_ALERT} until you add a sink to 'alerts')");
-            self.builder.skip(message);
+            let key = "'alerting' (NO ALERT IS SENT until you add a sink to 'alerts')";
+            let mut warning = Warning::not_imported(key);
+            warning.harm = Harm::LostAlerts;
+            self.builder.skip(warning);
         }
     }
 
@@ -144,9 +146,10 @@ impl Importer<'_> {
         for pattern in document.root().get("scrape_config_files").strings() {
             let files = matching(&folder(document).join(&pattern));
             if files.is_empty() {
-                self.builder.skip(format!(
-                    "'{pattern}' of 'scrape_config_files' (no file matches; add the files to the \
-                     command)"
+                self.builder.skip_key(Message::new(
+                    "{} of 'scrape_config_files' (no file matches; add the files to the \
+                     command)",
+                    [Message::quoted(pattern)],
                 ));
             }
             for path in files {
@@ -157,7 +160,10 @@ impl Importer<'_> {
                 let included = crate::documents(std::slice::from_ref(&path))?.remove(0);
                 self.jobs(&included, global);
                 for key in included.remainder() {
-                    self.builder.skip(format!("'{key}' of {}", path.display()));
+                    self.builder.skip_key(Message::new(
+                        "{} of {}",
+                        [Message::quoted(key), Message::value(path.display())],
+                    ));
                 }
             }
         }
@@ -171,14 +177,14 @@ impl Importer<'_> {
             Ok(job) => job,
             Err(reason) => {
                 input.skip_all();
-                report.warn(format!("{} is skipped: {reason}", report.name));
+                report.warn(skipped(reason));
                 return self.builder.targets.push(report);
             }
         };
         let (mut targets, mut sources) = (self.static_targets(&job), self.sources(&job));
         report.report_unread(input);
         if targets.is_empty() && sources.is_empty() {
-            report.warn(format!("{} has no targets", report.name));
+            report.warn(Warning::predicate("has no targets"));
             return self.builder.targets.push(report);
         }
         for entry in targets.iter_mut().chain(&mut sources) {
@@ -194,9 +200,12 @@ impl Importer<'_> {
     fn finish(mut self) -> Builder {
         self.modules.report_unused(&mut self.builder);
         for note in self.notes {
-            // An error page with status 200 is common enough to be a risk.
-            let risk = if note == SCRAPE_NOTE { WEAKER } else { "" };
-            self.builder.warn_general(&format!("{note}{risk}"));
+            if note == SCRAPE_NOTE {
+                // An error page with status 200 is common enough to be a risk.
+                self.builder.skip(Warning::general(note).weaker());
+            } else {
+                self.builder.warn_general(note);
+            }
         }
         let mut defaults = Keys::default();
         defaults.put("interval", duration(self.defaults.interval_ms));
@@ -204,6 +213,11 @@ impl Importer<'_> {
         self.builder.section("defaults", defaults.map());
         self.builder
     }
+}
+
+/// The warning about a job or a target that is left out.
+fn skipped(reason: Message) -> Warning {
+    Warning::predicate(Message::new("is skipped: {}", [reason]))
 }
 
 /// Accounts for the keys of `global` or of a job that do not affect a verdict.
@@ -273,8 +287,9 @@ impl Schedule {
         let supported = self.supported();
         if supported != self {
             let interval = duration_text(Duration::from_millis(supported.interval_ms));
-            report.warn(format!(
-                "the interval is out of range and becomes {interval}"
+            report.warn(Message::new(
+                "the interval is out of range and becomes {}",
+                [Message::value(interval)],
             ));
         }
         if supported.interval_ms != defaults.interval_ms {

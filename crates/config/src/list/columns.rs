@@ -2,6 +2,7 @@
 //!
 //! Any other column is dropped, because it may hold secrets and anyone with read access sees labels.
 
+use super::{Effect, Warning};
 use crate::status_page::{GROUP_LABEL, LABEL};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,20 +134,25 @@ impl Column {
     }
 
     /// The warning about a dropped column.
-    pub(super) fn warning(&self) -> String {
+    pub(super) fn warning(&self) -> Warning {
         let folded = fold(&self.title);
         let has = |words: &str| words.split(' ').any(|it| folded.contains(it));
+        let mut effect = Effect::Changed;
         let remedy = if has("pass pwd secret token apikey credential auth user login") {
             "; if a check needs a login, set 'auth' in its target"
         } else if has(
             "alertcontact alertchannel alertto contactgroup notif recipient email slack webhook pagerduty telegram discord",
         ) || ["alert", "alerts"].contains(&&*folded)
         {
+            effect = Effect::LostAlerts;
             ", so NO ALERT IS SENT to its recipients; add sinks for them"
         } else {
             " and does not change the check; to keep it as a label, which anyone with read access sees, name it label:NAME"
         };
-        self.report() + remedy
+        Warning {
+            text: self.report() + remedy,
+            effect,
+        }
     }
 }
 

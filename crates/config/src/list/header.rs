@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::List;
 use super::columns::{Column, Role, fold};
 use super::records::{Record, is_host, records};
+use super::{List, Warning};
 
 /// The header must be among this many rows that are not empty.
 const WITHIN: usize = 50;
@@ -114,7 +114,7 @@ impl Header {
         let links = above.filter(|(_, cells)| cells.iter().any(|it| is_host(it)));
         let links =
             links.map(|(line, _)| format!("line {line} is above the header and is skipped"));
-        list.notes.extend(links);
+        list.notes.extend(links.map(|it| Warning::of(&it)));
         for column in self.columns.iter().filter(|it| !it.title.is_empty()) {
             list.columns.push(column.report());
             list.notes

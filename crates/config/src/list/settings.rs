@@ -10,9 +10,9 @@ use std::time::Duration;
 use config_reader::{Decoder, duration_text};
 use serde_json::Value;
 
-use super::Warning;
 use super::columns::{Column, Role, fold, unit};
 use super::table::Row;
+use super::{Effect, Warning};
 use crate::address::{self, split_scheme};
 
 /// The default interval, which is also the timeout of a list's targets on a running node.
@@ -94,7 +94,7 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
     {
         row.warnings.push(Warning {
             text: "its keyword is missing; put it in a column 'keyword'".to_owned(),
-            is_weaker: true,
+            effect: Effect::WeakerCheck,
         });
     }
     pause(row, &mut cells);
@@ -127,13 +127,13 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
         Some("icmp") if kind == Some("tcp") => row.warnings.push(Warning {
             text: "its port is missing, so it is only pinged; put the port in a column 'port'"
                 .to_owned(),
-            is_weaker: true,
+            effect: Effect::WeakerCheck,
         }),
         Some("dns") if kind == Some("dns") => row.warnings.push(Warning {
             text:
                 "it only checks that the name resolves; set 'server' or 'expect' in its 'dns' probe"
                     .to_owned(),
-            is_weaker: true,
+            effect: Effect::WeakerCheck,
         }),
         _ => {}
     }
@@ -171,7 +171,10 @@ fn reject(row: &mut Row, column: &Column, remedy: &str) {
             "the value in the column '{}' is not applied; {remedy}",
             column.title
         ),
-        is_weaker: matches!(column.role, Role::Keyword | Role::Forbidden | Role::Path),
+        effect: match column.role {
+            Role::Keyword | Role::Forbidden | Role::Path => Effect::WeakerCheck,
+            _ => Effect::Changed,
+        },
     });
 }
 

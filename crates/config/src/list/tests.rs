@@ -63,7 +63,10 @@ fn each_line_of_a_plain_list_becomes_the_check_that_its_address_implies() {
     assert_eq!(summary(text), expected);
     assert_eq!(summary(&format!("My sites\nURL\n{text}")), expected);
     let notes = read(text, 100, &|_| None).unwrap().notes;
-    assert_eq!(notes, ["line 10 repeats line 2 and is skipped"]);
+    assert_eq!(
+        notes,
+        [Warning::of("line 10 repeats line 2 and is skipped")]
+    );
 }
 
 #[test]
@@ -96,7 +99,7 @@ fn words_in_a_title_or_a_row_are_not_taken_for_the_header() {
     ] {
         assert_eq!(summary(text), ["a.example http https://a.example"]);
         let notes = read(text, 100, &|_| None).unwrap().notes;
-        assert!(notes[0].contains("is dropped"), "{notes:?}");
+        assert!(notes[0].text.contains("is dropped"), "{notes:?}");
     }
 }
 

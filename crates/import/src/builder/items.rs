@@ -9,8 +9,8 @@ use config_reader::expand::{Piece, Pieces, escape, expand};
 use model::section::MAINTENANCE;
 use serde_json::{Map, Value};
 
-use super::{Builder, Cause, Entry, Keys, Node, Service, warnings};
-use crate::{Counts, LOGO_REMEDY};
+use super::{Builder, Cause, Entry, Keys, Message, Node, Service, Warning, warnings};
+use crate::Counts;
 
 /// A little less than the store accepts for one item.
 const PAGE_BYTES_MAX: usize = 56 << 10;
@@ -46,7 +46,11 @@ impl Builder {
         }
         if let Some(node) = self.sections.get("node") {
             let servers = node.strings().join(", ");
-            self.skip(format!("'connectivity' (an import into a running node cannot set 'node.uplink'; add '{servers}' to that list in each node's config file)"));
+            self.skip_key(Message::new(
+                "'connectivity' (an import into a running node cannot set 'node.uplink'; add {} to \
+                 that list in each node's config file)",
+                [Message::quoted(servers)],
+            ));
         }
         self.drop_inputs();
         self.list_published();
@@ -54,8 +58,9 @@ impl Builder {
         self.resolve();
         let mut warnings = self.warnings().0;
         for warning in &mut warnings {
-            warning.text =
-                (warning.text).replace(LOGO_REMEDY, "add it in the settings of the page");
+            if let Some(message) = warning.for_node.take() {
+                warning.message = message;
+            }
         }
         let causes = warnings::group(&warnings).into_iter();
         Items {
@@ -88,7 +93,10 @@ impl Builder {
             fill_keys(&mut entry.keys);
             if let Some(condition) = entry.condition.take().filter(|it| fill(it) != "true") {
                 entry.keys = Keys::default();
-                entry.warn(format!("is skipped because {condition} switches it off"));
+                entry.warn(Warning::predicate(Message::new(
+                    "is skipped because {} switches it off",
+                    [Message::value(condition)],
+                )));
             }
         }
         if let Some(page) = &mut self.page {
@@ -98,8 +106,9 @@ impl Builder {
             }
         }
         for name in used.into_inner() {
-            self.skip(format!(
-                "the variable '{name}' is not read, so its default applies"
+            self.skip(Message::new(
+                "the variable {} is not read, so its default applies",
+                [Message::quoted(name)],
             ));
         }
     }
@@ -109,7 +118,7 @@ impl Builder {
         let has_variables = self.has_variables;
         let needs = |text: &str| {
             let name = variables(text).next().filter(|_| has_variables)?;
-            Some(format!("the variable '{name}'"))
+            Some(Message::new("the variable {}", [Message::quoted(name)]))
         };
         for target in self.targets.iter_mut().filter(|it| !it.keys.is_empty()) {
             if let Some(input) = needs(&target.name) {
@@ -131,8 +140,9 @@ impl Builder {
             for (key, input) in dropped {
                 // A target may have only one of `enabled` and `paused`.
                 target.keys.remove("enabled");
-                target.pause(&format!(
-                    "'{key}' needs {input}, which is not read; edit the target and set the value"
+                target.pause(Message::new(
+                    "{} needs {}, which is not read; edit the target and set the value",
+                    [Message::quoted(key), input],
                 ));
             }
         }
@@ -148,7 +158,10 @@ impl Builder {
             prune("", &mut page.keys.0, &needs, &mut dropped);
         }
         for (key, input) in dropped {
-            self.skip(format!("'{key}' of the status page, which needs {input}"));
+            self.skip_key(Message::new(
+                "{} of the status page, which needs {}",
+                [Message::quoted(key), input],
+            ));
         }
     }
 
@@ -228,11 +241,12 @@ fn item(section: &'static str, node: &Node) -> Item {
     }
 }
 
-fn skip(entry: &mut Entry, input: &str) {
+fn skip(entry: &mut Entry, input: &Message) {
     entry.keys = Keys::default();
-    entry.warn(format!(
-        "is skipped because it needs {input}, which is not read; add it by hand"
-    ));
+    entry.warn(Warning::predicate(Message::new(
+        "is skipped because it needs {}, which is not read; add it by hand",
+        [input.clone()],
+    )));
 }
 
 fn variables(text: &str) -> impl Iterator<Item = &str> {
@@ -246,13 +260,13 @@ fn variables(text: &str) -> impl Iterator<Item = &str> {
 fn prune(
     parent: &str,
     pairs: &mut Vec<(String, Node)>,
-    needs: &dyn Fn(&str) -> Option<String>,
-    dropped: &mut Vec<(String, String)>,
+    needs: &dyn Fn(&str) -> Option<Message>,
+    dropped: &mut Vec<(String, Message)>,
 ) {
     let has_own_keys = ["headers", "labels", "match"].contains(&parent);
     pairs.retain_mut(|(key, value)| {
         let input = match value {
-            _ if key.ends_with("_file") && !has_own_keys => Some("a file".to_owned()),
+            _ if key.ends_with("_file") && !has_own_keys => Some("a file".into()),
             // Part of a login or of a list of rules would be invalid.
             Node::Map(inner) if key != "auth" => {
                 prune(key, inner, needs, dropped);

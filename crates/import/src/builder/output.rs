@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use config_reader::expand::{Piece, Pieces};
 
-use super::warnings::{self, Cause, Warning, is_predicate};
-use super::{Builder, Entry, Harm, Node, WEAKER, validate};
+use super::warnings::{self, Cause, Warning};
+use super::{Builder, Entry, Harm, Node, validate};
 use crate::render::{comment, pair};
 use crate::{Counts, Imported};
 
@@ -59,11 +59,16 @@ impl Builder {
         let mut all = Vec::from_iter(self.warnings.iter().map(|it| (it.clone(), None)));
         for (section, (key, entries)) in self.lists().into_iter().enumerate() {
             for (at, entry) in entries.iter().enumerate() {
-                all.extend(entry.warnings.iter().map(|text| {
-                    let (item, text) = (Some(entry.name.clone()), text.clone());
-                    let harm = Harm::in_entry(key, entry, &text);
-                    (Warning { item, text, harm }, Some((section, at)))
-                }));
+                for (number, warning) in (1..).zip(&entry.warnings) {
+                    // The last warning of an entry that is left out gives the reason.
+                    let is_lost = !entry.is_valid && number == entry.warnings.len();
+                    let warning = Warning {
+                        item: Some(entry.name.clone()),
+                        harm: warning.harm.min(Harm::in_section(key, is_lost)),
+                        ..warning.clone()
+                    };
+                    all.push((warning, Some((section, at))));
+                }
             }
         }
         all.into_iter().unzip()
@@ -87,11 +92,9 @@ impl Builder {
                 // Without keys, no entry follows that the comment could refer to.
                 let is_alone = lists[section].1[at].keys.is_empty();
                 let members = members.iter().map(|&at| &warnings[at]);
-                comments[section][at].extend(members.map(|it| {
-                    match is_alone || is_predicate(&it.text) {
-                        true => it.line(),
-                        false => it.text.clone(),
-                    }
+                comments[section][at].extend(members.map(|it| match is_alone || it.is_predicate {
+                    true => it.line(),
+                    false => it.message.to_string(),
                 }));
                 continue;
             }
@@ -162,7 +165,8 @@ impl Builder {
                 counts.exact += 1;
             } else {
                 counts.with_warnings += 1;
-                counts.weaker += usize::from(entry.warnings.iter().any(|it| it.ends_with(WEAKER)));
+                let is_weaker = entry.warnings.iter().any(|it| it.harm == Harm::WeakerCheck);
+                counts.weaker += usize::from(is_weaker);
             }
         }
         counts

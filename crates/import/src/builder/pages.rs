@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use config::status_page::{GROUP_LABEL, LABEL};
 use model::Definition;
 
-use super::{Builder, Keys, Node, validate};
+use super::{Builder, Keys, Message, Node, validate};
 use crate::render::pair;
 
 /// A status page.
@@ -60,7 +60,7 @@ impl Page {
 }
 
 /// Validates one top-level section. The error gives the reasons.
-pub(crate) fn check_section(name: &str, value: &Node) -> Result<(), String> {
+pub(crate) fn check_section(name: &str, value: &Node) -> Result<(), Message> {
     let mut text = String::new();
     pair(&mut text, 0, name, value);
     validate("", &text).map_err(|errors| super::reasons(&errors))
@@ -80,7 +80,7 @@ impl Builder {
         for page in std::mem::take(&mut self.named_pages) {
             nodes.push(self.escaped(&page.node()));
             let checked = match page.services.is_empty() {
-                true => Err("it shows no imported target".to_owned()),
+                true => Err("it shows no imported target".into()),
                 // A page can also collide with an earlier one.
                 false => check_section("status_pages", &Node::List(nodes.clone())),
             };
@@ -88,7 +88,10 @@ impl Builder {
                 nodes.pop();
                 let name = page.keys.get("name").map(Node::strings).unwrap_or_default();
                 let name = name.concat();
-                self.skip(format!("the status page '{name}' is skipped: {reason}"));
+                self.skip(Message::new(
+                    "the status page {} is skipped: {}",
+                    [Message::quoted(name), reason],
+                ));
             }
         }
         self.final_sections.put("status_pages", Node::List(nodes));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use model::Definition;
 use model::alerting::label_name;
 
-use super::{Builder, Entry, Keys, Node};
+use super::{Builder, Entry, Keys, Message, Node, Warning};
 
 /// Labels that also match built-in values, or that users change for other reasons than routing.
 const UNSUITABLE: [&str; 10] = [
@@ -90,7 +90,8 @@ impl<'a> Router<'a> {
         let members = Vec::from_iter(all.filter(|&at| self.targets[at].sinks.contains(&sink.name)));
         if members.is_empty() {
             let warning = "is skipped because no imported target uses it";
-            (sink.keys, sink.warnings) = (Keys::default(), vec![warning.to_owned()]);
+            sink.keys = Keys::default();
+            sink.warnings = vec![Warning::predicate(warning)];
         } else if members.len() < self.targets.len() || sink.condition.is_some() {
             self.restrict(sink, "notify", &members);
         }
@@ -107,7 +108,8 @@ impl<'a> Router<'a> {
         };
         if members.is_empty() {
             let warning = "is skipped because it applies to no imported target";
-            (window.keys, window.warnings) = (Keys::default(), vec![warning.to_owned()]);
+            window.keys = Keys::default();
+            window.warnings = vec![Warning::predicate(warning)];
             return;
         }
         window.keys.remove("match");
@@ -122,8 +124,9 @@ impl<'a> Router<'a> {
         let is_full = |&at: &usize| self.targets[at].labels().count() >= Definition::LABELS_MAX;
         if members.iter().any(is_full) {
             if let Some(condition) = entry.condition.take() {
-                entry.warn(format!(
-                    "it ignores {condition} because a target has too many labels; remove some"
+                entry.warn(Message::new(
+                    "it ignores {} because a target has too many labels; remove some",
+                    [Message::value(condition)],
                 ));
             }
             let names = members.iter().map(|&at| self.targets[at].name.clone());
@@ -132,8 +135,9 @@ impl<'a> Router<'a> {
         let label = self.new_label(prefix, &entry.name);
         let value = entry.condition.clone();
         if let Some(condition) = &value {
-            entry.warn(format!(
-                "it is on only while {condition} is 'true'; do not set the variable to 'True' or 'yes'"
+            entry.warn(Message::new(
+                "it is on only while {} is 'true'; do not set the variable to 'True' or 'yes'",
+                [Message::value(condition)],
             ));
         }
         let value = value.unwrap_or_else(|| "true".to_owned());

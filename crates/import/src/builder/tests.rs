@@ -81,3 +81,55 @@ fn unsupported_conditions_have_one_cause() {
         < a (`[IP] == 192.0.2.1`) | a 2 (`[BODY].a == [BODY].b`)";
     assert_eq!(causes(&found), [expected]);
 }
+
+/// The causes of an import of Kuma's `monitors`, which have these further keys.
+fn causes_of_monitors(monitors: &[(&str, Value)]) -> Vec<String> {
+    let monitors = monitors.iter().map(|(name, keys)| {
+        let mut monitor = json!({ "name": name, "type": "http", "url": "http://a/" });
+        for (key, value) in keys.as_object().unwrap() {
+            monitor[key] = value.clone();
+        }
+        monitor
+    });
+    let monitors = Vec::from_iter(monitors);
+    let input = json!({ "monitor": monitors, "notification": [], "maintenance": [] });
+    causes(&imported(Source::Kuma, &input))
+}
+
+#[test]
+fn a_marker_in_the_input_does_not_raise_the_harm_of_its_warning() {
+    for marker in ["NO ALERT IS SENT", "ALERTS MAY BE LOST"] {
+        let push = json!({ "type": "push", "interval": 60 });
+        let found = causes_of_monitors(&[
+            ("a", json!({ marker: 1 })),
+            (marker, push),
+            ("b", json!({ "type": "docker" })),
+        ]);
+        assert_eq!(found.len(), 3, "{found:#?}");
+        assert!(found[0].starts_with("b is skipped"), "{found:#?}");
+    }
+}
+
+#[test]
+fn punctuation_in_a_value_does_not_split_a_cause() {
+    let found = causes_of_monitors(&[
+        ("a", json!({ "type": "docker" })),
+        ("b", json!({ "type": "my (own) type" })),
+        ("c", json!({ "x": 1 })),
+        ("d", json!({ "it's": 1 })),
+    ]);
+    let expected = [
+        "each of these is skipped because its type (…) is not supported \
+         < a (docker) | b (my (own) type)",
+        "'…' is not imported; set an equivalent by hand if you need it < c ('x') | d ('it's')",
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn a_spreadsheet_ranks_lost_alerts_first_whatever_its_headers_say() {
+    let text = "address,NO ALERT IS SENT,email\na.example,x,x@a.example\n";
+    let found = causes(&import_text(Source::List, text).unwrap());
+    assert_eq!(found.len(), 2, "{found:#?}");
+    assert!(found[0].starts_with("the column 'email'"), "{found:#?}");
+}

@@ -1,44 +1,119 @@
-//! Groups warnings by cause.
+//! Creates warnings, and groups them by cause.
 //!
-//! Two warnings have the same cause if they differ only in their values: text in quotes or
-//! backticks, a single word in parentheses, a number, a path or a variable.
+//! The code that finds a difference states its [`Harm`], and a [`Message`] whose wording is the cause.
 
 use std::collections::HashMap;
-use std::sync::LazyLock;
 
-use regex::{Captures, Regex};
-
-use super::Harm;
+use super::{Harm, Message};
 
 /// The number of affected items that a summary names.
 const NAMED_MAX: usize = 5;
+/// Starts a warning about a difference that no key of the input causes.
+pub(crate) const GENERAL: &str = "general difference: ";
 
-static VALUE: LazyLock<Regex> = LazyLock::new(|| {
-    let value = r"\B'[^']*'\B|`[^`]*`|\([^\s()]+\)|\b\d(?:[\w.:-]*\w)?|(?:\B/|\$[{.\[])[^\s;,]*";
-    Regex::new(value).expect("the regex is valid")
-});
-
-/// One difference between the input and the result.
-#[derive(Clone, Debug)]
-pub(super) struct Warning {
-    /// The name of the affected item, unless the warning is about the input as a whole.
+/// One difference between the input and the result. A plain message converts to one of [`Harm::Changed`].
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Warning {
+    /// The name of the affected item, unless the warning is about the input as a whole. The warnings of an
+    /// entry get it last, when the name is final.
     pub(super) item: Option<String>,
-    pub(super) text: String,
-    pub(super) harm: Harm,
-}
-
-/// Whether `text` continues a sentence that begins with the name of its item.
-pub(super) fn is_predicate(text: &str) -> bool {
-    text.starts_with("is ") || text.starts_with("has ")
+    pub(super) message: Message,
+    /// Replaces `message` in an import into a running node, where the remedy is not in a file.
+    pub(super) for_node: Option<Message>,
+    /// Whether the message continues a sentence that begins with the name of its item.
+    pub(super) is_predicate: bool,
+    pub(crate) harm: Harm,
 }
 
 impl Warning {
-    pub(super) fn line(&self) -> String {
-        match (&self.item, &self.text) {
-            (None, text) => text.clone(),
-            (Some(item), text) if is_predicate(text) => format!("{item} {text}"),
-            (Some(item), text) => format!("{item}: {text}"),
+    pub(crate) fn new(harm: Harm, message: impl Into<Message>) -> Self {
+        Self {
+            item: None,
+            message: message.into(),
+            for_node: None,
+            is_predicate: false,
+            harm,
         }
+    }
+
+    /// A warning that follows the name of its item, such as "is skipped".
+    pub(crate) fn predicate(message: impl Into<Message>) -> Self {
+        Self {
+            is_predicate: true,
+            ..Self::new(Harm::Changed, message)
+        }
+    }
+
+    /// A warning about a top-level key. `key` may continue with a remedy.
+    pub(crate) fn not_imported(key: impl Into<Message>) -> Self {
+        Message::new("not imported: {}", [key.into()]).into()
+    }
+
+    /// A warning about a target that the import pauses.
+    pub(crate) fn paused(reason: impl Into<Message>) -> Self {
+        Self::new(
+            Harm::LostCheck,
+            Message::new("PAUSED because {}", [reason.into()]),
+        )
+    }
+
+    /// A warning about a difference that applies to every check of a kind.
+    pub(crate) fn general(difference: &str) -> Self {
+        Self::new(
+            Harm::Minor,
+            Message::words(format!("{GENERAL}{difference}")),
+        )
+    }
+
+    /// A warning about a logo that is not imported. `warning` builds it around a remedy.
+    pub(crate) fn logo(warning: impl Fn(Message) -> Self) -> Self {
+        let for_file = warning("save the image as a file and set 'status_page.logo_file'".into());
+        let for_node = warning("add it in the settings of the page".into());
+        Self {
+            for_node: Some(for_node.message),
+            harm: Harm::Minor,
+            ..for_file
+        }
+    }
+
+    /// Marks a difference that can hide an outage. It is not for a check that merely tolerates more of a
+    /// healthy service, or whose original could never pass.
+    pub(crate) fn weaker(self) -> Self {
+        let template = "{}; THE CHECK MAY PASS WHERE THE ORIGINAL FAILS";
+        Self {
+            message: Message::new(template, [self.message]),
+            harm: Harm::WeakerCheck,
+            ..self
+        }
+    }
+
+    /// Names the part of the item that the warning is about, such as a step.
+    pub(crate) fn within(self, part: Message) -> Self {
+        Self {
+            message: Message::new("{}: {}", [part, self.message]),
+            ..self
+        }
+    }
+
+    pub(super) fn line(&self) -> String {
+        let message = &self.message;
+        match &self.item {
+            None => message.to_string(),
+            Some(item) if self.is_predicate => format!("{item} {message}"),
+            Some(item) => format!("{item}: {message}"),
+        }
+    }
+}
+
+impl From<Message> for Warning {
+    fn from(message: Message) -> Self {
+        Self::new(Harm::Changed, message)
+    }
+}
+
+impl From<&'static str> for Warning {
+    fn from(text: &'static str) -> Self {
+        Self::new(Harm::Changed, text)
     }
 }
 
@@ -68,48 +143,35 @@ impl Cause {
 
     fn of(warnings: &[&Warning]) -> Self {
         let first = warnings[0];
-        let is_first = |it: &&Warning| (&it.item, &it.text) == (&first.item, &first.text);
+        let is_first = |it: &&Warning| it.item == first.item && it.message == first.message;
         if warnings.iter().all(is_first) {
-            let (text, items) = (first.line(), Vec::new());
-            return Self { text, items };
+            return Self {
+                text: first.line(),
+                items: Vec::new(),
+            };
         }
-        let values = Vec::from_iter(warnings.iter().map(|it| values(&it.text)));
-        let differs = |at: usize| values.iter().any(|own| own.get(at) != values[0].get(at));
-        let differs = Vec::from_iter((0..values[0].len()).map(differs));
-        let mut slots = differs.iter();
-        let text = VALUE.replace_all(&first.text, |found: &Captures<'_>| match slots.next() {
-            Some(true) => placeholder(&found[0]).to_owned(),
-            _ => found[0].to_owned(),
-        });
-        let own = values.iter().map(|own| {
-            let own = own.iter().zip(&differs).filter(|(_, differs)| **differs);
-            Vec::from_iter(own.map(|(value, _)| without_parentheses(value))).join(", ")
-        });
-        let names = warnings.iter().map(|it| it.item.as_deref());
-        let text = match first.item.is_some() && is_predicate(&text) {
-            true => format!("each of these {text}"),
-            false => text.into_owned(),
+
+        let common = first.message.values();
+        let differs = |&at: &usize| {
+            warnings
+                .iter()
+                .any(|it| it.message.values()[at] != common[at])
         };
-        let items = items(&Vec::from_iter(names.zip(own)));
+        let differing = Vec::from_iter((0..common.len()).filter(differs));
+        let message = first.message.without(&differing);
+        let text = if first.item.is_some() && first.is_predicate {
+            format!("each of these {message}")
+        } else {
+            message.to_string()
+        };
+
+        let affected = warnings.iter().map(|it| {
+            let own = differing.iter().map(|&at| it.message.values()[at].listed());
+            (it.item.as_deref(), Vec::from_iter(own).join(", "))
+        });
+        let items = items(&Vec::from_iter(affected));
         Self { text, items }
     }
-}
-
-fn values(text: &str) -> Vec<&str> {
-    VALUE.find_iter(text).map(|it| it.as_str()).collect()
-}
-
-fn placeholder(value: &str) -> &'static str {
-    match value.chars().next() {
-        Some('\'') => "'…'",
-        Some('(') => "(…)",
-        _ => "…",
-    }
-}
-
-fn without_parentheses(value: &str) -> &str {
-    let inner = value.strip_prefix('(').and_then(|it| it.strip_suffix(')'));
-    inner.unwrap_or(value)
 }
 
 /// Names each item once, with the values of all its warnings.
@@ -129,13 +191,11 @@ fn items(all: &[(Option<&str>, String)]) -> Vec<String> {
 
 /// The causes with the most harmful first, each with the indexes of its warnings.
 pub(super) fn group(warnings: &[Warning]) -> Vec<(Cause, Vec<usize>)> {
-    let (mut known, mut groups) = (HashMap::new(), Vec::<Vec<usize>>::new());
+    let mut known = HashMap::new();
+    let mut groups = Vec::<Vec<usize>>::new();
     for (at, warning) in warnings.iter().enumerate() {
-        let shape = (
-            warning.item.is_some(),
-            VALUE.replace_all(&warning.text, "\0"),
-        );
-        let group = *known.entry(shape).or_insert_with(|| {
+        let cause = (warning.item.is_some(), warning.message.cause());
+        let group = *known.entry(cause).or_insert_with(|| {
             groups.push(Vec::new());
             groups.len() - 1
         });

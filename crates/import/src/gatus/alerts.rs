@@ -7,7 +7,7 @@ use super::endpoint::Span;
 use super::load::has_variable;
 use super::switch::Switch;
 use crate::apprise;
-use crate::builder::{ALERTS_AT_RISK, Entry, Keys, NO_ALERT, Node};
+use crate::builder::{Entry, Harm, Keys, Message, Node, Warning};
 use crate::input::Input;
 
 /// A provider, the kind of its sink, and pairs of roundsman and Gatus keys.
@@ -140,8 +140,9 @@ impl<'a> Providers<'a> {
                 }
             }
             if alerts.iter().any(|alert| alert.rise != rise) {
-                target.warn(format!(
-                    "its alerts have different success thresholds; {rise} is used"
+                target.warn(Message::new(
+                    "its alerts have different success thresholds; {} is used",
+                    [Message::value(&rise)],
                 ));
             }
         } else if alerts.iter().any(|it| it.fall != "1" || it.rise != "1") {
@@ -157,8 +158,9 @@ impl<'a> Providers<'a> {
                     let after = Span::Millis((own - lowest).saturating_mul(*every));
                     sink.keys.put("after", after.node());
                 }
-                _ => target.warn(format!(
-                    "its alerts have different failure thresholds; {fall} is used"
+                _ => target.warn(Message::new(
+                    "its alerts have different failure thresholds; {} is used",
+                    [Message::value(&fall)],
                 )),
             }
             target.sinks.push(self.add(alert.provider, sink));
@@ -212,7 +214,11 @@ impl<'a> Providers<'a> {
                 } else {
                     "configured; add the file with its 'alerting' entry to the command"
                 };
-                target.warn(format!("{NO_ALERT} to '{kind}', which is not {problem}"));
+                let message = Message::new(
+                    "NO ALERT IS SENT to {}, which is not {}",
+                    [Message::quoted(&kind), Message::words(problem)],
+                );
+                target.warn(Warning::new(Harm::LostAlerts, message));
                 alert.skip_all();
             }
         }
@@ -247,8 +253,11 @@ impl<'a> Providers<'a> {
             let Some((_, first)) = first else {
                 let mut unused = Entry::named(kind);
                 unused.warn(match sink(kind, &Layers(vec![provider])).is_some() {
-                    true => "left out because no imported target uses it".to_owned(),
-                    false => format!("left out because it is not supported; {}", apprise::REMEDY),
+                    true => "left out because no imported target uses it".into(),
+                    false => Message::new(
+                        "left out because it is not supported; {}",
+                        [apprise::REMEDY.into()],
+                    ),
                 });
                 provider.skip_all();
                 self.sinks.push((kind.to_owned(), unused));
@@ -335,20 +344,27 @@ fn mail(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
     }
 }
 
+/// A warning about a notification that its receiver may reject.
+fn alerts_at_risk(reason: impl Into<Message>) -> Warning {
+    let message = Message::new("ALERTS MAY BE LOST because {}", [reason.into()]);
+    Warning::new(Harm::LostAlerts, message)
+}
+
 fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
     let method = layers.text("method").unwrap_or_else(|| "GET".to_owned());
     if method != "POST" {
-        sink.warn(format!(
-            "{ALERTS_AT_RISK} because the request uses POST instead of {method}"
-        ));
+        sink.warn(alerts_at_risk(Message::new(
+            "the request uses POST instead of {}",
+            [Message::words(method)],
+        )));
     }
     let url = layers.text("url").unwrap_or_default();
     if ["[ALERT_", "[ENDPOINT_", "[RESULT_"]
         .iter()
         .any(|it| url.contains(it))
     {
-        sink.warn(format!(
-            "{ALERTS_AT_RISK} because the placeholders in the URL are sent literally"
+        sink.warn(alerts_at_risk(
+            "the placeholders in the URL are sent literally",
         ));
     }
     let headers = layers.get("headers", |it| {
@@ -367,9 +383,7 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
         return;
     };
     if has_variable(&body) {
-        sink.warn(format!(
-            "{ALERTS_AT_RISK} because the variables in 'body' are sent literally"
-        ));
+        sink.warn(alerts_at_risk("the variables in 'body' are sent literally"));
     }
     let each = |field: &str| {
         format!(

@@ -4,7 +4,7 @@
 
 use super::condition::{Bound, Condition, Function, Operator, Subject, duration, integer};
 use super::glob::{self, Style};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 
 /// A smaller `len([BODY])` is assumed to count items, and a larger one bytes.
 const ITEMS_MAX: i64 = 31;
@@ -55,9 +55,9 @@ pub(super) fn regex(it: &Condition, style: Style, entry: &mut Entry) -> Option<(
                 None => glob::literals(&it.choices(), style),
             };
             if it.has_variable() {
-                entry.warn_weaker(format!(
+                entry.warn_weaker(Message::new(
                     "the variable in {} is now read as a regex",
-                    it.text
+                    [Message::value(&it.text)],
                 ));
             }
             Some((regex, is_wanted))
@@ -89,8 +89,9 @@ pub(super) fn lengths(it: &Condition) -> Option<(i64, Option<i64>)> {
 
 fn stricter(entry: &mut Entry, it: &Condition, case: &str) {
     let text = &it.text;
-    entry.warn(format!(
-        "Gatus can pass {text} if {case}, but the imported check then fails"
+    entry.warn(Message::new(
+        "Gatus can pass {} if {}, but the imported check then fails",
+        [Message::value(text), Message::words(case)],
     ));
 }
 
@@ -169,8 +170,9 @@ impl Rules {
                     "it counts items because the body is a JSON array",
                 );
                 let text = &it.text;
-                entry.warn_weaker(format!(
-                    "{text} counts bytes after decoding, which lengthens a binary body"
+                entry.warn_weaker(Message::new(
+                    "{} counts bytes after decoding, which lengthens a binary body",
+                    [Message::value(text)],
                 ));
             }
             _ => return None,
@@ -225,7 +227,10 @@ impl Rules {
         if !is_wanted {
             self.forbid(path, &format!("search({path}, {})", quoted(&regex)));
             let text = &it.text;
-            entry.warn_weaker(format!("the condition {text} now applies only to a string"));
+            entry.warn_weaker(Message::new(
+                "the condition {} now applies only to a string",
+                [Message::value(text)],
+            ));
             return Some(());
         }
         self.rule(path, "matches", Node::Text(regex));
@@ -298,7 +303,10 @@ impl Rules {
                 };
                 self.rule(path, comparison, Node::text(&*it.literal));
                 let text = &it.text;
-                entry.warn_weaker(format!("the condition {text} no longer rounds to integers"));
+                entry.warn_weaker(Message::new(
+                    "the condition {} no longer rounds to integers",
+                    [Message::value(text)],
+                ));
                 return Some(());
             }
         };

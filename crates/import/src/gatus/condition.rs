@@ -7,7 +7,7 @@ use regex::bytes::Regex;
 
 use super::glob::{self, Style};
 use super::load::has_variable;
-use crate::builder::Entry;
+use crate::builder::{Entry, Message};
 use crate::input::Input;
 
 /// The part of a result that a condition examines.
@@ -188,7 +188,10 @@ impl Condition {
 }
 
 fn unsupported(entry: &mut Entry, text: &str) {
-    entry.warn_weaker(format!("the condition {text} is not supported"));
+    entry.warn_weaker(Message::new(
+        "the condition {} is not supported",
+        [Message::value(text)],
+    ));
 }
 
 /// The conditions of an endpoint that have not been converted yet.
@@ -240,8 +243,9 @@ fn constant(condition: &Condition, holds: bool, entry: &mut Entry) {
         condition.drop_from(entry);
     } else if !holds {
         let text = &condition.text;
-        entry.pause(&format!(
-            "the condition {text} is false whenever the connection succeeds"
+        entry.pause(Message::new(
+            "the condition {} is false whenever the connection succeeds",
+            [Message::value(text)],
         ));
     }
 }

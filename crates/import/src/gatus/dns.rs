@@ -3,7 +3,7 @@
 use super::body;
 use super::condition::{Condition, Conditions, Function, Operator, Subject};
 use super::glob::Style;
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 const CODES: [&str; 6] = [
@@ -55,8 +55,9 @@ pub(super) fn probe(
         [code, ..] if accepts_empty => {
             expect.put("code", Node::text(code));
             if codes.len() > 1 {
-                entry.warn(format!(
-                    "the imported check accepts only the response code {code}"
+                entry.warn(Message::new(
+                    "the imported check accepts only the response code {}",
+                    [Message::words(code)],
                 ));
             }
         }
@@ -101,22 +102,32 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
                 if is_plain && is_literal && !expect.has("records") =>
             {
                 expect.put("records", Node::List(vec![Node::text(it.choices()[0])]));
-                entry.warn(format!(
-                    "{text} now requires the only record, not the last record"
+                entry.warn(Message::new(
+                    "{} now requires the only record, not the last record",
+                    [Message::value(text)],
                 ));
                 if lacks_dot {
-                    entry.warn(format!("{text} no longer needs the name's final dot"));
+                    entry.warn(Message::new(
+                        "{} no longer needs the name's final dot",
+                        [Message::value(text)],
+                    ));
                 }
             }
             _ if !is_plain && !matches!(kind, "MX" | "TXT") => it.drop_from(entry),
             _ => match body::regex(it, style, entry) {
                 Some((regex, true)) => {
                     matches.push(regex);
-                    entry.warn_weaker(format!("{text} now passes if any one record matches"));
+                    entry.warn_weaker(Message::new(
+                        "{} now passes if any one record matches",
+                        [Message::value(text)],
+                    ));
                 }
                 Some((regex, false)) => {
                     not_matches.push(regex);
-                    entry.warn(format!("{text} now applies to each record"));
+                    entry.warn(Message::new(
+                        "{} now applies to each record",
+                        [Message::value(text)],
+                    ));
                 }
                 None => it.drop_from(entry),
             },

@@ -6,7 +6,7 @@ use super::Importer;
 use super::condition::{Bound, Condition, Function, Subject};
 use super::endpoint::{INTERVAL, Span};
 use super::switch::Switch;
-use crate::builder::{Entry, Node};
+use crate::builder::{Entry, Message, Node};
 use crate::domain::{Usage, registered};
 use crate::input::Input;
 
@@ -56,7 +56,8 @@ impl<'a> Importer<'a> {
         self.providers.route(&alerts, Some(&interval), &mut routed);
         let is_alone = required.len() == conditions.len();
         for warning in routed.warnings.into_iter().filter(|_| is_alone) {
-            self.builder.skip(format!("domain {domain}: {warning}"));
+            let part = Message::words(format!("domain {domain}"));
+            self.builder.skip(warning.within(part));
         }
         let enabled = Switch::read(owner.get("enabled"));
         let usage = Usage {

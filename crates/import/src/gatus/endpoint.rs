@@ -8,7 +8,7 @@ use super::condition::{Bound, Condition, Conditions, Function, Operator, Subject
 use super::glob::Style;
 use super::load::has_variable;
 use super::{body, dns, http};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 /// Gatus' default interval and timeout, in milliseconds.
@@ -126,8 +126,9 @@ pub(super) fn probe(
             "icmp"
         }
         _ => {
-            entry.warn(format!(
-                "left out because its type ('{scheme}') is not supported"
+            entry.warn(Message::new(
+                "left out because its type {} is not supported",
+                [Message::parenthesized(format!("'{scheme}'"))],
             ));
             endpoint.skip_all();
             return None;
@@ -202,8 +203,9 @@ pub(super) fn schedule(
     {
         let (from, to) = (timeout.text(), interval.text());
         if !matches!(latency, Some(Span::Millis(latency)) if latency <= every) {
-            entry.warn(format!(
-                "the timeout is reduced from {from} to the interval, {to}"
+            entry.warn(Message::new(
+                "the timeout is reduced from {} to the interval, {}",
+                [Message::value(from), Message::value(to)],
             ));
         }
         timeout = interval.clone();
@@ -232,9 +234,10 @@ fn response_time(conditions: &mut Conditions, entry: &mut Entry) -> Option<Span>
             }
             // Gatus rounds the time down to milliseconds.
             Some(Bound::AtMost(most @ 0..)) => limits.push(most.unsigned_abs() + 1),
-            Some(Bound::AtMost(_)) => {
-                entry.pause(&format!("the condition {} is never true", it.text))
-            }
+            Some(Bound::AtMost(_)) => entry.pause(Message::new(
+                "the condition {} is never true",
+                [Message::value(&it.text)],
+            )),
             Some(Bound::AtLeast(..=0)) => {}
             _ => it.drop_from(entry),
         }
@@ -252,8 +255,9 @@ fn response(conditions: &mut Conditions, entry: &mut Entry) -> String {
             Some((regex, true)) if found.is_none() => {
                 found = Some(regex);
                 let text = &it.text;
-                entry.warn_weaker(format!(
-                    "{text} is no longer limited to the first data received"
+                entry.warn_weaker(Message::new(
+                    "{} is no longer limited to the first data received",
+                    [Message::value(text)],
                 ));
             }
             _ => it.drop_from(entry),
@@ -340,9 +344,9 @@ fn grpc(
         };
         requires_serving |= !holds("NOT_SERVING");
         if !holds("SERVING") {
-            entry.pause(&format!(
+            entry.pause(Message::new(
                 "the condition {} does not accept SERVING",
-                it.text
+                [Message::value(&it.text)],
             ));
         }
     }

@@ -4,7 +4,7 @@ use probes::http::config::is_reserved_header;
 
 use super::body;
 use super::condition::{Bound, Condition, Conditions, Function, Operator, Subject};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 const REDIRECTS: [u16; 5] = [301, 302, 303, 307, 308];
@@ -87,8 +87,9 @@ pub(super) fn headers(endpoint: Input<'_>, defaults: &[(&str, &str)], entry: &mu
     let mut headers = Vec::new();
     for (name, value) in endpoint.get("headers").pairs() {
         match is_reserved_header(&name) {
-            true => entry.warn(format!(
-                "the header '{name}' is not imported; the probe sets it"
+            true => entry.warn(Message::new(
+                "the header {} is not imported; the probe sets it",
+                [Message::quoted(name)],
             )),
             false => headers.push((name, value.trim().to_owned())),
         }
@@ -115,8 +116,9 @@ pub(super) fn request_body(endpoint: Input<'_>, entry: &mut Entry) -> Option<Str
     for placeholder in ["[LOCAL_ADDRESS]", "[RANDOM_STRING_"] {
         if body.contains(placeholder) {
             let name = placeholder.trim_matches(['[', ']', '_']);
-            entry.warn(format!(
-                "the placeholder {name} is not supported and is sent literally"
+            entry.warn(Message::new(
+                "the placeholder {} is not supported and is sent literally",
+                [Message::words(name)],
             ));
         }
     }
@@ -151,8 +153,9 @@ pub(super) fn valid_for(conditions: &mut Conditions, entry: &mut Entry) -> Optio
                 if super::condition::duration(&written).is_none() {
                     written = format!("{}ms", millis.max(1));
                     let text = &it.text;
-                    entry.warn(format!(
-                        "Gatus reads the limit in {text} as {written}; correct 'cert_valid_for'"
+                    entry.warn(Message::new(
+                        "Gatus reads the limit in {} as {}; correct 'cert_valid_for'",
+                        [Message::value(text), Message::value(&written)],
                     ));
                 }
                 longest = longest.max(Some((millis, written)));
@@ -171,8 +174,9 @@ fn statuses(mut conditions: Vec<Condition>, follows: bool, entry: &mut Entry) ->
     {
         if follows {
             let text = &it.text;
-            entry.warn_weaker(format!(
-                "if the status in {text} is a redirect, it is no longer followed"
+            entry.warn_weaker(Message::new(
+                "if the status in {} is a redirect, it is no longer followed",
+                [Message::value(text)],
             ));
         }
         return Node::texts(it.choices().into_iter().map(str::to_owned).collect());

@@ -10,6 +10,7 @@ use config_reader::{Kind, Node, source};
 use regex::{Captures, Regex};
 use serde_json::{Map, Value};
 
+use crate::builder::{Message, Warning};
 use crate::file_error;
 use crate::input::Document;
 
@@ -35,7 +36,7 @@ const SECTIONS: [&str; 13] = [
 ];
 
 /// Returns the merged config, and warnings about its variables and conflicting values.
-pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<String>), Vec<ConfigError>> {
+pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<Warning>), Vec<ConfigError>> {
     let (mut merged, mut warnings) = (Map::new(), Vec::new());
     for path in paths {
         let mut files = Vec::new();
@@ -52,7 +53,12 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<String>), Vec<Con
             let (mut conflicts, tree) = (Vec::new(), parse(&name, &text, &mut warnings)?);
             merge(&mut merged, tree, "", &mut conflicts);
             let file = file.display();
-            let warn = |key| format!("'{key}' of {file}: an earlier file already sets this key");
+            let warn = |key| {
+                Warning::not_imported(Message::new(
+                    "{} of {}: an earlier file already sets this key",
+                    [Message::quoted(key), Message::value(&file)],
+                ))
+            };
             warnings.extend(conflicts.into_iter().map(warn));
         }
     }
@@ -83,7 +89,7 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigErro
 pub(super) fn parse(
     file: &str,
     text: &str,
-    warnings: &mut Vec<String>,
+    warnings: &mut Vec<Warning>,
 ) -> Result<Map<String, Value>, Vec<ConfigError>> {
     let mut variables = Variables::default();
     let text = variables.hide(text.trim_start_matches('\u{feff}'));
@@ -136,7 +142,7 @@ fn merge(
 #[derive(Default)]
 struct Variables {
     written: Vec<String>,
-    warnings: Vec<String>,
+    warnings: Vec<Warning>,
 }
 
 impl Variables {
@@ -181,10 +187,16 @@ impl Variables {
                 continue;
             };
             let (converted, is_exact) = convert(written);
-            let warning = match &*converted {
-                "" => format!("Gatus replaces {written} with nothing, and so does the import"),
-                _ => format!("{written} is not supported and is imported as {converted}"),
-            };
+            let warning = Warning::from(match &*converted {
+                "" => Message::new(
+                    "Gatus replaces {} with nothing, and so does the import",
+                    [Message::value(written)],
+                ),
+                _ => Message::new(
+                    "{} is not supported and is imported as {}",
+                    [Message::value(written), Message::value(&converted)],
+                ),
+            });
             if !is_exact && !self.warnings.contains(&warning) {
                 self.warnings.push(warning);
             }

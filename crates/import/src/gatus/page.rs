@@ -4,7 +4,7 @@ use config::status_page::{GROUP_LABEL, LABEL};
 
 use super::load::has_variable;
 use super::switch::Switch;
-use crate::builder::{Builder, Entry, Node, Page, Service, check_section};
+use crate::builder::{Builder, Entry, Message, Node, Page, Service, Warning, check_section};
 use crate::input::Input;
 
 /// The keys of `ui` that have no equivalent on the status page.
@@ -29,7 +29,7 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
     let description = ui.get("dashboard-subheading").text();
     if root.get("security").exists() {
         root.get("security").skip_all();
-        builder.skip(
+        builder.skip_key(
             "'security' (no status page is published, but the web UI and the API need no login \
              until you set 'api.read')",
         );
@@ -47,14 +47,18 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
         Some(text) if is_valid("description", &text) => {
             page.keys.put_text("description", Some(text))
         }
-        Some(_) => builder.skip("'ui.dashboard-subheading' (set the page's 'description' instead)"),
+        Some(_) => {
+            builder.skip_key("'ui.dashboard-subheading' (set the page's 'description' instead)")
+        }
         None => {}
     }
     match logo {
         Some(logo) if logo.starts_with("data:") && is_valid("logo", &logo) => {
             page.keys.put("logo", Node::Text(logo));
         }
-        Some(_) => builder.skip(format!("'ui.logo' ({})", crate::LOGO_REMEDY)),
+        Some(_) => builder.skip(Warning::logo(|remedy| {
+            Warning::not_imported(Message::new("'ui.logo' ({})", [remedy]))
+        })),
         None => {}
     }
     Some(page)

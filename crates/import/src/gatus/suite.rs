@@ -6,7 +6,7 @@ use regex::{Captures, Regex};
 
 use super::body::json_path;
 use super::endpoint::{self, Span, TIMEOUT};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Harm, Keys, Message, Node};
 use crate::input::Input;
 
 /// Gatus' default interval of a suite, in milliseconds.
@@ -53,9 +53,11 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
         let mut own = Entry::default();
         let probe = endpoint::probe(input, &url, true, &mut own).filter(|it| it.kind == "http");
         let Some(mut probe) = probe else {
-            target.warnings = vec![format!(
-                "left out because its step '{name}' is not an HTTP request"
-            )];
+            let message = Message::new(
+                "left out because its step {} is not an HTTP request",
+                [Message::quoted(name)],
+            );
+            target.warnings = vec![message.into()];
             return None;
         };
         for key in ["headers", "body"] {
@@ -72,12 +74,18 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
         }
         // The suite's settings replace these.
         input.irrelevant(&["interval", "group"]);
-        let warnings = own.warnings.into_iter();
-        target
-            .warnings
-            .extend(warnings.map(|warning| format!("step '{name}': {warning}")));
+        for mut warning in own.warnings {
+            // The target gets its own warning about a pause, which is the one to rank high.
+            if warning.harm == Harm::LostCheck {
+                warning.harm = Harm::Changed;
+            }
+            target.warn(warning.within(Message::new("step {}", [Message::quoted(&name)])));
+        }
         if own.is_unusable && !target.is_unusable {
-            target.pause(&format!("its step '{name}' cannot be converted"));
+            target.pause(Message::new(
+                "its step {} cannot be converted",
+                [Message::quoted(name)],
+            ));
         }
         total = total.saturating_add(match probe.timeout {
             Span::Millis(millis) => millis,

@@ -5,7 +5,7 @@ use url::Url;
 
 use super::monitor::Monitor;
 use super::{address, ignore, is_listed, json, keyword};
-use crate::builder::{Keys, Node};
+use crate::builder::{Keys, Message, Node};
 use crate::input::Input;
 
 /// Kuma prefers HTML, and many servers choose the status or the body by this header.
@@ -151,7 +151,10 @@ fn body(monitor: &mut Monitor<'_>, headers: &mut Headers) -> Option<String> {
         "xml" => "text/xml; charset=utf-8",
         "json" if serde_json::from_str::<Value>(&body).is_ok() => "application/json",
         other => {
-            let warning = format!("the body is sent although it is not valid as '{other}'");
+            let warning = Message::new(
+                "the body is sent although it is not valid as {}",
+                [Message::quoted(other)],
+            );
             monitor.entry.warn(warning);
             "application/json"
         }
@@ -203,7 +206,10 @@ fn auth(monitor: &mut Monitor<'_>, headers: &Headers) -> Keys {
             "its certificates must be saved as files and set as 'cert_file', 'key_file' and \
              'ca_file' under 'tls'",
         ),
-        Some(other) => monitor.pause(&format!("{other} authentication is not supported")),
+        Some(other) => monitor.pause(Message::new(
+            "{} authentication is not supported",
+            [Message::words(other)],
+        )),
     }
     auth
 }

@@ -6,7 +6,7 @@ use regex::{Regex, escape};
 use serde_json::Value;
 
 use super::monitor::Monitor;
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 
 /// One step of a path: a name, a quoted name, an index, or a filter that compares a name with text.
 static STEP: LazyLock<Regex> = LazyLock::new(|| {
@@ -71,8 +71,12 @@ pub(super) fn query(monitor: &mut Monitor<'_>) -> Keys {
         .or_else(|| selection(entry, query, &operator, &expected));
     match rules {
         Some(rules) => body.put("json", Node::List(rules)),
-        None => entry.warn_weaker(format!(
-            "the JSON query `{query}` with '{operator}' is not supported; only the status is checked"
+        None => entry.warn_weaker(Message::new(
+            "the JSON query {} with {} is not supported; only the status is checked",
+            [
+                Message::value(format!("`{query}`")),
+                Message::quoted(&operator),
+            ],
         )),
     }
     body

@@ -7,7 +7,7 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 
 use super::{Monitors, ignore, seconds, skip};
-use crate::builder::{Builder, Entry, Node};
+use crate::builder::{Builder, Entry, Message, Node};
 use crate::input::Input;
 
 /// Each strategy uses only some of the schedule's columns.
@@ -36,20 +36,22 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             .map(|&at| monitors.all[at].entry.name.clone());
         let names: Vec<String> = names.collect();
         let converted = if row.get("active").flag() == Some(false) {
-            Err("it is paused".to_owned())
+            Err("it is paused".into())
         } else if members.is_empty() {
-            Err("it applies to no imported monitor".to_owned())
+            Err("it applies to no imported monitor".into())
         } else if row.get("strategy").text().as_deref() == Some("manual") {
             for &at in &members {
-                monitors.all[at]
-                    .pause(&format!("it is in the manual maintenance '{}'", entry.name));
+                monitors.all[at].pause(Message::new(
+                    "it is in the manual maintenance {}",
+                    [Message::quoted(&entry.name)],
+                ));
             }
-            Err("it has no schedule; its targets are paused instead".to_owned())
+            Err("it has no schedule; its targets are paused instead".into())
         } else {
             window(row, server_zone.as_deref(), names, &mut entry)
         };
         if let Err(reason) = converted {
-            skip(&mut entry, row, &reason);
+            skip(&mut entry, row, reason);
         }
         ignore(row, IRRELEVANT);
         entry.report_unread(row);
@@ -63,7 +65,7 @@ fn window(
     server_zone: Option<&str>,
     targets: Vec<String>,
     entry: &mut Entry,
-) -> Result<(), String> {
+) -> Result<(), Message> {
     let own_zone = row
         .get("timezone")
         .text()
@@ -73,7 +75,12 @@ fn window(
         "UTC"
     });
     let zone = TimeZone::get(zone_name);
-    let zone = zone.map_err(|_| format!("its time zone ({zone_name}) is unknown"))?;
+    let zone = zone.map_err(|_| {
+        Message::new(
+            "its time zone {} is unknown",
+            [Message::parenthesized(zone_name)],
+        )
+    })?;
     let date = |column: &str| {
         let Some(text) = row.get(column).text() else {
             return Ok(None);
@@ -81,12 +88,16 @@ fn window(
         let time = text
             .parse::<DateTime>()
             .and_then(|it| zone.to_timestamp(it));
-        time.map(Some)
-            .map_err(|_| format!("its {column} ({text}) is invalid"))
+        time.map(Some).map_err(|_| {
+            Message::new(
+                "its {} {} is invalid",
+                [Message::words(column), Message::parenthesized(text)],
+            )
+        })
     };
     let (start, end, now) = (date("start_date")?, date("end_date")?, Timestamp::now());
     if end.is_some_and(|end| end < now) {
-        return Err("it has ended".to_owned());
+        return Err("it has ended".into());
     }
     let strategy = row.get("strategy").text();
     let strategy = strategy.as_deref().unwrap_or("single");
@@ -101,12 +112,16 @@ fn window(
     }
     let (cron, duration) = schedule(row, strategy, entry)?;
     if let Some(start) = start.filter(|&start| start > now) {
-        entry.warn(format!(
-            "the window also suppresses alerts before its start date, {start}"
+        entry.warn(Message::new(
+            "the window also suppresses alerts before its start date, {}",
+            [Message::value(start)],
         ));
     }
     if let Some(end) = end {
-        entry.warn(format!("the window has no end date; remove it after {end}"));
+        entry.warn(Message::new(
+            "the window has no end date; remove it after {}",
+            [Message::value(end)],
+        ));
     }
     entry.keys.put("cron", Node::text(cron));
     entry.keys.put("for", seconds(duration));
@@ -116,7 +131,7 @@ fn window(
 }
 
 /// The cron expression, and the duration in seconds.
-fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String, u64), String> {
+fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String, u64), Message> {
     let stored = row.get("cron").text().unwrap_or_default();
     let stored: Vec<&str> = stored.split_whitespace().collect();
     if strategy == "cron" {
@@ -136,7 +151,7 @@ fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String
             }
             days.retain(|day| !day.starts_with("lastDay"));
             if days.is_empty() {
-                return Err("it has no other day".to_owned());
+                return Err("it has no other day".into());
             }
             format!("{} * *", days.join(","))
         }
@@ -144,13 +159,23 @@ fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String
             (None | Some(1), _) => "* * *".to_owned(),
             // Version 1 counts from the start of each month.
             (_, Some(step)) if step.starts_with("*/") => format!("{step} * *"),
-            (Some(days), _) => return Err(format!("cron cannot express every {days} days")),
+            (Some(days), _) => {
+                return Err(Message::new(
+                    "cron cannot express every {} days",
+                    [Message::value(days)],
+                ));
+            }
         },
-        _ => return Err(format!("its strategy ({strategy}) is not supported")),
+        _ => {
+            return Err(Message::new(
+                "its strategy {} is not supported",
+                [Message::parenthesized(strategy)],
+            ));
+        }
     };
     let time = |column: &str| {
         let time = row.get(column).parse(|text| text.parse::<Time>().ok());
-        time.ok_or_else(|| format!("its {column} is invalid"))
+        time.ok_or_else(|| Message::new("its {} is invalid", [Message::words(column)]))
     };
     let (start, end) = (time("start_time")?, time("end_time")?);
     let duration = end.duration_since(start).as_secs().rem_euclid(24 * 3600);

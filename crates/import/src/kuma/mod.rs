@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use config_reader::error::ConfigError;
 use serde_json::Value;
 
-use crate::builder::{Builder, Entry, Keys, Node, Taken};
+use crate::builder::{Builder, Entry, Keys, Message, Node, Taken, Warning};
 use crate::domain::Domains;
 use crate::input::{Document, Input};
 pub(crate) use database::{MAGIC, may_lack_log};
@@ -101,7 +101,10 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         tables.irrelevant(&["version"]);
         ignore(tables.get("setting"), IRRELEVANT_SETTINGS);
         for table in tables.get(database::OTHER_TABLES).strings() {
-            builder.skip(format!("the table '{table}' is not imported"));
+            builder.skip(Message::new(
+                "the table {} is not imported",
+                [Message::quoted(table)],
+            ));
         }
         let mut monitors = Monitors::read(tables, &mut target_names);
         for monitor in &mut monitors.all {
@@ -275,10 +278,11 @@ fn ignore(row: Input<'_>, columns: &str) {
 }
 
 /// Drops an entry's keys, and reports it as a whole.
-fn skip(entry: &mut Entry, row: Input<'_>, reason: &str) {
+fn skip(entry: &mut Entry, row: Input<'_>, reason: impl Into<Message>) {
     row.skip_all();
     entry.keys = Keys::default();
-    entry.warn(format!("{} is skipped because {reason}", entry.name));
+    let message = Message::new("is skipped because {}", [reason.into()]);
+    entry.warn(Warning::predicate(message));
 }
 
 fn seconds(count: impl std::fmt::Display) -> Node {

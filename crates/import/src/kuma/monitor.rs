@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{column, dns, http, ignore, is_listed, probes, seconds, skip};
-use crate::builder::{Entry, Node};
+use crate::builder::{Entry, Message, Node, Warning};
 use crate::input::Input;
 
 const INTERVAL_MAX: u64 = 24 * 3600;
@@ -107,9 +107,9 @@ impl<'a> Monitor<'a> {
     }
 
     /// Keeps the target for the user to complete, because its result would be wrong.
-    pub(super) fn pause(&mut self, reason: &str) {
+    pub(super) fn pause(&mut self, reason: impl Into<Message>) {
         (self.is_paused, self.entry.is_unusable) = (true, true);
-        self.entry.warn(format!("PAUSED because {reason}"));
+        self.entry.warn(Warning::paused(reason));
     }
 
     pub(super) fn convert(&mut self, tables: Input<'_>) {
@@ -139,8 +139,11 @@ impl<'a> Monitor<'a> {
             "push" => probes::push(self),
             "group" => return self.group(),
             other => {
-                let reason = format!("its type ({other}) is not supported");
-                return skip(&mut self.entry, self.row, &reason);
+                let reason = Message::new(
+                    "its type {} is not supported",
+                    [Message::parenthesized(other)],
+                );
+                return skip(&mut self.entry, self.row, reason);
             }
         };
         if self.kind != "push" {
@@ -185,7 +188,10 @@ impl<'a> Monitor<'a> {
         let most = interval as f64;
         let timeout = timeout.unwrap_or((interval * 8) as f64 / 10.0);
         if timeout > most {
-            let warning = format!("the timeout is shortened from {timeout}s to the interval");
+            let warning = Message::new(
+                "the timeout is shortened from {} to the interval",
+                [Message::value(format!("{timeout}s"))],
+            );
             self.entry.warn(warning);
         }
         if timeout.min(most) != 48.0 {
@@ -198,9 +204,10 @@ impl<'a> Monitor<'a> {
                 .put("fall", Node::plain(retries.saturating_add(1)));
         }
         if retries > 0 && pause != interval {
-            self.entry.warn(format!(
-                "retries are {interval}s apart instead of {pause}s; to detect an outage as fast as \
-                 before, adjust 'interval' or 'fall'"
+            self.entry.warn(Message::new(
+                "retries are {} apart instead of {}; to detect an outage as fast as before, adjust \
+                 'interval' or 'fall'",
+                [interval, pause].map(|it| Message::value(format!("{it}s"))),
             ));
         }
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::http::with_login;
 use super::{Monitors, Names, address, ignore, skip};
 use crate::apprise;
-use crate::builder::{Builder, Entry, Keys, NO_ALERT, Node};
+use crate::builder::{Builder, Entry, Harm, Keys, Message, Node, Warning};
 use crate::input::Input;
 
 /// Settings that change only the appearance of a message.
@@ -28,9 +28,8 @@ pub(super) fn convert(
 ) {
     let mut links = links(tables, monitors);
     if !tables.get("notification").exists() {
-        builder.skip(format!(
-            "the input has no notifications, so {NO_ALERT}; import kuma.db instead"
-        ));
+        let message = "the input has no notifications, so NO ALERT IS SENT; import kuma.db instead";
+        builder.skip(Warning::new(Harm::LostAlerts, message));
     }
     for row in tables.get("notification").items() {
         let recipients = row.get("id").text().and_then(|id| links.remove(&id));
@@ -38,7 +37,11 @@ pub(super) fn convert(
         let mut sink = sink(row);
         for &at in recipients.keys().filter(|_| sink.keys.is_empty()) {
             let name = &sink.name;
-            let warning = format!("{NO_ALERT} to '{name}', which is not imported; add a sink");
+            let message = Message::new(
+                "NO ALERT IS SENT to {}, which is not imported; add a sink",
+                [Message::quoted(name)],
+            );
+            let warning = Warning::new(Harm::LostAlerts, message);
             builder.warn_about(&monitors.all[at].entry.name, warning);
         }
         // Reminders belong to a monitor in Kuma and to a sink here, so each interval gets a sink.
@@ -63,7 +66,11 @@ pub(super) fn convert(
     }
     for (id, recipients) in links {
         for at in recipients.into_keys() {
-            let warning = format!("its notification {id} is not in the input, so {NO_ALERT} to it");
+            let message = Message::new(
+                "its notification {} is not in the input, so NO ALERT IS SENT to it",
+                [Message::value(&id)],
+            );
+            let warning = Warning::new(Harm::LostAlerts, message);
             monitors.all[at].entry.warn(warning);
         }
     }
@@ -111,11 +118,11 @@ fn sink(row: Input<'_>) -> Entry {
     let config = row.get("config");
     let provider = config.get("type").text().unwrap_or_default();
     let Some((kind, channel)) = channel(&provider, config, &mut sink) else {
-        let reason = format!(
-            "its service ({provider}) is not supported; {}",
-            apprise::REMEDY
+        let reason = Message::new(
+            "its service {} is not supported; {}",
+            [Message::parenthesized(&provider), apprise::REMEDY.into()],
         );
-        skip(&mut sink, row, &reason);
+        skip(&mut sink, row, reason);
         return sink;
     };
     sink.keys.put(kind, channel.map());

@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet};
 use config::status_page::{GROUP_LABEL, LABEL, labelled_name};
 
 use super::{Monitors, Names, ignore};
-use crate::builder::{Builder, Keys, Node, Page, Service, check_section};
+use crate::builder::{Builder, Keys, Message, Node, Page, Service, Warning, check_section};
 use crate::input::Input;
 
 /// A page's appearance. Its CSS is for Kuma's markup.
@@ -59,8 +59,9 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
         incident.skip_all();
         if incident.get("pin").is_true() && incident.get("active").flag() != Some(false) {
             let title = incident.get("title").text().unwrap_or_default();
-            builder.skip(format!(
-                "the incident '{title}' is not imported; post it as a notice"
+            builder.skip(Message::new(
+                "the incident {} is not imported; post it as a notice",
+                [Message::quoted(title)],
             ));
         }
     }
@@ -75,15 +76,21 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
     let texts = texts.map(|(key, column)| (key, row.get(column).text()));
     let has_password = row.get("password").text().is_some();
     if row.get("published").flag() == Some(false) || has_password {
-        builder.skip(format!("the private status page '{title}' is not imported"));
+        builder.skip(Message::new(
+            "the private status page {} is not imported",
+            [Message::quoted(title)],
+        ));
         return None;
     }
     // Kuma stores the path of its own logo if the page has none.
     if icon.is_some_and(|it| it != "/icon.svg") {
-        builder.skip(format!(
-            "the logo of the status page '{title}' is not imported; {}",
-            crate::LOGO_REMEDY
-        ));
+        builder.skip(Warning::logo(|remedy| {
+            Message::new(
+                "the logo of the status page {} is not imported; {}",
+                [Message::quoted(&title), remedy],
+            )
+            .into()
+        }));
     }
     let mut keys = Keys::default();
     keys.put_text("title", Some(title.clone()).filter(|it| !it.is_empty()));
@@ -94,8 +101,9 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
         let escaped = Node::text(text.replace('$', "$$"));
         match check_section("status_page", &Node::single(key, escaped)) {
             Ok(()) => keys.put(key, Node::Text(text)),
-            Err(reason) => builder.skip(format!(
-                "the {key} of the status page '{title}' is not imported: {reason}"
+            Err(reason) => builder.skip(Message::new(
+                "the {} of the status page {} is not imported: {}",
+                [Message::words(key), Message::quoted(&title), reason],
             )),
         }
     }
@@ -157,9 +165,7 @@ fn default_page(page: Public, monitors: &mut Monitors<'_>, builder: &mut Builder
         }
     }
     if let Some(slug) = page.slug.filter(|slug| slug != DEFAULT_SLUG) {
-        builder.skip(format!(
-            "the status page at /status/{slug} moves to /status; update your links"
-        ));
+        builder.skip(moved(&slug, "/status"));
     }
     builder.page = Some(Page {
         keys: page.keys,
@@ -203,19 +209,29 @@ fn address(page: &Public, builder: &mut Builder) -> Keys {
     let mut name = slug.to_lowercase();
     if !is_valid(&[("name", &*name)]) {
         name = format!("page-{}", builder.named_pages.len() + 1);
-        builder.skip(format!(
-            "the status page at /status/{slug} moves to /status/{name}; update your links"
-        ));
+        builder.skip(moved(slug, &format!("/status/{name}")));
     }
     let mut domains = page.domains.iter();
     let host = domains.find(|it| is_valid(&[("name", &*name), ("host", it.as_str())]));
     for other in page.domains.iter().filter(|it| Some(*it) != host) {
-        builder.skip(format!(
-            "the domain '{other}' of the status page '{name}' is not imported; redirect it to the page"
+        builder.skip(Message::new(
+            "the domain {} of the status page {} is not imported; redirect it to the page",
+            [Message::quoted(other), Message::quoted(&name)],
         ));
     }
     let mut keys = Keys::default();
     keys.put("name", Node::Text(name));
     keys.put_text("host", host.cloned());
     keys
+}
+
+/// The warning about the page `slug`, which is at `path` after the import.
+fn moved(slug: &str, path: &str) -> Message {
+    Message::new(
+        "the status page at {} moves to {}; update your links",
+        [
+            Message::value(format!("/status/{slug}")),
+            Message::value(path),
+        ],
+    )
 }

@@ -7,7 +7,7 @@ use url::Url;
 
 use super::monitor::Monitor;
 use super::{address, ignore, seconds, skip};
-use crate::builder::{Keys, Node};
+use crate::builder::{Keys, Message, Node, Warning};
 
 fn host_and_port(monitor: &Monitor<'_>, default: u64) -> (Node, u64) {
     let host = monitor.get("hostname").text().unwrap_or_default();
@@ -133,12 +133,12 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
         monitor.entry.keys.put("interval", seconds(interval));
         monitor.entry.keys.put("timeout", seconds(1));
     }
-    let name = &monitor.entry.name;
-    monitor.entry.warn(format!(
-        "{name} is a push target: put a node's address in its push URL, or send its \
-         heartbeats with its token to /v1/push/{}",
-        encode_segment(name)
-    ));
+    let path = format!("/v1/push/{}", encode_segment(&monitor.entry.name));
+    monitor.entry.warn(Warning::predicate(Message::new(
+        "is a push target: put a node's address in its push URL, or send its heartbeats with its \
+         token to {}",
+        [Message::value(path)],
+    )));
     None
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use probes::http::config::is_reserved_header;
 
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 /// The settings of an HTTP client.
@@ -114,11 +114,15 @@ impl Client {
 
     pub(super) fn add_header(&mut self, name: &str, value: Node, report: &mut Entry) {
         if is_reserved_header(name) {
-            report.warn(format!(
-                "header '{name}' is set by the probe and is not imported"
+            report.warn(Message::new(
+                "header {} is set by the probe and is not imported",
+                [Message::quoted(name)],
             ));
         } else if self.header(name).is_some() {
-            report.warn(format!("only the first value of header '{name}' is sent"));
+            report.warn(Message::new(
+                "only the first value of header {} is sent",
+                [Message::quoted(name)],
+            ));
         } else {
             self.headers.push((name.to_owned(), value));
         }

@@ -13,7 +13,7 @@ use super::client::{self, Client};
 use super::job::{Job, Scraped, label};
 use super::module::{DEFAULT_MODULE, Probe};
 use super::{Importer, SCRAPE_NOTE, Schedule, duration, matching, millis};
-use crate::builder::{self, Entry, Keys, Node};
+use crate::builder::{self, Entry, Keys, Message, Node, Warning};
 use crate::input::Input;
 
 /// The keys of a source, and those of its entries that can be read now.
@@ -39,7 +39,7 @@ impl Importer<'_> {
                     "http_sd" => Ok((http_sd(config, job.folder, report), Vec::new())),
                     "dns_sd" => Ok((dns_sd(config), Vec::new())),
                     "kubernetes_sd" => kubernetes_sd(config, job.folder).map(|it| (it, Vec::new())),
-                    _ => Err("this kind of service discovery is not supported".to_owned()),
+                    _ => Err("this kind of service discovery is not supported".into()),
                 };
                 let converted = source.and_then(|(mut keys, listed)| {
                     if let Some(ms) = millis(config.get("refresh_interval")) {
@@ -51,8 +51,10 @@ impl Importer<'_> {
                     Ok(keys) => entry.keys = keys,
                     Err(reason) => {
                         config.skip_all();
-                        let name = &entry.name;
-                        entry.warn(format!("{name} has '{key}', which are skipped: {reason}"));
+                        entry.warn(Warning::predicate(Message::new(
+                            "has {}, which are skipped: {}",
+                            [Message::quoted(key), reason],
+                        )));
                     }
                 }
                 entries.push(entry);
@@ -67,7 +69,7 @@ impl Importer<'_> {
         kind: &str,
         (settings, listed): Source,
         report: &mut Entry,
-    ) -> Result<Keys, String> {
+    ) -> Result<Keys, Message> {
         let mut keys = Keys::default();
         keys.put(kind, settings.map());
         let samples = samples(job, &listed);
@@ -138,7 +140,7 @@ impl Importer<'_> {
         job: &Job<'_>,
         samples: &[Labels],
         report: &mut Entry,
-    ) -> Result<BTreeMap<String, Probe>, String> {
+    ) -> Result<BTreeMap<String, Probe>, Message> {
         let module = |labels: &Labels| {
             let module = labels.get("__param_module");
             module.map_or(DEFAULT_MODULE, String::as_str).to_owned()
@@ -166,26 +168,35 @@ impl Importer<'_> {
         for name in names {
             match self.probe(&name, None, None, report) {
                 Ok(probe) => drop(probes.insert(name, probe)),
-                Err(reason) => report.warn(format!("some targets are not checked: {reason}")),
+                Err(reason) => {
+                    report.warn(Message::new("some targets are not checked: {}", [reason]))
+                }
             }
         }
         for labels in samples {
             let (module, target) = (module(labels), label(labels, "__param_target"));
             let error = probes.get(&module).and_then(|it| it.rejects(target));
             if let Some(error) = error.filter(|_| labels.contains_key(LISTED)) {
-                report.warn_weaker(format!("module '{module}': {error}"));
+                report.warn_weaker(Message::new(
+                    "module {}: {}",
+                    [Message::quoted(&module), error.into()],
+                ));
             }
         }
         // One invalid probe would invalidate the whole source.
         if probes.len() > 1 {
             probes.retain(|name, probe| {
-                let warn =
-                    |error: &String| report.warn(format!("module '{name}' is skipped: {error}"));
+                let warn = |error: &Message| {
+                    report.warn(Message::new(
+                        "module {} is skipped: {}",
+                        [Message::quoted(name), error.clone()],
+                    ))
+                };
                 validate(probe).inspect_err(warn).is_ok()
             });
         }
         match probes.is_empty() {
-            true => Err("none of their modules can be imported".to_owned()),
+            true => Err("none of their modules can be imported".into()),
             false => Ok(probes),
         }
     }
@@ -266,7 +277,7 @@ fn put_probes(keys: &mut Keys, all: BTreeMap<String, Probe>, labels: &Labels) {
 }
 
 /// Parses a source with only this probe.
-fn validate(probe: &Probe) -> Result<(), String> {
+fn validate(probe: &Probe) -> Result<(), Message> {
     fn to_json(node: &Node) -> Value {
         match node {
             Node::Text(text) => Value::from(escape(text)),
@@ -278,10 +289,7 @@ fn validate(probe: &Probe) -> Result<(), String> {
     let probe = to_json(&probe.without_address());
     let source = json!({ "name": "a", "file_sd": { "files": "a.json" }, "probe": probe });
     let parsed = builder::validate("", &json!({ "discover": [source] }).to_string());
-    parsed.map_err(|errors| {
-        let messages: Vec<String> = errors.into_iter().map(|it| it.message).collect();
-        messages.join("; ")
-    })
+    parsed.map_err(|errors| builder::reasons(&errors))
 }
 
 /// A relabeling rule with its keys in the usual order, unless it has none.
@@ -311,8 +319,10 @@ fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
         let pattern = locate(folder, &written);
         let files = matching(&pattern);
         if files.is_empty() {
-            report.warn(format!(
-                "no file matches '{written}' here, so its targets and their modules were not examined; run the import where the files are"
+            report.warn(Message::new(
+                "no file matches {} here, so its targets and their modules were not examined; \
+                 run the import where the files are",
+                [Message::quoted(written)],
             ));
         }
         for file in files {
@@ -322,7 +332,10 @@ fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
                     target.labels.insert("__meta_filepath".to_owned(), path);
                     target
                 })),
-                Err(error) => report.warn(format!("cannot read {}: {error}", file.display())),
+                Err(error) => report.warn(Message::new(
+                    "cannot read {}: {}",
+                    [Message::value(file.display()), Message::foreign(&error)],
+                )),
             }
         }
         patterns.push(Node::text(pattern.display().to_string()));
@@ -371,13 +384,16 @@ fn dns_sd(config: Input<'_>) -> Keys {
     keys
 }
 
-fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, String> {
+fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
     let role = config.get("role").text().unwrap_or_default();
     if !["service", "endpointslice", "pod", "ingress"].contains(&&*role) {
-        return Err(format!("the role '{role}' is not supported"));
+        return Err(Message::new(
+            "the role {} is not supported",
+            [Message::quoted(role)],
+        ));
     }
     if config.get("kubeconfig_file").text().is_some() {
-        return Err("'kubeconfig_file' is not supported; use 'api_server'".to_owned());
+        return Err("'kubeconfig_file' is not supported; use 'api_server'".into());
     }
     // `kubernetes_sd` has the keys of Prometheus.
     let copy = |input: Input<'_>, names: &[&str]| {

@@ -11,8 +11,8 @@ use serde_json::{Map, Value};
 
 use super::client::Client;
 use super::module::{DEFAULT_MODULE, Modules};
-use super::{Importer, SCRAPE_NOTE, Schedule, ignore_metrics};
-use crate::builder::{Entry, Keys, Node};
+use super::{Importer, SCRAPE_NOTE, Schedule, ignore_metrics, skipped};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 /// The names and default ports of other exporters that serve `/probe?target=`.
@@ -60,7 +60,7 @@ impl<'a> Job<'a> {
         folder: &'a Path,
         global: Schedule,
         report: &mut Entry,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Message> {
         ignore_metrics(input);
         input.irrelevant(&[
             "enable_compression",
@@ -92,7 +92,9 @@ impl<'a> Job<'a> {
                 .map(|(k, v)| (k.to_owned(), v.strings()))
                 .collect(),
             client,
-            rules: rules.collect::<Result<_, _>>()?,
+            rules: rules
+                .collect::<Result<_, _>>()
+                .map_err(|error| Message::foreign(&error))?,
             written_rules,
         })
     }
@@ -152,7 +154,10 @@ impl<'a> Job<'a> {
             Some(module) => ["http_2xx", "tcp_connect", "icmp"].contains(&&**module),
             None if modules.is_empty() => false,
             None => {
-                report.warn(format!("'{address}' is assumed to be blackbox_exporter"));
+                report.warn(Message::new(
+                    "{} is assumed to be blackbox_exporter",
+                    [Message::quoted(&address)],
+                ));
                 true
             }
         };
@@ -167,10 +172,10 @@ impl<'a> Job<'a> {
     }
 
     /// The URL that Prometheus scrapes.
-    fn url(&self, labels: &Labels) -> Result<String, String> {
+    fn url(&self, labels: &Labels) -> Result<String, Message> {
         let address = label(labels, "__address__");
         if address.is_empty() || address.contains('/') {
-            return Err("Prometheus rejects an address that is empty or contains '/'".to_owned());
+            return Err("Prometheus rejects an address that is empty or contains '/'".into());
         }
         let mut parameters = self.parameters.clone();
         for (name, value) in labels {
@@ -210,7 +215,7 @@ impl Importer<'_> {
                 target.group = Some(job.name.clone());
                 match self.target(job, &labels, &mut target) {
                     Ok(keys) => target.keys = keys,
-                    Err(reason) => target.warn(format!("{} is skipped: {reason}", target.name)),
+                    Err(reason) => target.warn(skipped(reason)),
                 }
                 targets.push(target);
             }
@@ -223,7 +228,7 @@ impl Importer<'_> {
         job: &Job<'_>,
         labels: &Labels,
         report: &mut Entry,
-    ) -> Result<Keys, String> {
+    ) -> Result<Keys, Message> {
         let millis = |name| quantity::millis(label(labels, name)).filter(|ms| *ms > 0);
         let (interval, timeout) = (millis("__scrape_interval__"), millis("__scrape_timeout__"));
         let mut schedule = job.schedule.with(interval, timeout);

@@ -13,7 +13,7 @@ use regex::Regex;
 use serde_json::json;
 
 use super::{DIALOGUE_NOTE, EXPORTER_NOTE, HTTP_NOTE, Importer, client, millis};
-use crate::builder::{Builder, Entry, Keys, Node};
+use crate::builder::{Builder, Entry, Keys, Message, Node};
 use crate::input::{Document, Input};
 
 /// The module of a request that names none.
@@ -43,8 +43,9 @@ impl<'a> Modules<'a> {
             let is_foreign = |it: &&str| ["https", "file", "http_file", "kubernetes"].contains(it);
             if probers.is_empty() || probers.iter().any(is_foreign) {
                 document.root().skip_all();
-                builder.skip(format!(
-                    "{file} (it has no jobs or blackbox_exporter modules)"
+                builder.skip(Message::new(
+                    "{} (it has no jobs or blackbox_exporter modules)",
+                    [Message::value(file)],
                 ));
                 continue;
             }
@@ -54,8 +55,9 @@ impl<'a> Modules<'a> {
                     module.skip_all();
                 }
                 if first.peek() != module.peek() {
-                    builder.skip(format!(
-                        "module '{name}' of {file} (an earlier file defines it)"
+                    builder.skip(Message::new(
+                        "module {} of {} (an earlier file defines it)",
+                        [Message::quoted(name), Message::value(&file)],
                     ));
                 }
             }
@@ -90,9 +92,9 @@ impl<'a> Modules<'a> {
             }
         }
         if !names.is_empty() {
-            builder.skip(format!(
-                "modules that no imported job uses ({})",
-                names.join(", ")
+            builder.skip(Message::new(
+                "modules that no imported job uses {}",
+                [Message::parenthesized(names.join(", "))],
             ));
         }
     }
@@ -153,7 +155,7 @@ impl Importer<'_> {
         target: Option<&str>,
         hostname: Option<&str>,
         report: &mut Entry,
-    ) -> Result<Probe, String> {
+    ) -> Result<Probe, Message> {
         let guessed;
         let mut own = Entry::default();
         let module = match self.modules.defined.get(name) {
@@ -161,8 +163,9 @@ impl Importer<'_> {
             None => {
                 let prober = guess(name).filter(|_| self.modules.is_empty());
                 let prober = prober.ok_or_else(|| {
-                    format!(
-                        "module '{name}' is not in the input files; add its file to the command"
+                    Message::new(
+                        "module {} is not in the input files; add its file to the command",
+                        [Message::quoted(name)],
                     )
                 })?;
                 own.warn("it is not in the input files, so it is inferred from its name; add its file to the command");
@@ -189,15 +192,19 @@ impl Importer<'_> {
             "icmp" => Ok(("icmp", "address", icmp(request))),
             "grpc" => Ok(("grpc", "address", grpc(request, &mut own))),
             "dns" => Ok(("dns", "name", dns(request, &mut own))),
-            other => Err(format!("the prober '{other}' has no equivalent")),
+            other => Err(Message::new(
+                "the prober {} has no equivalent",
+                [Message::quoted(other)],
+            )),
         };
         let timeout_ms = millis(module.get("timeout"));
         for path in module.unread() {
             // Besides the rules, the size or fragmentation of a packet can be why a probe fails.
-            own.warn_weaker(format!("'{path}' is not imported"));
+            own.warn_weaker(Message::new("{} is not imported", [Message::quoted(path)]));
         }
-        let in_module = |message: &str| format!("module '{name}': {message}");
-        let (kind, address_key, keys) = converted.map_err(|reason| in_module(&reason))?;
+        let part = || Message::new("module {}", [Message::quoted(name)]);
+        let (kind, address_key, keys) =
+            converted.map_err(|reason| Message::new("{}: {}", [part(), reason]))?;
         let (is_ipv6, has_fallback) = request.family();
         let probe = Probe {
             kind,
@@ -209,9 +216,9 @@ impl Importer<'_> {
         if let Some(reason) = target.and_then(|target| probe.rejects(target)) {
             own.warn_weaker(reason);
         }
-        own.warnings
-            .iter()
-            .for_each(|it| report.warn(in_module(it)));
+        for warning in own.warnings {
+            report.warn(warning.within(part()));
+        }
         self.notes.insert(EXPORTER_NOTE);
         self.notes.extend((kind == "http").then_some(HTTP_NOTE));
         self.notes
@@ -347,7 +354,10 @@ fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
         .filter(|_| !codes.iter().any(|it| it == "NOERROR"));
     if codes.len() > 1 {
         let code = code.map_or("NOERROR", String::as_str);
-        report.warn(format!("of 'valid_rcodes', only {code} passes"));
+        report.warn(Message::new(
+            "of 'valid_rcodes', only {} passes",
+            [Message::words(code)],
+        ));
     }
     match code {
         Some(code) => keys.put("expect", Node::single("code", Node::text(code))),

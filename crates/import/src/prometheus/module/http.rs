@@ -6,13 +6,13 @@ use std::path::Path;
 use config_reader::quantity;
 
 use super::{Request, regex};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 use crate::prometheus::client::{Client, is_https};
 
 const REDIRECTS: [u64; 5] = [301, 302, 303, 307, 308];
 
-pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, String> {
+pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Message> {
     let (settings, mut keys) = (request.settings, Keys::default());
     let url = request.target.map(|target| {
         let lower = target.to_lowercase();
@@ -50,7 +50,7 @@ pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Str
 }
 
 /// The client settings, with the module's own headers.
-fn client(request: Request<'_>, report: &mut Entry) -> Result<Client, String> {
+fn client(request: Request<'_>, report: &mut Entry) -> Result<Client, Message> {
     let settings = request.settings;
     let mut client = Client::read(settings, Path::new(""), report);
     client.read_oauth2(settings.get("oauth2"), Path::new(""));
@@ -66,7 +66,7 @@ fn client(request: Request<'_>, report: &mut Entry) -> Result<Client, String> {
     ) {
         (Some(hostname), None) => client.add_header("Host", hostname, report),
         (Some(hostname), Some(own)) if hostname != own => {
-            return Err("the parameter 'hostname' differs from the 'Host' header".to_owned());
+            return Err("the parameter 'hostname' differs from the 'Host' header".into());
         }
         _ => {}
     }
@@ -117,7 +117,10 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
             let (name, pattern) = (rule.get("header").text(), regex(rule.get("regexp")));
             let is_optional = rule.get("allow_missing").is_true();
             let (Some(name), Some(pattern)) = (name, pattern) else {
-                report.warn_weaker(format!("a rule of '{key}' has no 'header' or no 'regexp'"));
+                report.warn_weaker(Message::new(
+                    "a rule of {} has no 'header' or no 'regexp'",
+                    [Message::quoted(key)],
+                ));
                 continue;
             };
             if key == "fail_if_header_matches" {
@@ -125,8 +128,9 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
                 rules.is_required |= !is_optional;
                 rules.not_matches.push(pattern);
             } else if is_optional {
-                report.warn_weaker(format!(
-                    "'{key}' with 'allow_missing' is not imported (header '{name}')"
+                report.warn_weaker(Message::new(
+                    "{} with 'allow_missing' is not imported (header {})",
+                    [Message::quoted(key), Message::quoted(name)],
                 ));
             } else {
                 headers
@@ -215,15 +219,16 @@ fn requires_tls(
 /// Reports `valid_http_versions`, unless it lists every version that a response can have.
 fn versions(settings: Input<'_>, client: &Client, report: &mut Entry) {
     let valid = settings.get("valid_http_versions").strings();
-    let possible = ["HTTP/1.0", "HTTP/1.1", "HTTP/2.0"].into_iter();
+    let possible = ["1.0", "1.1", "2.0"].into_iter();
     let possible = possible.take(2 + usize::from(client.offers_http2));
-    let others: Vec<&str> = possible
-        .filter(|it| !valid.iter().any(|v| v == it))
-        .collect();
-    if !valid.is_empty() && !others.is_empty() {
-        let others = others.join(" or ");
-        report.warn_weaker(format!(
-            "'valid_http_versions' is not imported, so a response in {others} passes"
+    let others = possible
+        .filter(|it| !valid.contains(&format!("HTTP/{it}")))
+        .map(|it| Message::new("HTTP/{}", [Message::value(it)]))
+        .reduce(|all, next| Message::new("{} or {}", [all, next]));
+    if let Some(others) = others.filter(|_| !valid.is_empty()) {
+        report.warn_weaker(Message::new(
+            "'valid_http_versions' is not imported, so a response in {} passes",
+            [others],
         ));
     }
 }

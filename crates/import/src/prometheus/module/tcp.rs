@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Request, regex};
-use crate::builder::{Entry, Keys, Node};
+use crate::builder::{Entry, Keys, Message, Node};
 use crate::input::Input;
 
 /// PostgreSQL's SSLRequest message in Base64.
@@ -14,7 +14,7 @@ pub(super) fn tcp(
     request: Request<'_>,
     binary: &BTreeSet<String>,
     report: &mut Entry,
-) -> Result<Keys, String> {
+) -> Result<Keys, Message> {
     let (settings, mut keys) = (request.settings, Keys::default());
     keys.put_text("address", request.target.map(str::to_owned));
     let steps = settings.get("query_response").items();
@@ -23,8 +23,9 @@ pub(super) fn tcp(
     if upgrade.is_some() {
         let protocol = starttls(before).ok_or("the protocol before 'starttls' is not supported")?;
         keys.put("starttls", Node::text(protocol));
-        report.warn(format!(
-            "the steps before 'starttls' are replaced by the standard exchange for {protocol}"
+        report.warn(Message::new(
+            "the steps before 'starttls' are replaced by the standard exchange for {}",
+            [Message::words(protocol)],
         ));
     }
     let has_tls = settings.get("tls").is_true() || upgrade.is_some();
@@ -79,8 +80,9 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
             } else {
                 "captured groups"
             };
-            report.warn_weaker(format!(
-                "'query_response' is imported only up to its first use of {feature}"
+            report.warn_weaker(Message::new(
+                "'query_response' is imported only up to its first use of {}",
+                [Message::words(feature)],
             ));
             steps[index + 1..].iter().for_each(|step| step.skip_all());
             break;

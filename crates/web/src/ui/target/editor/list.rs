@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use ::import::Cause;
 use axum::response::Response;
-use config::list::{HEARTBEAT_NOTE, LineErrors, List};
+use config::list::{Effect, HEARTBEAT_NOTE, LineErrors, List};
 use health::{Definition, Row, redact};
 use maud::{Markup, html};
 use net::Guard;
@@ -124,12 +124,12 @@ fn causes(list: &List) -> Vec<Cause> {
     for target in &list.targets {
         for it in &target.warnings {
             affected
-                .entry((!it.is_weaker, &it.text))
+                .entry((it.effect != Effect::WeakerCheck, &it.text))
                 .or_default()
                 .push(target.name.clone());
         }
     }
-    let notes = list.notes.iter().map(|it| format::sentence(it));
+    let notes = list.notes.iter().map(|it| format::sentence(&it.text));
     let skipped = list
         .heartbeats
         .iter()
