@@ -1,7 +1,5 @@
 //! Lists the keys in which two versions of a target, item or section differ, with secrets hidden.
 
-mod secrets;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -9,11 +7,12 @@ pub use api::KeyChange;
 use model::Definition;
 use model::redact::{self, HIDDEN};
 use model::section::Item;
-use probes::target::target_to_json;
+use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Value, json};
 
 use crate::items::{node_of, settings_of};
-use crate::shared::{STATUS_PAGE, Tree};
+use crate::secrets::{Mark, Place, walk};
+use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::{StatusPage, replication};
 use crate::{Config, Outline};
 
@@ -63,7 +62,7 @@ pub fn target(old: &Definition, new: &Definition) -> Vec<KeyChange> {
     let [before, after] = [old, new].map(|it| leaves(&target_to_json(it)));
     let changes = differing(&before, &after).map(|key| change(key, &before, &after));
     let mut changes: Vec<KeyChange> = changes.collect();
-    for key in secrets::changed(old, new, &before) {
+    for key in changed_probe_keys(old, new) {
         if !changes.iter().any(|it| it.key == key) {
             let old = before.get(&key).cloned().unwrap_or(HIDDEN.into());
             let new = old.clone();
@@ -71,6 +70,22 @@ pub fn target(old: &Definition, new: &Definition) -> Vec<KeyChange> {
         }
     }
     changes
+}
+
+/// The keys in which two probes of one kind differ, including those whose values are hidden.
+fn changed_probe_keys(old: &Definition, new: &Definition) -> Vec<String> {
+    let kind = probes::kind_of(old.probe.tag());
+    if old.probe == new.probe || kind != probes::kind_of(new.probe.tag()) {
+        return Vec::new();
+    }
+    let [before, after] =
+        [old, new].map(|it| leaves(&json!({ kind: target_with_secrets(it)[kind] })));
+    let keys: Vec<String> = differing(&before, &after).cloned().collect();
+    // A change must be reported even if the kind does not reveal the key.
+    if keys.is_empty() {
+        return vec![kind.to_owned()];
+    }
+    keys
 }
 
 /// The changes between two versions of an item from the API. It compares the `actual` values, and reports them
@@ -98,14 +113,10 @@ pub fn settings(actual: [&Value; 2], shown: [&Value; 2]) -> Vec<KeyChange> {
 pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
     let tree = |item: &Item| Tree::Map(serde_json::from_slice(&item.content).unwrap_or_default());
     // Replication has withheld the literal secrets of everything except a source's targets.
-    let is_visible = |path: &[&str]| match path {
-        ["probe" | "probes" | "relabel_configs", .., key] => {
-            let is_sent = |key: &&str| matches!(*key, "headers" | "auth" | "metadata");
-            !path.iter().any(is_sent) && PROBE_KEYS.split(' ').any(|known| known == *key)
-        }
-        _ => true,
+    let is_visible = |place: Place<'_>| {
+        !place.is_in_target || matches!(place.mark, Mark::Public | Mark::File | Mark::Path)
     };
-    trees(&tree(old), &tree(new), &is_visible)
+    trees(Place::section(DISCOVER), &tree(old), &tree(new), is_visible)
 }
 
 /// An item without the content of its files, such as `logo_file`, which a comparison does not read.
@@ -122,12 +133,6 @@ pub fn without_image(item: &Item) -> Item {
     }
 }
 
-/// The keys of a discovery source's probes and relabeling rules whose values are shown.
-const PROBE_KEYS: &str = "port scheme path method status latency cert_valid_for follow_redirects \
-    max_redirects max_body stream keep_alive http2 ip close verify server_name min_version starttls tls \
-    service type transport packets max_loss matches not_matches action source_labels target_label \
-    regex separator modulus";
-
 /// The changes of the cluster's `status_page`. The cluster does not know the path of its logo, so
 /// that is compared with the node's `own` file.
 #[must_use]
@@ -135,7 +140,8 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
     let items = [current, new.shared.items(STATUS_PAGE).first()];
     if (items.iter().flatten()).any(|it| !replication::is_binary(STATUS_PAGE, it)) {
         let [old, new] = items.map(page_tree);
-        return trees(&old, &new, &|_: &[&str]| true);
+        // Replication has withheld a literal password.
+        return trees(Place::section(STATUS_PAGE), &old, &new, |_| true);
     }
     let old = current.and_then(|item| StatusPage::decode(&item.content).ok());
     let old = old.unwrap_or_default();
@@ -193,68 +199,68 @@ impl Outline {
     pub fn changes(&self, new: &Self) -> Vec<(&'static str, Vec<KeyChange>)> {
         let names = self.sections.keys().chain(new.sections.keys());
         let names: BTreeSet<&'static str> = names.copied().collect();
-        let is_visible = |path: &[&str]| !path.last().is_some_and(|key| redact::is_sensitive(key));
+        // The credentials in a proxy's URL are hidden like those in any other.
+        let is_visible = |place: Place<'_>| place.is_public() || place.mark == Mark::Proxy;
         let changes = names.into_iter().map(|name| {
-            let [old, new] = [self, new].map(|it| match it.sections.get(name) {
-                Some(tree @ Tree::Map(_)) => tree.clone(),
-                other => Tree::Map(
-                    other
-                        .map(|it| (name.into(), it.clone()))
-                        .into_iter()
-                        .collect(),
-                ),
+            let [old, new] = [self, new].map(|it| it.sections.get(name));
+            let is_mapping = |tree: &Tree| matches!(tree, Tree::Map(_));
+            // A section with a single value is reported as a key of the file.
+            let is_single = !old.into_iter().chain(new).any(is_mapping);
+            let place = if is_single {
+                Place::FILE
+            } else {
+                Place::section(name)
+            };
+            let [old, new] = [old, new].map(|tree| match tree {
+                Some(tree) if is_mapping(tree) => tree.clone(),
+                Some(tree) => Tree::Map([(name.to_owned(), tree.clone())].into()),
+                None => Tree::Map(BTreeMap::new()),
             });
-            (name, trees(&old, &new, &is_visible))
+            (name, trees(place, &old, &new, is_visible))
         });
         changes.filter(|(_, keys)| !keys.is_empty()).collect()
     }
 }
 
-/// Compares the actual values, but reports them as `is_visible` allows for their paths.
-fn trees(old: &Tree, new: &Tree, is_visible: &dyn Fn(&[&str]) -> bool) -> Vec<KeyChange> {
-    let actual = |_: &[&str], tree: &Tree| match tree {
-        Tree::Text(text) | Tree::Plain(text) => Value::from(&**text),
-        Tree::Withheld(fingerprint) => Value::from(*fingerprint),
-        Tree::List(_) | Tree::Map(_) => Value::Null,
-    };
-    let shown = |path: &[&str], tree: &Tree| {
-        let (Tree::Text(text) | Tree::Plain(text)) = tree else {
-            return HIDDEN.into();
-        };
-        let key = path.last().copied().unwrap_or_default();
-        match () {
-            () if key == "file" || key.ends_with("_file") => Value::from(&**text),
-            () if !is_visible(path) => redact::hide(text).into(),
-            () if key == "logo" || key == "icon" => "(an image)".into(),
-            () if key == "stylesheet" => "(CSS)".into(),
-            () if key == "path" || text.contains("://") => redact::url(text).as_ref().into(),
-            () => Value::from(&**text),
-        }
-    };
-    let flatten = |scalar: &dyn Fn(&[&str], &Tree) -> Value| {
-        [old, new].map(|tree| leaves(&value(tree, &mut Vec::new(), scalar)))
-    };
-    let ([before, after], [old, new]) = (flatten(&actual), flatten(&shown));
+/// Compares the actual values of two trees at `root`, but reports them as `is_visible` allows.
+fn trees(
+    root: Place<'_>,
+    old: &Tree,
+    new: &Tree,
+    is_visible: fn(Place<'_>) -> bool,
+) -> Vec<KeyChange> {
+    let [before, after] = [old, new].map(|tree| leaves(&value(tree)));
+    let [old, new] = [old, new].map(|tree| {
+        let mut tree = tree.clone();
+        walk(root, &mut tree, &mut |place, scalar| {
+            *scalar = Tree::Text(shown(place.key, scalar, is_visible(place)));
+        });
+        leaves(&value(&tree))
+    });
     let keys = differing(&before, &after).filter(|key| !key.is_empty());
     keys.map(|key| change(key, &old, &new)).collect()
 }
 
-fn value<'t>(
-    tree: &'t Tree,
-    path: &mut Vec<&'t str>,
-    scalar: &dyn Fn(&[&str], &Tree) -> Value,
-) -> Value {
+/// The text that stands for the value of `key`.
+fn shown(key: &str, scalar: &Tree, is_visible: bool) -> String {
+    let (Tree::Text(text) | Tree::Plain(text)) = scalar else {
+        return HIDDEN.to_owned();
+    };
+    match key {
+        _ if !is_visible => redact::hide(text).to_owned(),
+        "logo" | "icon" => "(an image)".to_owned(),
+        "stylesheet" => "(CSS)".to_owned(),
+        _ if key == "path" || text.contains("://") => redact::url(text).into_owned(),
+        _ => text.clone(),
+    }
+}
+
+/// A tree with its scalars as they are written, and the fingerprints of withheld values.
+fn value(tree: &Tree) -> Value {
     match tree {
-        Tree::List(items) => items.iter().map(|it| value(it, path, scalar)).collect(),
-        Tree::Map(fields) => {
-            let field = |(key, tree): (&'t String, &'t Tree)| {
-                path.push(key);
-                let value = value(tree, path, scalar);
-                path.pop();
-                (key.clone(), value)
-            };
-            Value::Object(fields.iter().map(field).collect())
-        }
-        Tree::Text(_) | Tree::Plain(_) | Tree::Withheld(_) => scalar(path, tree),
+        Tree::List(items) => items.iter().map(value).collect(),
+        Tree::Map(fields) => fields.iter().map(|(key, it)| (key, value(it))).collect(),
+        Tree::Text(text) | Tree::Plain(text) => text.as_str().into(),
+        Tree::Withheld(fingerprint) => (*fingerprint).into(),
     }
 }

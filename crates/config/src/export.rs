@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use config_reader::Decoder;
-use model::redact::HIDDEN;
+use config_reader::secret::is_public_header;
+use model::redact::{self, HIDDEN};
 use model::section::Item;
 use serde_json::Value;
 
 use crate::items::settings_of;
-use crate::shared::{STATUS_PAGE, Tree};
+use crate::secrets::{Mark, Place, walk};
+use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::replication;
 use crate::{Outline, SharedSections};
 
@@ -32,6 +34,45 @@ pub(crate) fn warn_about_placeholders(decoder: &mut Decoder<'_>, text: &str) {
             decoder.warnings.add(message, name);
         }
     }
+}
+
+/// Hides the secrets in the probes of a discovery source. Unlike its other secrets, they are replicated.
+pub fn hide_in_probes(source: &mut Value) {
+    walk(Place::section(DISCOVER), source, &mut |place, value| {
+        if place.is_in_target {
+            hide_in_probe(place, value);
+        }
+    });
+}
+
+fn hide_in_probe(place: Place<'_>, value: &mut Value) {
+    let text = match value {
+        Value::String(text) => text.clone(),
+        Value::Number(number) => number.to_string(),
+        _ => return,
+    };
+    match place.mark {
+        Mark::Public | Mark::File | Mark::Private | Mark::Replicated => {}
+        Mark::Headers if is_public_header(place.key) => {}
+        Mark::Url | Mark::Proxy | Mark::Path => *value = redact::url(&text).into(),
+        _ => {
+            let credential = text.strip_prefix("Bearer ").unwrap_or(&text);
+            if redact::hide(credential) != credential {
+                *value = HIDDEN.into();
+            }
+        }
+    }
+}
+
+/// Whether `***` is a user's own text at this place of an item, because no secret is hidden there.
+/// `path` has the keys and list indexes that lead to it.
+#[must_use]
+pub fn is_free_text(section: &str, path: &[String]) -> bool {
+    let place = path
+        .iter()
+        .filter(|key| key.parse::<usize>().is_err())
+        .fold(Place::section(section), |place, key| place.child(key));
+    matches!(place.mark, Mark::Public | Mark::Private)
 }
 
 impl Outline {

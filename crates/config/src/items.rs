@@ -11,6 +11,7 @@ use model::section::{Item, MAINTENANCE};
 use notify::config::Source;
 use serde_json::Value;
 
+use crate::secrets::Place;
 use crate::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES, Tree};
 use crate::status_page::{self, StatusPage, replication};
 
@@ -105,9 +106,15 @@ pub fn settings_of(section: &str, item: &Item) -> Value {
 pub fn without_secrets(section: &str, settings: &Value) -> Value {
     match section {
         ALERTS => sink::secrets::hidden(settings),
-        STATUS_PAGE | STATUS_PAGES if settings.get("password").is_some() => {
+        STATUS_PAGE | STATUS_PAGES => {
+            // Only the outer keys are looked up, because the change log reshapes `targets`.
+            let page = Place::section(section);
             let mut shown = settings.clone();
-            shown["password"] = model::redact::HIDDEN.into();
+            for (key, value) in shown.as_object_mut().into_iter().flatten() {
+                if !page.child(key).is_public() {
+                    *value = model::redact::HIDDEN.into();
+                }
+            }
             shown
         }
         _ => settings.clone(),

@@ -22,6 +22,7 @@ mod oidc;
 mod outline;
 pub mod public_paths;
 mod schema;
+mod secrets;
 mod sections;
 pub mod shared;
 mod startup;

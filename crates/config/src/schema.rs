@@ -1,8 +1,9 @@
 //! Builds the JSON Schema of the config file from the `schema.yaml` files of the feature crates.
 //!
 //! Each file maps names to definitions. A definition is a type, or a mapping whose keys have the
-//! value `TYPE | DESCRIPTION`. Mappings with the same name are merged, so a probe kind can add its
-//! key to `probes`. The test `docs/schema.rs` of the CLI compares the result with the parser.
+//! value `TYPE | MARK | DESCRIPTION`. The [`Mark`] says what may be shown of the key's value; a key
+//! with only `TYPE | DESCRIPTION` is secret. Mappings with the same name are merged, so a probe kind can
+//! add its key to `probes`. The test `docs/schema.rs` of the CLI compares the result with the parser.
 //!
 //! | Type | Meaning |
 //! |---|---|
@@ -19,19 +20,21 @@
 //! requires exactly one of them, and `-: a b` omits included keys.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use config_reader::Object;
 use config_reader::error::Errors;
 use config_reader::yaml::Reader;
 use serde_json::{Value, json};
 
+use crate::secrets::Mark;
+
 const VARIABLE: &str = r"\$\{[A-Za-z_][A-Za-z0-9_]*(:-[^}]*)?\}";
 const DURATION: &str = r"^ *(([0-9]+(\.[0-9]*)?|\.[0-9]+) *[A-Za-zµμ]+ *)+$";
 const INTEGER: &str = r"^\+?([0-9]+|0x[0-9A-Fa-f]+|0o[0-7]+)$";
 
-/// The JSON Schema (draft 7, which editors support best) of a config file.
-#[must_use]
-pub fn schema() -> Value {
+/// The definitions of all files, as they are written.
+static WRITTEN: LazyLock<Object> = LazyLock::new(|| {
     let own = [
         include_str!("schema.yaml"),
         notify::SCHEMA,
@@ -47,10 +50,22 @@ pub fn schema() -> Value {
             }
         }
     }
-    let mut builder = Builder {
-        written: &written,
-        used: Object::new(),
-    };
+    written
+});
+
+/// The definitions that are mappings.
+static MAPPINGS: LazyLock<BTreeMap<&str, Keys>> = LazyLock::new(|| {
+    WRITTEN
+        .iter()
+        .filter(|(_, definition)| definition.is_object())
+        .map(|(name, _)| (name.as_str(), Keys::read(name)))
+        .collect()
+});
+
+/// The JSON Schema (draft 7, which editors support best) of a config file.
+#[must_use]
+pub fn schema() -> Value {
+    let mut builder = Builder::default();
     let mut root = builder.mapping("config");
     root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
     root["title"] = "roundsman config".into();
@@ -70,60 +85,111 @@ fn parse(text: &str) -> Object {
     }
 }
 
-struct Builder<'a> {
-    written: &'a Object,
-    /// The JSON Schemas of the definitions that were referred to.
-    used: Object,
+/// The type and mark of `key` in a value of the type `kind`, if it can have that key. The values of a
+/// `map of` and of `anything` have no mark of their own.
+pub(crate) fn child(kind: &'static str, key: &str) -> Option<(&'static str, Option<Mark>)> {
+    kind.split(" or ").find_map(|kind| {
+        if let Some(item) = kind.strip_prefix("list of ").or(kind.strip_prefix("some ")) {
+            return child(item, key);
+        }
+        if let Some(value) = kind.strip_prefix("map of ") {
+            return Some((value, None));
+        }
+        if kind == "anything" {
+            return Some((kind, None));
+        }
+        match MAPPINGS.get(kind) {
+            Some(keys) => keys.all.get(key).map(|it| (it.kind, Some(it.mark))),
+            None => child(WRITTEN.get(kind)?.as_str()?, key),
+        }
+    })
 }
 
 /// The keys of a mapping, including those that it includes.
 #[derive(Default)]
-struct Keys<'a> {
-    /// `TYPE | DESCRIPTION` by key, and whether the key is required.
-    all: BTreeMap<&'a str, (&'a str, bool)>,
-    one_of: Vec<&'a str>,
+struct Keys {
+    all: BTreeMap<&'static str, Key>,
+    one_of: Vec<&'static str>,
 }
 
-impl<'a> Builder<'a> {
-    fn keys(&self, name: &str) -> Keys<'a> {
-        let own = self.written.get(name).and_then(Value::as_object);
+/// What a mapping says about one of its keys.
+struct Key {
+    kind: &'static str,
+    mark: Mark,
+    description: &'static str,
+    is_required: bool,
+}
+
+impl Keys {
+    fn read(name: &str) -> Self {
+        let own = WRITTEN.get(name).and_then(Value::as_object);
         let own = own.unwrap_or_else(|| panic!("the schema has no mapping '{name}'"));
         let text = |key: &str| own.get(key).and_then(Value::as_str).unwrap_or_default();
-        let mut keys = Keys::default();
+        let mut keys = Self::default();
         for included in text("+one").split_whitespace() {
-            keys.all.extend(self.keys(included).all);
+            keys.all.extend(Self::read(included).all);
             keys.one_of = keys.all.keys().copied().collect();
         }
         for included in text("+").split_whitespace() {
-            keys.all.extend(self.keys(included).all);
+            keys.all.extend(Self::read(included).all);
         }
         for omitted in text("-").split_whitespace() {
             keys.all.remove(omitted);
         }
         for key in own.keys().filter(|key| !key.starts_with(['+', '-'])) {
-            let entry = (text(key), key.ends_with('!'));
+            let entry = Key::read(text(key), key.ends_with('!')).unwrap_or_else(|| {
+                panic!("'{name}.{key}' needs a description, and a known mark or none")
+            });
             keys.all.insert(key.trim_end_matches('!'), entry);
         }
         keys
     }
+}
 
+impl Key {
+    fn read(text: &'static str, is_required: bool) -> Option<Self> {
+        let (kind, rest) = text.split_once(" | ")?;
+        let (mark, description) = match rest.split_once(" | ") {
+            Some((mark, description)) => (Mark::named(mark)?, description),
+            None => (Mark::Secret, rest),
+        };
+        Some(Self {
+            kind,
+            mark,
+            description,
+            is_required,
+        })
+    }
+}
+
+fn keys_of(name: &str) -> &'static Keys {
+    MAPPINGS
+        .get(name)
+        .unwrap_or_else(|| panic!("the schema has no mapping '{name}'"))
+}
+
+#[derive(Default)]
+struct Builder {
+    /// The JSON Schemas of the definitions that were referred to.
+    used: Object,
+}
+
+impl Builder {
     fn mapping(&mut self, name: &str) -> Value {
-        let Keys { all, one_of } = self.keys(name);
+        let Keys { all, one_of } = keys_of(name);
         let mut properties = Object::new();
-        for (key, (text, _)) in &all {
-            let parts = text.split_once(" | ");
-            let (kind, description) = parts.unwrap_or_else(|| panic!("describe '{name}.{key}'"));
-            let mut schema = self.of(kind);
+        for (key, entry) in all {
+            let mut schema = self.of(entry.kind);
             // Draft 7 ignores the siblings of `$ref`.
             if schema.get("$ref").is_some() {
                 schema = json!({ "allOf": [schema] });
             }
-            schema["description"] = description.into();
+            schema["description"] = entry.description.into();
             properties.insert((*key).to_owned(), schema);
         }
         let mut schema =
             json!({ "type": "object", "properties": properties, "additionalProperties": false });
-        let required = all.iter().filter(|(_, (_, is_required))| *is_required);
+        let required = all.iter().filter(|(_, entry)| entry.is_required);
         let required: Vec<&str> = required.map(|(key, _)| *key).collect();
         if !required.is_empty() {
             schema["required"] = required.into();
@@ -154,7 +220,7 @@ impl<'a> Builder<'a> {
             return json!({ "enum": [word] });
         }
         if let Some(name) = kind.strip_prefix("key of ") {
-            return json!({ "enum": Vec::from_iter(self.keys(name).all.into_keys()) });
+            return json!({ "enum": Vec::from_iter(keys_of(name).all.keys()) });
         }
         if let Some((low, high)) = kind.split_once("..") {
             let [low, high] = [low, high].map(|it| it.parse::<u64>().expect("a valid range"));
@@ -190,7 +256,7 @@ impl<'a> Builder<'a> {
 
     fn reference(&mut self, name: &str) -> Value {
         if !self.used.contains_key(name) {
-            let schema = match self.written.get(name) {
+            let schema = match WRITTEN.get(name) {
                 Some(Value::String(kind)) => self.of(kind),
                 _ => self.mapping(name),
             };

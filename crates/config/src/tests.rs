@@ -10,6 +10,7 @@ mod hostile;
 mod lint;
 mod locations;
 mod round_trip;
+mod secrets;
 mod tokens;
 mod valid;
 mod without_secrets;

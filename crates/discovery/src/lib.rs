@@ -12,7 +12,7 @@ mod source;
 
 pub use credentials::without_credentials;
 pub use define::Defined;
-pub use source::{Fetcher, ListedTarget, Listing, Update, matching_files, may_contain_secrets};
+pub use source::{Fetcher, ListedTarget, Listing, Update, matching_files};
 
 /// The keys of `discover` for `roundsman schema`.
 pub const SCHEMA: &str = include_str!("schema.yaml");

@@ -23,8 +23,6 @@ pub(crate) trait SourceKind: Sized {
     const REFRESH: Duration;
     /// Whether [`Self::fetch`] detects changes cheaply and should run on every poll.
     const IS_WATCHED: bool = false;
-    /// Whether the settings may contain literal secrets, which must not be replicated.
-    const HAS_SECRETS: bool = true;
 
     /// The data kept between fetches.
     type State: Default;
@@ -59,7 +57,6 @@ macro_rules! sources {
         static KINDS: &[Entry] = &[$(Entry {
             key: <$kind>::KEY,
             refresh: <$kind>::REFRESH,
-            has_secrets: <$kind>::HAS_SECRETS,
             parse: |decoder, fields| Some(Source::$variant(<$kind>::parse(decoder, fields)?.into())),
         },)*];
 
@@ -101,7 +98,6 @@ sources! {
 struct Entry {
     key: &'static str,
     refresh: Duration,
-    has_secrets: bool,
     parse: fn(&mut Decoder<'_>, &mut Fields<'_>) -> Option<Source>,
 }
 
@@ -130,11 +126,6 @@ pub(crate) fn parse(
     let refresh = fields.read(decoder, "refresh", Decoder::duration);
     fields.finish(decoder, &[]);
     Some((source?, refresh.unwrap_or(kind.refresh)))
-}
-
-/// Whether `key` of a `discover` item is a source whose settings may contain literal secrets.
-pub fn may_contain_secrets(key: &str) -> bool {
-    KINDS.iter().any(|it| it.key == key && it.has_secrets)
 }
 
 /// How soon a first failure is retried, so that a single one does not last until the next refresh.

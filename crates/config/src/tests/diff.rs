@@ -33,7 +33,11 @@ fn a_changed_literal_secret_of_a_target_is_located_but_not_shown() {
         ),
         (
             "http: { url: 'http://a/', auth: { basic: { username: me, password: hunter# } } }",
-            "http.auth.basic: *** > ***",
+            "http.auth.basic.password: *** > ***",
+        ),
+        (
+            "http_steps: [{ name: a, url: 'http://a/', body: hunter# }]",
+            "http_steps.steps[0].body: *** > ***",
         ),
         (
             "tcp: { address: 'a:1', dialogue: [{ send: hunter# }] }",

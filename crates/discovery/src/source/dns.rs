@@ -26,7 +26,6 @@ pub(crate) struct DnsSd {
 impl SourceKind for DnsSd {
     const KEY: &str = "dns_sd";
     const REFRESH: Duration = Duration::from_secs(30);
-    const HAS_SECRETS: bool = false;
 
     type State = RecordResolver;
 

@@ -28,7 +28,6 @@ impl SourceKind for FileSd {
     const KEY: &str = "file_sd";
     const REFRESH: Duration = Duration::from_mins(5);
     const IS_WATCHED: bool = true;
-    const HAS_SECRETS: bool = false;
 
     type State = Files;
 

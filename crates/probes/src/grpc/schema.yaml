@@ -9,5 +9,5 @@ discovered_grpc:
 grpc:
   +: ip certificate
   address!: text | HOST:PORT. With TLS, the default port is 443.
-  service: text | The service to check. Defaults to the whole server.
-  tls: boolean or tls_options | Uses TLS
+  service: text | public | The service to check. Defaults to the whole server.
+  tls: boolean or tls_options | public | Uses TLS

@@ -9,24 +9,24 @@ discovered_http:
 http:
   +: ip close
   url!: text | An http:// or https:// URL
-  method: text | The request method. Defaults to GET.
-  headers: map of header_value | Request headers
+  method: text | public | The request method. Defaults to GET.
+  headers: map of header_value | headers | Request headers
   body: text | The request body
   auth: http_auth | Credentials
-  traceparent: boolean | Sends a W3C traceparent header with a new trace id. Defaults to false.
-  follow_redirects: boolean | Follows redirects. Defaults to true.
-  max_redirects: 1..50 | The maximum number of redirects. Defaults to 10.
-  max_body: text | The maximum size of a body that 'expect.body' inspects. Defaults to 10MiB.
-  stream: boolean | The body never ends, so the check does not wait for it. Defaults to false, except for the content types of streams.
-  http2: boolean | Offers HTTP/2 on TLS connections. Defaults to false.
-  keep_alive: boolean | Reuses the connection for the next check. Defaults to false.
-  proxy: text | http://HOST:PORT or socks5://HOST:PORT
-  resolver: text | The IP address of the name server for the URL's host
-  tls: tls_options | TLS options
+  traceparent: boolean | private | Sends a W3C traceparent header with a new trace id. Defaults to false.
+  follow_redirects: boolean | public | Follows redirects. Defaults to true.
+  max_redirects: 1..50 | public | The maximum number of redirects. Defaults to 10.
+  max_body: text | public | The maximum size of a body that 'expect.body' inspects. Defaults to 10MiB.
+  stream: boolean | public | The body never ends, so the check does not wait for it. Defaults to false, except for the content types of streams.
+  http2: boolean | public | Offers HTTP/2 on TLS connections. Defaults to false.
+  keep_alive: boolean | public | Reuses the connection for the next check. Defaults to false.
+  proxy: text | proxy | http://HOST:PORT or socks5://HOST:PORT
+  resolver: text | private | The IP address of the name server for the URL's host
+  tls: tls_options | public | TLS options
   expect: http_expect | The conditions that the response must satisfy
 header_value: text or header_file
 header_file:
-  file!: text | A file that contains the header's value
+  file!: text | file | A file that contains the header's value
 auth:
   +one: auth_schemes
 auth_schemes:
@@ -38,40 +38,40 @@ http_auth_schemes:
   +: auth_schemes
   oauth2: oauth2 | OAuth2 client credentials
 oauth2:
-  token_url!: text | The URL of the token endpoint
-  client_id!: text | The client identifier
+  token_url!: text | url | The URL of the token endpoint
+  client_id!: text | private | The client identifier
   client_secret: text | The client secret
-  client_secret_file: text | A file that contains the client secret
-  scopes: some text | The scopes to request
+  client_secret_file: text | file | A file that contains the client secret
+  scopes: some text | private | The scopes to request
   endpoint_params: map of text | Further form parameters, such as audience
-  tls: tls_options | TLS options for the token endpoint
+  tls: tls_options | private | TLS options for the token endpoint
 http_expect:
   +: certificate
-  status: some text | Codes, ranges such as 200-299, or classes such as 2xx. Defaults to 200-299.
-  headers: map of header_rule | A regex or rules for each response header
+  status: some text | public | Codes, ranges such as 200-299, or classes such as 2xx. Defaults to 200-299.
+  headers: map of header_rule | private | A regex or rules for each response header
   body: body_rules | Rules for the response body
-  latency: duration | The check fails if it takes longer than this
+  latency: duration | public | The check fails if it takes longer than this
 patterns:
-  matches: some text | Regexes that must all match
-  not_matches: some text | Regexes that must not match
+  matches: some text | public | Regexes that must all match
+  not_matches: some text | public | Regexes that must not match
 header_rule: text or header_rules
 header_rules:
   +: patterns
-  present: boolean | Whether the header must be present or absent
+  present: boolean | private | Whether the header must be present or absent
 body_rules:
   +: patterns
   json: some json_rule | Rules for values in a JSON body
 json_rule:
   +one: json_comparisons
-  path!: text | A JSONPath, such as $.status
-  any: boolean | Passes if any selected value satisfies the comparison, instead of all
+  path!: text | public | A JSONPath, such as $.status
+  any: boolean | private | Passes if any selected value satisfies the comparison, instead of all
 json_comparisons:
-  exists: boolean | The path selects a value. Must be true.
-  absent: boolean | The path selects no value. Must be true.
-  equals: anything | The value equals this
-  not_equals: anything | The value differs from this
-  less: text | The value is less than this
-  at_most: text | The value is at most this
-  greater: text | The value is greater than this
-  at_least: text | The value is at least this
-  matches: text | The value matches this regex
+  exists: boolean | private | The path selects a value. Must be true.
+  absent: boolean | private | The path selects no value. Must be true.
+  equals: anything | private | The value equals this
+  not_equals: anything | private | The value differs from this
+  less: text | private | The value is less than this
+  at_most: text | private | The value is at most this
+  greater: text | private | The value is greater than this
+  at_least: text | private | The value is at least this
+  matches: text | public | The value matches this regex

@@ -9,7 +9,7 @@ discovered_icmp:
 icmp:
   +: ip
   address!: text | A host name or IP address
-  packets: 1..100 | The number of echo requests per check. Defaults to 1.
-  max_loss: 0..99 | The percentage of packets that may be lost. Defaults to 0.
-  source: text | The source IP address, which also determines the address family
-  ttl: 1..255 | The TTL or hop limit. Defaults to the system's.
+  packets: 1..100 | public | The number of echo requests per check. Defaults to 1.
+  max_loss: 0..99 | public | The percentage of packets that may be lost. Defaults to 0.
+  source: text | private | The source IP address, which also determines the address family
+  ttl: 1..255 | private | The TTL or hop limit. Defaults to the system's.

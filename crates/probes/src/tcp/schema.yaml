@@ -9,7 +9,7 @@ discovered_tcp:
 tcp:
   +: ip close certificate starttls
   address!: text | HOST:PORT
-  tls: boolean or tls_options | Uses TLS
+  tls: boolean or tls_options | public | Uses TLS
   dialogue: list of dialogue_step | Text to send and responses to expect, in order
 starttls:
-  starttls: smtp/imap/pop3/ftp/postgres | Upgrades the connection to TLS with this protocol
+  starttls: smtp/imap/pop3/ftp/postgres | public | Upgrades the connection to TLS with this protocol

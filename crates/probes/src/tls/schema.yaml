@@ -2,7 +2,7 @@
 probes:
   tls: text or tls | Performs a TLS handshake. The short form is HOST or HOST:PORT.
 discovered_probes:
-  tls: nothing or discovered_tls | Performs a TLS handshake
+  tls: nothing or discovered_tls | public | Performs a TLS handshake
 discovered_tls:
   +: tls discovered_port
   -: address

@@ -9,8 +9,8 @@ discovered_websocket:
 websocket:
   +: ip certificate
   url!: text | A ws:// or wss:// URL
-  headers: map of header_value | Request headers
+  headers: map of header_value | headers | Request headers
   auth: auth | Credentials
   send: text | A text message to send after the handshake
-  expect: text | A regex that a message must match
-  tls: tls_options | TLS options for wss://
+  expect: text | private | A regex that a message must match
+  tls: tls_options | public | TLS options for wss://

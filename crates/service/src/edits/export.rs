@@ -190,7 +190,7 @@ impl Export<'_> {
             let mut forms =
                 [false, true].map(|revealed| running.file.shared.written(section, item, revealed));
             if section == DISCOVER {
-                secrets::hide_in_probes(&mut forms[0]);
+                config::export::hide_in_probes(&mut forms[0]);
             }
             if all.insert(Arc::clone(&item.name), forms.into()).is_some() {
                 self.note_overridden(section, &item.name);

@@ -11,11 +11,14 @@ use url::Url;
 
 use super::{kind_of, long_form, main_key};
 use crate::items::node_of;
-use crate::shared::literals::{is_harmless, is_public};
+use crate::secrets::{Mark, Place, walk};
+use crate::shared::ALERTS;
+use crate::shared::literals::is_harmless;
 
 /// The settings with `***` in place of each secret.
 pub(crate) fn hidden(settings: &Value) -> Value {
-    let mut shown = hide("", "", settings);
+    let mut shown = settings.clone();
+    walk(Place::section(ALERTS), &mut shown, &mut hide);
     if is_user_secret(settings) {
         shown["mail"]["user"] = HIDDEN.into();
     }
@@ -28,25 +31,18 @@ fn is_user_secret(settings: &Value) -> bool {
     !mail["user"].is_null() && mail["user"] == mail["password"]
 }
 
-fn hide(parent: &str, key: &str, value: &Value) -> Value {
-    let is_url = match parent {
-        "" => key == "proxy" || kinds().any(|kind| kind == key),
-        _ => key == "url" && parent != "headers",
-    };
-    match value {
-        _ if is_public(parent, key) || (parent, key) == ("mail", "server") => value.clone(),
-        // A template may contain a key for the receiver.
-        _ if key == "body" => HIDDEN.into(),
-        Value::Object(fields) => {
-            let field = |(inner, value): (&String, _)| (inner.clone(), hide(key, inner, value));
-            fields.iter().map(field).collect()
-        }
-        Value::Array(items) => items.iter().map(|it| hide(parent, key, it)).collect(),
-        Value::String(text) if key == "proxy" && text == "none" => value.clone(),
-        Value::String(text) if is_url => server_of(text).unwrap_or(HIDDEN.into()).into(),
-        Value::Null => Value::Null,
-        _ => HIDDEN.into(),
+fn hide(place: Place<'_>, value: &mut Value) {
+    if place.is_public() {
+        return;
     }
+    let shown = match (place.mark, &*value) {
+        (Mark::Template, _) => None,
+        (Mark::Host, _) | (_, Value::Null) => return,
+        (Mark::Proxy, Value::String(text)) if text == "none" => return,
+        (Mark::Url | Mark::Proxy, Value::String(text)) => server_of(text),
+        _ => None,
+    };
+    *value = shown.as_deref().unwrap_or(HIDDEN).into();
 }
 
 /// A URL with `***` in place of all but its scheme, host and port.
@@ -55,7 +51,7 @@ fn server_of(text: &str) -> Option<String> {
     let place = &url[url::Position::BeforeHost..url::Position::AfterPort];
     let server = format!("{}://{place}", url.scheme());
     // Some services put the secret in a generated host name.
-    (url.has_host() && is_harmless("url", &server)).then(|| {
+    (url.has_host() && is_harmless(Mark::Url, &server)).then(|| {
         match text.strip_suffix('/').unwrap_or(text) == server {
             true => text.to_owned(),
             false => format!("{server}/{HIDDEN}"),

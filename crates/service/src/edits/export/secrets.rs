@@ -4,11 +4,10 @@
 
 use std::collections::HashMap;
 
-use config::export::{UNSET, VARIABLE_PREFIX};
+use config::export::{UNSET, VARIABLE_PREFIX, is_free_text};
 use config::shared::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
-use config_reader::secret::is_public_header;
-use health::redact::{self, HIDDEN};
+use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
 use crate::format::yaml;
@@ -70,7 +69,7 @@ impl Secrets {
         mut real: Value,
     ) -> Value {
         let mut found = Vec::new();
-        self.find(&mut Vec::new(), shown, &real, &mut found);
+        self.find(section, &mut Vec::new(), shown, &real, &mut found);
         real["name"] = escape(name).into();
         // Any placeholder for a topic would be a topic that everyone can read.
         if found.iter().any(|(path, _)| *path == ["ntfy", "topic"]) {
@@ -121,6 +120,7 @@ impl Secrets {
     /// Collects the path and the shown form of each value that must not or cannot be written.
     fn find<'a>(
         &self,
+        section: &str,
         path: &mut Vec<String>,
         shown: &'a Value,
         real: &Value,
@@ -137,7 +137,7 @@ impl Secrets {
                     .collect()
             }
             Value::String(text) => {
-                let is_missing = text == HIDDEN && shown == real && !is_free_text(path);
+                let is_missing = text == HIDDEN && shown == real && !is_free_text(section, path);
                 let is_secret = shown != real && !self.is_literal && !is_placeholder(real);
                 return found.extend((is_missing || is_secret).then(|| (path.clone(), &**text)));
             }
@@ -145,7 +145,7 @@ impl Secrets {
         };
         for (key, shown, real) in children {
             path.push(key);
-            self.find(path, shown, real, found);
+            self.find(section, path, shown, real, found);
             path.pop();
         }
     }
@@ -164,49 +164,6 @@ impl Secrets {
             number => format!("{VARIABLE_PREFIX}{stem}__{number}"),
         }
     }
-}
-
-/// Hides the secrets in the probes of a discovery source. Unlike its other secrets, they are replicated.
-pub(super) fn hide_in_probes(source: &mut Value) {
-    for key in ["probe", "probes"] {
-        if let Some(probe) = source.get_mut(key) {
-            hide_in_probe("", key, probe);
-        }
-    }
-}
-
-fn hide_in_probe(parent: &str, key: &str, value: &mut Value) {
-    const SECRET: &str = "username password token client_secret body send send_hex command exec";
-    let text = match value {
-        Value::Object(_) if key == "expect" && parent != "probes" => return,
-        Value::Object(all) => {
-            return all.iter_mut().for_each(|(k, it)| hide_in_probe(key, k, it));
-        }
-        Value::Array(all) => return all.iter_mut().for_each(|it| hide_in_probe(parent, key, it)),
-        Value::String(text) => text.clone(),
-        Value::Number(number) => number.to_string(),
-        Value::Null | Value::Bool(_) => return,
-    };
-    let is_secret = match parent {
-        "headers" => !is_public_header(key),
-        "endpoint_params" => true,
-        _ => SECRET.split(' ').any(|it| it == key),
-    };
-    let credential = text.strip_prefix("Bearer ").unwrap_or(&text);
-    if is_secret && redact::hide(credential) != credential {
-        *value = HIDDEN.into();
-    } else if ["url", "path", "proxy", "token_url"].contains(&key) {
-        *value = redact::url(&text).into();
-    }
-}
-
-/// Whether `***` can be a user's own text at this place.
-fn is_free_text(path: &[String]) -> bool {
-    let keys = "title name group labels text message match targets groups depends_on relabel_configs \
-         description footer strings stylesheet";
-    path.first()
-        .is_some_and(|first| keys.split(' ').any(|it| it == first))
-        || path.iter().any(|it| it == "expect")
 }
 
 /// Whether an earlier export has written `value`.

@@ -1,0 +1,189 @@
+//! Says which values of a config may be secret, from the marks of their keys in `schema.yaml`.
+//!
+//! A key without a mark is secret, and so is a key that the schema lacks. Four readers use [`walk`],
+//! and each decides what it reveals of a [`Mark`]:
+//!
+//! | Reader | File |
+//! |---|---|
+//! | Replication of a file's items | `shared/literals.rs` |
+//! | The API's view of its own sinks | `items/sink/secrets.rs` |
+//! | `diff` and the change log | `diff.rs` |
+//! | The export of a discovery source's probes | `export.rs` |
+//!
+//! The probe of a target is stored in binary form, and its kind hides the secrets in `to_json`.
+
+use serde_json::Value;
+
+use crate::schema;
+use crate::shared::{STATUS_PAGE, STATUS_PAGES, Tree};
+
+/// What a key holds. In a schema, it is the variant's name in lower case.
+///
+/// A mark applies to the items of a list and to the values of a `map of`. The keys of a nested mapping
+/// need their own marks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// No mark.
+    Secret,
+    /// Never a secret.
+    Public,
+    /// The path of a file, which is not secret even if its content is.
+    File,
+    /// A setting of a probe that is exported, but hidden in a diff. Public keys directly below it are
+    /// private too.
+    Private,
+    /// The user name of a login. It is hidden in a probe, where it may be an API key.
+    User,
+    /// `HOST:PORT`, which is public unless it has credentials.
+    Host,
+    /// A URL, of which any part may be secret.
+    Url,
+    /// A URL or `none`.
+    Proxy,
+    /// The path of a URL, whose parameters may be secret.
+    Path,
+    /// Request headers, of which only well-known ones are public.
+    Headers,
+    /// A command, whose arguments may be secret.
+    Program,
+    /// A template of any shape. It has no variables, so a receiver's key is written into it.
+    Template,
+    /// A part of every discovered target, which is replicated with its secrets like a target.
+    Replicated,
+}
+
+impl Mark {
+    /// The mark that a schema calls `name`.
+    pub(crate) fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "public" => Self::Public,
+            "file" => Self::File,
+            "private" => Self::Private,
+            "user" => Self::User,
+            "host" => Self::Host,
+            "url" => Self::Url,
+            "proxy" => Self::Proxy,
+            "path" => Self::Path,
+            "headers" => Self::Headers,
+            "program" => Self::Program,
+            "template" => Self::Template,
+            "replicated" => Self::Replicated,
+            _ => return None,
+        })
+    }
+}
+
+/// A position in a config. The items of a list have the place of the list.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Place<'k> {
+    /// The innermost key.
+    pub(crate) key: &'k str,
+    pub(crate) mark: Mark,
+    /// Whether it is below a key with [`Mark::Replicated`].
+    pub(crate) is_in_target: bool,
+    /// The type in the schema's notation; empty if the schema lacks the key.
+    kind: &'static str,
+}
+
+impl Place<'_> {
+    /// The place of a whole file.
+    pub(crate) const FILE: Self = Self {
+        key: "",
+        mark: Mark::Secret,
+        is_in_target: false,
+        kind: "config",
+    };
+
+    /// The place of a section, or of each of its items.
+    pub(crate) fn section(name: &str) -> Place<'_> {
+        let mut place = Self::FILE.child(name);
+        if matches!(name, STATUS_PAGE | STATUS_PAGES) {
+            place.kind = "replicated_status_page";
+        }
+        place
+    }
+
+    /// The place of `key` in the mapping at this place.
+    pub(crate) fn child(self, key: &str) -> Place<'_> {
+        let (kind, own) = schema::child(self.kind, key).unwrap_or(("", Some(Mark::Secret)));
+        let mark = match own {
+            Some(Mark::Public) if self.mark == Mark::Private => Mark::Private,
+            Some(mark) => mark,
+            None => self.mark,
+        };
+        Place {
+            key,
+            mark,
+            is_in_target: self.is_in_target || self.mark == Mark::Replicated,
+            kind,
+        }
+    }
+
+    /// Whether a sink, source or page has no secret here, whatever the value is.
+    pub(crate) fn is_public(self) -> bool {
+        const HEADERS: [&str; 3] = ["accept", "content-type", "user-agent"];
+        match self.mark {
+            Mark::Public | Mark::File | Mark::User => true,
+            Mark::Headers => HEADERS.iter().any(|it| it.eq_ignore_ascii_case(self.key)),
+            _ => false,
+        }
+    }
+}
+
+/// A config, or a part of one, in a form that [`walk`] can descend.
+pub(crate) trait Nested: Sized {
+    /// The values directly in this one.
+    fn content(&mut self) -> Content<'_, Self>;
+}
+
+/// The result of [`Nested::content`].
+pub(crate) enum Content<'a, T> {
+    Scalar,
+    List(&'a mut [T]),
+    Map(Vec<(&'a String, &'a mut T)>),
+}
+
+impl Nested for Tree {
+    fn content(&mut self) -> Content<'_, Self> {
+        match self {
+            Self::List(items) => Content::List(items),
+            Self::Map(fields) => Content::Map(fields.iter_mut().collect()),
+            Self::Text(_) | Self::Plain(_) | Self::Withheld(_) => Content::Scalar,
+        }
+    }
+}
+
+impl Nested for Value {
+    fn content(&mut self) -> Content<'_, Self> {
+        match self {
+            Self::Array(items) => Content::List(items),
+            Self::Object(fields) => Content::Map(fields.iter_mut().collect()),
+            Self::Null | Self::Bool(_) | Self::Number(_) | Self::String(_) => Content::Scalar,
+        }
+    }
+}
+
+/// Calls `visit` for each scalar and each whole template in `value`, which is at `place`.
+pub(crate) fn walk<T: Nested>(
+    place: Place<'_>,
+    value: &mut T,
+    visit: &mut dyn FnMut(Place<'_>, &mut T),
+) {
+    // The keys of a template may be secret too.
+    if place.mark == Mark::Template {
+        return visit(place, value);
+    }
+    match value.content() {
+        Content::Scalar => visit(place, value),
+        Content::List(items) => {
+            for item in items {
+                walk(place, item, visit);
+            }
+        }
+        Content::Map(fields) => {
+            for (key, inner) in fields {
+                walk(place.child(key), inner, visit);
+            }
+        }
+    }
+}
