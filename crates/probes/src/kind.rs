@@ -5,6 +5,7 @@ use config_reader::{Decoder, Node, Object};
 use net::{ConnectOptions, ProbeError};
 use serde_json::Value;
 
+use crate::profile::{Address, Profile, Scheme};
 use crate::{Discovered, Preparer, Run};
 
 /// A kind of probe, implemented by the type that holds its settings as written in the config.
@@ -17,8 +18,22 @@ pub(crate) trait ProbeKind: Sized {
     const TAGS: &'static [u64];
     /// Its keys for `roundsman schema`, from the `schema.yaml` in its folder.
     const SCHEMA: &'static str;
-    /// The URL schemes that [`Self::from_url`] accepts.
-    const SCHEMES: &'static [&'static str] = &[];
+    /// Its text in the target form; `None` if only a config file may use the kind.
+    const LABEL: Option<&'static str>;
+    /// Its position in the form's list of kinds. Kinds of equal rank keep their registered order.
+    const RANK: u8 = u8::MAX;
+    /// The form of its address, if it has one.
+    const ADDRESS: Option<Address>;
+    /// The URL schemes that select it in forms, lists and the CLI.
+    const SCHEMES: &'static [Scheme] = &[];
+    /// Whether a URL describes a whole probe, so that the kind implements [`Self::from_url`].
+    const IS_URL_ENOUGH: bool = true;
+    /// Whether a node runs its checks, instead of waiting for reports.
+    const IS_CHECKED: bool = true;
+    /// Whether the duration of a check is a latency.
+    const IS_TIMED: bool = Self::IS_CHECKED;
+    /// Whether its form offers a warning about an expiring certificate.
+    const HAS_CERTIFICATE: bool = false;
     /// Whether it examines the node's own machine, so that other nodes cannot confirm a failure.
     const IS_LOCAL: bool = false;
 
@@ -78,7 +93,8 @@ pub(crate) struct Entry {
     pub(crate) name: &'static str,
     pub(crate) tags: &'static [u64],
     pub(crate) schema: &'static str,
-    pub(crate) schemes: &'static [&'static str],
+    pub(crate) profile: Profile,
+    pub(crate) is_url_enough: bool,
     pub(crate) parse: fn(&mut Decoder<'_>, Node<'_>) -> Option<crate::Probe>,
     pub(crate) decode: fn(Reader<'_>) -> Result<crate::Probe, DecodeError>,
     pub(crate) from_url: fn(&str, &str) -> Result<crate::Probe, &'static str>,
@@ -102,7 +118,17 @@ macro_rules! probe_kinds {
             name: <$kind>::NAME,
             tags: <$kind>::TAGS,
             schema: <$kind>::SCHEMA,
-            schemes: <$kind>::SCHEMES,
+            profile: profile::Profile {
+                name: <$kind>::NAME,
+                label: <$kind>::LABEL,
+                address: <$kind>::ADDRESS,
+                schemes: <$kind>::SCHEMES,
+                is_checked: <$kind>::IS_CHECKED,
+                is_timed: <$kind>::IS_TIMED,
+                has_certificate: <$kind>::HAS_CERTIFICATE,
+                rank: <$kind>::RANK,
+            },
+            is_url_enough: <$kind>::IS_URL_ENOUGH,
             parse: |decoder, node| Some(Probe::$variant(<$kind>::parse(decoder, node)?.into())),
             decode: |r| Ok(Probe::$variant(<$kind>::decode(r)?.into())),
             from_url: |scheme, rest| Ok(Probe::$variant(<$kind>::from_url(scheme, rest)?.into())),

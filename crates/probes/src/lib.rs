@@ -14,6 +14,7 @@ mod kind;
 mod lookup;
 mod pattern;
 mod prepare;
+pub mod profile;
 mod run;
 pub mod target;
 #[cfg(test)]

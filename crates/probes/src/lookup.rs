@@ -16,6 +16,14 @@ fn entry(tag: u64) -> Option<&'static Entry> {
     KINDS.iter().find(|kind| kind.tags.contains(&tag))
 }
 
+/// The schemes that [`Probe::from_url`] accepts, with their kinds.
+fn url_schemes() -> impl Iterator<Item = (&'static str, &'static Entry)> {
+    KINDS
+        .iter()
+        .filter(|kind| kind.is_url_enough)
+        .flat_map(|kind| kind.profile.schemes.iter().map(move |it| (it.name, kind)))
+}
+
 /// The name of the kind that is stored under `tag`.
 #[must_use]
 pub fn kind_of(tag: u64) -> &'static str {
@@ -49,7 +57,7 @@ impl Probe {
     /// The probe for `roundsman check URL`.
     pub fn from_url(url: &str) -> Result<Self, String> {
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
-        let Some(kind) = KINDS.iter().find(|kind| kind.schemes.contains(&scheme)) else {
+        let Some((_, kind)) = url_schemes().find(|(name, _)| *name == scheme) else {
             return Err(format!("unsupported URL scheme; use {}", Self::schemes()));
         };
         (kind.from_url)(scheme, rest).map_err(|form| format!("expected {scheme}://{form}"))
@@ -68,8 +76,9 @@ impl Probe {
     /// The URL schemes that [`Self::from_url`] accepts, as a list in English.
     #[must_use]
     pub fn schemes() -> String {
-        let all = KINDS.iter().flat_map(|kind| kind.schemes);
-        let all: Vec<String> = all.map(|scheme| format!("{scheme}://")).collect();
+        let all: Vec<String> = url_schemes()
+            .map(|(scheme, _)| format!("{scheme}://"))
+            .collect();
         config_reader::decode::one_of(&all.iter().map(String::as_str).collect::<Vec<_>>())
     }
 }

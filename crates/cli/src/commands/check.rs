@@ -323,6 +323,13 @@ mod tests {
     }
 
     #[test]
+    fn ping_is_another_scheme_of_icmp() {
+        let [ping, icmp] = ["ping://127.0.0.1", "icmp://127.0.0.1"]
+            .map(|url| from_url(url, Duration::from_secs(1)).unwrap());
+        assert_eq!(ping.probe, icmp.probe);
+    }
+
+    #[test]
     fn a_password_in_a_url_is_used_but_not_shown() {
         let url = "http://me:hunter2@127.0.0.1:9/?token=hunter2";
         let definition = from_url(url, Duration::from_secs(1)).unwrap();

@@ -22,6 +22,7 @@ use net::{
 use serde_json::json;
 
 use crate::http::config::expect::{patterns, texts};
+use crate::profile::{Address, Scheme};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// The values of `transport`, in the order of their stored numbers.
@@ -104,7 +105,10 @@ impl ProbeKind for Dns {
     const NAME: &'static str = "dns";
     const TAGS: &'static [u64] = &[11, 32, 411, 441];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["dns"];
+    const LABEL: Option<&'static str> = Some("DNS record");
+    const RANK: u8 = 50;
+    const ADDRESS: Option<Address> = Some(Address::Record);
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("dns")];
 
     type Prepared = Box<run::PreparedDns>;
 

@@ -23,6 +23,7 @@ use serde_json::Value;
 
 use crate::http::Http;
 use crate::http::config::check_proxy;
+use crate::profile::{Address, Scheme};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 pub use name::public_domain;
 
@@ -67,7 +68,12 @@ impl ProbeKind for Domain {
     const NAME: &'static str = "domain";
     const TAGS: &'static [u64] = &[ProbeSpec::DOMAIN_TAG, ProbeSpec::MANUAL_DOMAIN_TAG];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["domain"];
+    const LABEL: Option<&'static str> = Some("Domain expiry");
+    const RANK: u8 = 70;
+    const ADDRESS: Option<Address> = Some(Address::Domain);
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("domain")];
+    /// A check usually reads a cache.
+    const IS_TIMED: bool = false;
 
     type Prepared = Box<run::PreparedDomain>;
 

@@ -12,6 +12,7 @@ use net::{ConnectOptions, ProbeError};
 use serde_json::json;
 
 use crate::prepare::NO_CONNECTION;
+use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
 
 /// The maximum length of a command, counting the program and each argument.
@@ -43,6 +44,8 @@ impl ProbeKind for Exec {
     const NAME: &'static str = "exec";
     const TAGS: &'static [u64] = &[16];
     const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: Option<&'static str> = None;
+    const ADDRESS: Option<Address> = None;
     const IS_LOCAL: bool = true;
 
     type Prepared = Box<run::PreparedExec>;

@@ -13,6 +13,7 @@ use net::{
     has_port, options, parse_address, put_tls, tls_or_not,
 };
 
+use crate::profile::{Address, Scheme, Transport};
 use crate::tcp::{cert_valid_for, put_optional_tls};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
@@ -49,7 +50,14 @@ impl ProbeKind for Grpc {
     const NAME: &'static str = "grpc";
     const TAGS: &'static [u64] = &[15, 415, 440];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["grpc", "grpcs"];
+    const LABEL: Option<&'static str> = Some("gRPC");
+    const RANK: u8 = 100;
+    const ADDRESS: Option<Address> = Some(Address::Socket(&[Transport::Tcp, Transport::Tls]));
+    const SCHEMES: &'static [Scheme] = &[
+        Scheme::over("grpc", Transport::Tcp),
+        Scheme::over("grpcs", Transport::Tls),
+    ];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = Box<run::PreparedGrpc>;
 

@@ -40,6 +40,7 @@ use oauth2::OAuth2;
 use prepare::HttpCheck;
 use request::Request;
 
+use crate::profile::{Address, Scheme, Transport};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// An HTTP request and the conditions on its response.
@@ -244,7 +245,14 @@ impl ProbeKind for Http {
     const NAME: &'static str = "http";
     const TAGS: &'static [u64] = &[2, 30, 402, 450];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["http", "https"];
+    const LABEL: Option<&'static str> = Some("Website (HTTP)");
+    const RANK: u8 = 10;
+    const ADDRESS: Option<Address> = Some(Address::Url);
+    const SCHEMES: &'static [Scheme] = &[
+        Scheme::over("http", Transport::Tcp),
+        Scheme::over("https", Transport::Tls),
+    ];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = HttpCheck;
 

@@ -16,6 +16,7 @@ use net::{ConnectOptions, ProbeError};
 
 use crate::http::Http;
 use crate::prepare::NO_CONNECTION;
+use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
 
 /// A sequence of HTTP requests.
@@ -55,6 +56,10 @@ impl ProbeKind for HttpSteps {
     const NAME: &'static str = "http_steps";
     const TAGS: &'static [u64] = &[451];
     const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: Option<&'static str> = Some("HTTP steps (YAML)");
+    const RANK: u8 = 120;
+    const ADDRESS: Option<Address> = None;
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = Box<[run::PreparedStep]>;
 

@@ -14,6 +14,7 @@ use net::{
     ConnectOptions, FAMILIES, Family, Local, ProbeError, choice_number, get_family, options,
 };
 
+use crate::profile::{Address, Scheme};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// ICMP echo requests and the acceptable packet loss.
@@ -57,7 +58,10 @@ impl ProbeKind for Icmp {
     const NAME: &'static str = "icmp";
     const TAGS: &'static [u64] = &[12, 512];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["icmp"];
+    const LABEL: Option<&'static str> = Some("Ping");
+    const RANK: u8 = 30;
+    const ADDRESS: Option<Address> = Some(Address::Host);
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("icmp"), Scheme::new("ping")];
 
     type Prepared = run::PreparedIcmp;
 

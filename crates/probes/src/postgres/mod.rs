@@ -15,6 +15,7 @@ use config_reader::{Decoder, Node, Object, escape};
 use model::SecretSource;
 use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 
+use crate::profile::{Address, Scheme};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 use expect::Expect;
 use login::{Login, SslMode};
@@ -81,7 +82,11 @@ impl ProbeKind for Postgres {
     const NAME: &'static str = "postgres";
     const TAGS: &'static [u64] = &[430];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["postgres", "postgresql"];
+    const LABEL: Option<&'static str> = Some("PostgreSQL");
+    const RANK: u8 = 80;
+    const ADDRESS: Option<Address> = Some(Address::UrlOrSocket);
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("postgres"), Scheme::new("postgresql")];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = Box<run::PreparedPostgres>;
 

@@ -11,6 +11,7 @@ use model::{Push, Schedule, SecretSource};
 use net::{ConnectOptions, ProbeError};
 
 use crate::prepare::NO_CONNECTION;
+use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
 
 /// The minimum and maximum of `every`.
@@ -20,6 +21,10 @@ impl ProbeKind for Push {
     const NAME: &'static str = "push";
     const TAGS: &'static [u64] = &[Self::TAG];
     const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: Option<&'static str> = Some("Heartbeat (cron job)");
+    const RANK: u8 = 40;
+    const ADDRESS: Option<Address> = None;
+    const IS_CHECKED: bool = false;
 
     type Prepared = ();
 

@@ -17,6 +17,7 @@ use net::{
 };
 
 use crate::dialogue::{Step, dialogue, dialogue_json, get_step, put_dialogue};
+use crate::profile::{Address, Scheme, Transport};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// The values of `starttls`, in the order of their stored numbers.
@@ -90,7 +91,11 @@ impl ProbeKind for Tcp {
     const NAME: &'static str = "tcp";
     const TAGS: &'static [u64] = &[3, 31, 403];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["tcp"];
+    const LABEL: Option<&'static str> = Some("TCP port");
+    const RANK: u8 = 20;
+    const ADDRESS: Option<Address> = Some(Address::Socket(&[Transport::Tcp, Transport::Tls]));
+    const SCHEMES: &'static [Scheme] = &[Scheme::over("tcp", Transport::Tcp)];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = Box<run::PreparedTcp>;
 

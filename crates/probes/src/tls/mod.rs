@@ -6,6 +6,7 @@ use net::options::{close, family};
 use net::tls::options::tls_fields;
 use net::{ConnectOptions, ProbeError, Tls, put_connection, tls_json};
 
+use crate::profile::{Address, Scheme, Transport};
 use crate::tcp::{STARTTLS_PROTOCOLS, Tcp};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
@@ -17,7 +18,11 @@ impl ProbeKind for TlsProbe {
     const NAME: &'static str = "tls";
     const TAGS: &'static [u64] = &[13, 413];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["tls"];
+    const LABEL: Option<&'static str> = Some("Certificate (TLS)");
+    const RANK: u8 = 60;
+    const ADDRESS: Option<Address> = Some(Address::Socket(&[Transport::Tls]));
+    const SCHEMES: &'static [Scheme] = &[Scheme::over("tls", Transport::Tls)];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = <Tcp as ProbeKind>::Prepared;
 

@@ -9,6 +9,7 @@ use config_reader::{Check, Decoder, Node, Object, choice_name, put, put_if};
 use net::{ConnectOptions, FAMILIES, Family, ProbeError, choice_number, get_family, options};
 
 use crate::dialogue::{PreparedStep, Step, dialogue, dialogue_json, get_step, put_dialogue};
+use crate::profile::{Address, Scheme, Transport};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// Datagrams to send and the responses to expect.
@@ -26,6 +27,12 @@ impl ProbeKind for Udp {
     const NAME: &'static str = "udp";
     const TAGS: &'static [u64] = &[14];
     const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: Option<&'static str> = Some("UDP port");
+    const RANK: u8 = 110;
+    const ADDRESS: Option<Address> = Some(Address::Socket(&[Transport::Udp]));
+    const SCHEMES: &'static [Scheme] = &[Scheme::over("udp", Transport::Udp)];
+    /// A check needs a datagram to send.
+    const IS_URL_ENOUGH: bool = false;
 
     type Prepared = Box<[PreparedStep]>;
 

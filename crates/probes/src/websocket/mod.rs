@@ -20,6 +20,7 @@ use crate::dialogue::Step;
 use crate::discovered::Discovered;
 use crate::http::Http;
 use crate::prepare::Preparer;
+use crate::profile::{Address, Scheme, Transport};
 use crate::{ProbeKind, Run};
 
 /// A WebSocket connection (RFC 6455).
@@ -55,7 +56,14 @@ impl ProbeKind for WebSocket {
     const NAME: &'static str = "websocket";
     const TAGS: &'static [u64] = &[418];
     const SCHEMA: &'static str = include_str!("schema.yaml");
-    const SCHEMES: &'static [&'static str] = &["ws", "wss"];
+    const LABEL: Option<&'static str> = Some("WebSocket");
+    const RANK: u8 = 90;
+    const ADDRESS: Option<Address> = Some(Address::Url);
+    const SCHEMES: &'static [Scheme] = &[
+        Scheme::over("ws", Transport::Tcp),
+        Scheme::over("wss", Transport::Tls),
+    ];
+    const HAS_CERTIFICATE: bool = true;
 
     type Prepared = Box<run::PreparedWebSocket>;
 

@@ -12,9 +12,9 @@ use health::history::{Cell, TargetHistory, mark_partial, name_of};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use service::reports::compat::{Evidence, Plan, summaries};
 use roundsman_web as web;
 use serde_json::json;
+use service::reports::compat::{Evidence, Plan, summaries};
 
 use crate::fake;
 use crate::schema::{assert_text, call, read, visit};

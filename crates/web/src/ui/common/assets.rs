@@ -16,22 +16,22 @@ pub(crate) struct Asset {
     text: &'static str,
 }
 
-pub(crate) static STYLE: LazyLock<Asset> = LazyLock::new(|| {
-    Asset::new(
-        "css",
-        "text/css; charset=utf-8",
-        concat!(
-            include_str!("../static/app.css"),
-            include_str!("../static/overview.css"),
-            include_str!("../static/access.css"),
-            include_str!("../static/changes.css"),
-            include_str!("../static/notifications.css"),
-            include_str!("../static/maintenance.css"),
-            include_str!("../static/target.css"),
-            include_str!("../static/reports.css"),
-            include_str!("../static/editor.css")
-        ),
-    )
+pub(crate) static STYLE: LazyLock<Asset> =
+    LazyLock::new(|| Asset::new("css", "text/css; charset=utf-8", &STYLE_TEXT));
+static STYLE_TEXT: LazyLock<String> = LazyLock::new(|| {
+    let files = concat!(
+        include_str!("../static/app.css"),
+        include_str!("../static/overview.css"),
+        include_str!("../static/access.css"),
+        include_str!("../static/changes.css"),
+        include_str!("../static/notifications.css"),
+        include_str!("../static/maintenance.css"),
+        include_str!("../static/target.css"),
+        include_str!("../static/reports.css"),
+        include_str!("../static/editor.css")
+    );
+    let rules = probes::Probe::kinds().map(rule_for_kind);
+    [files.to_owned()].into_iter().chain(rules).collect()
 });
 pub(crate) static SCRIPT: LazyLock<Asset> = LazyLock::new(|| {
     script(concat!(
@@ -97,6 +97,15 @@ static ALL: &[&LazyLock<Asset>] = &[
     &CHART_STYLE,
     &ICON_DOWN,
 ];
+
+/// While the target form has this kind, hides the fields of other kinds, unless they have an error.
+///
+/// A selector cannot compare the attributes of two elements, so each kind needs its own rule.
+fn rule_for_kind(kind: &str) -> String {
+    let form = format!(r#".editor:has(:checked[data-kind="{kind}"])"#);
+    let field = format!(r#"[data-for]:not([data-for~="{kind}"], :has(.invalid))"#);
+    format!("{form} {field} {{ display: none; }}\n")
+}
 
 fn script(text: &'static str) -> Asset {
     Asset::new("js", "text/javascript; charset=utf-8", text)

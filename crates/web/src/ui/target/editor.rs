@@ -54,8 +54,8 @@ fn start(viewer: &Viewer, query: &Parameters) -> Result<(Form, Markup), Problem>
     if let Some(kind) = kind {
         form.set(KIND.name, kind);
     }
-    form.focus(match form.get(KIND.name) {
-        "push" | "http_steps" => NAME.name,
+    form.focus(match fields::known_kind(form.get(KIND.name)) {
+        Some(kind) if !address::is_needed(kind) => NAME.name,
         _ => ADDRESS.name,
     });
     Ok((form, note))

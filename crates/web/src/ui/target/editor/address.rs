@@ -2,7 +2,7 @@
 
 use health::{Definition, View};
 
-pub(super) use config::address::{complete, implies_tls, key, kind};
+pub(super) use config::address::{complete, implies_tls, is_needed, key, kind};
 
 /// A name that no target has.
 pub(super) fn name(view: &View, kind: &str, address: &str) -> String {

@@ -194,7 +194,8 @@ fn add_address(form: &mut Form, document: &mut Document, kind: &'static str) {
         "http_steps" if given.is_empty() => {
             form.fail(SETTINGS.name, "list the steps here, under 'http_steps'");
         }
-        "push" | "http_steps" => {
+        // The node rejects a kind that this form lacks, and explains why.
+        _ if known_kind(kind).is_some() && !address::is_needed(kind) => {
             form.fail(ADDRESS.name, "this kind has no address; clear the field");
         }
         _ if given.is_empty() => form.fail(ADDRESS.name, "enter the address to check"),

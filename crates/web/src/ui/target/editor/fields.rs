@@ -1,37 +1,31 @@
 //! The fields of the target form: their texts, their config keys and their order.
 
+use probes::profile::Profile;
+
 use super::input::{Input, Item, Shape};
 use crate::ui::common::document::Control::{Choice, Flag, List, Pairs, Text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
 
 /// The kinds that an API target may use, with their labels.
-pub(super) const KINDS: [(&str, &str); 12] = [
-    ("http", "Website (HTTP)"),
-    ("tcp", "TCP port"),
-    ("icmp", "Ping"),
-    ("push", "Heartbeat (cron job)"),
-    ("dns", "DNS record"),
-    ("tls", "Certificate (TLS)"),
-    ("domain", "Domain expiry"),
-    ("postgres", "PostgreSQL"),
-    ("websocket", "WebSocket"),
-    ("grpc", "gRPC"),
-    ("udp", "UDP port"),
-    ("http_steps", "HTTP steps (YAML)"),
-];
-
-pub(super) fn known_kind(text: &str) -> Option<&'static str> {
-    KINDS.iter().map(|it| it.0).find(|it| *it == text)
+pub(super) fn kinds() -> impl Iterator<Item = (&'static str, &'static str)> {
+    Profile::all()
+        .into_iter()
+        .filter_map(|kind| Some((kind.name, kind.label?)))
 }
 
-/// The kinds that have an address, that run a check, and that may see a certificate.
-pub(super) const ADDRESSED: &str = "http tcp icmp dns tls domain postgres websocket grpc udp";
-pub(super) const CHECKED: &str =
-    "http tcp icmp dns tls domain postgres websocket grpc udp http_steps exec";
-/// A `domain` check has no latency, because it usually reads a cache.
-const TIMED: &str = "http tcp icmp dns tls postgres websocket grpc udp http_steps exec";
-const SECURED: &str = "http tcp tls postgres websocket grpc http_steps";
+pub(super) fn known_kind(text: &str) -> Option<&'static str> {
+    kinds().map(|(name, _)| name).find(|name| *name == text)
+}
+
+/// Selects the kinds to which a part of the form applies.
+pub(super) type Filter = fn(&Profile) -> bool;
+
+pub(super) const ADDRESSED: Filter = |kind| kind.address.is_some();
+pub(super) const CHECKED: Filter = |kind| kind.is_checked;
+const TIMED: Filter = |kind| kind.is_timed;
+const SECURED: Filter = |kind| kind.has_certificate;
+const DOMAIN: Filter = |kind| kind.name == "domain";
 
 pub(super) const ADDRESS: Field = Field::new(
     "address",
@@ -75,7 +69,7 @@ macro_rules! input {
             field: Field::new($name, $label, $example, $hint),
             shape: $shape,
             places: &[$(&[$(stringify!($key)),+]),+],
-            only: [$($only,)? ""][0],
+            only: [$(Some($only),)? None][0],
         }
     };
 }
@@ -123,7 +117,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("dns_server", "Name server", "The system's", "", TEXT, dns.server),
         input!("dns_records", "Expected answer", "Any record", "All records, separated by commas, as dig +short prints them.", LIST, dns.expect.records),
         input!("domain_expires", "Expiry date", "From the registry", "As YYYY-MM-DD, if the registry publishes none. Update it after each renewal.", TEXT, domain.expires),
-        input!("warn_domain", "Warn before it expires", "30d", "", TEXT, warn.domain_valid_for; "domain"),
+        input!("warn_domain", "Warn before it expires", "30d", "", TEXT, warn.domain_valid_for; DOMAIN),
         input!("db_user", "User", "From the URL", "", TEXT, postgres.user),
         input!("db_password", "Password", "From the URL", "", TEXT, postgres.password),
         input!("db_name", "Database", "From the URL", "", TEXT, postgres.database),

@@ -3,9 +3,10 @@
 use config_reader::escape;
 use config_reader::expand::expand;
 use maud::Markup;
+use probes::profile::Profile;
 use serde_json::{Value, json};
 
-use super::fields::{self, KINDS};
+use super::fields::{self, Filter};
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::{Field, Form};
 
@@ -17,8 +18,8 @@ pub(super) struct Input {
     pub(super) shape: Shape,
     /// The keys for each kind, starting with its name, or the keys of a setting outside the probe.
     pub(super) places: &'static [Keys],
-    /// The kinds, separated by spaces, to which a setting outside the probe applies. Empty for all.
-    pub(super) only: &'static str,
+    /// The kinds to which a setting outside the probe applies; `None` for all.
+    pub(super) only: Option<Filter>,
 }
 
 #[derive(Clone, Copy)]
@@ -53,8 +54,10 @@ const ESCAPES: [(&str, &str); 3] = [("\r", r"\r"), ("\n", r"\n"), ("\t", r"\t")]
 impl Input {
     /// Returns `None` if `kind` lacks this field.
     pub(super) fn keys(&self, kind: &str) -> Option<Keys> {
-        let is_shared = |keys: Keys| !KINDS.iter().any(|it| it.0 == keys[0]);
-        let is_included = self.only.is_empty() || self.only.split(' ').any(|it| it == kind);
+        let is_shared = |keys: Keys| Profile::named(keys[0]).is_none();
+        let is_included = self
+            .only
+            .is_none_or(|only| Profile::named(kind).is_some_and(only));
         let mut places = self.places.iter().copied();
         places.find(|keys| keys[0] == kind || is_shared(keys) && is_included)
     }

@@ -9,10 +9,11 @@ use axum::response::Response;
 use health::redact::HIDDEN;
 use health::{Definition, ProbeSpec};
 use maud::{Markup, html};
+use probes::profile::Profile;
 use service::state::overview::Freshness;
 
 use super::fields::{
-    self, ADDRESS, ADDRESSED, CHECKED, KIND, KINDS, NAME, SECTIONS, SETTINGS, Section,
+    self, ADDRESS, ADDRESSED, CHECKED, Filter, KIND, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
 use super::{address, draft};
@@ -62,7 +63,7 @@ pub(super) fn show(
         @if edited.is_none() { (publication(viewer, form)) }
         @if is_listed { p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." } }
         @if edited.is_none() { p.hint { "To add many targets at once, " a #paste href="/new-targets" { "paste a list" } "." } }
-        div data-for=(ADDRESSED) { (form.input(ADDRESS)) }
+        div data-for=(kinds_where(ADDRESSED)) { (form.input(ADDRESS)) }
         div.fields {
             (kind(form))
             @match edited {
@@ -98,7 +99,7 @@ pub(super) fn show(
         @if edited.is_some() { (form.revision_fields()) }
         p.buttons {
             button.primary #save name="action" value="save" { "Save" }
-            button #test name="action" value="test" data-for=(CHECKED) title="Run the check once without saving" { "Test" }
+            button #test name="action" value="test" data-for=(kinds_where(CHECKED)) title="Run the check once without saving" { "Test" }
             a.button href=(back) { "Cancel" }
         }
     };
@@ -117,7 +118,7 @@ fn kind(form: &Form) -> Markup {
     let inferred = address::kind(form.get(ADDRESS.name)).unwrap_or("http");
     let options = html! {
         option value="" data-kind=(inferred) { "Automatic" }
-        @for (kind, label) in KINDS {
+        @for (kind, label) in fields::kinds() {
             option data-kind=(kind) value=(kind) selected[form.get(KIND.name) == kind] { (label) }
         }
     };
@@ -126,9 +127,16 @@ fn kind(form: &Form) -> Markup {
 
 /// The kinds that have any of `inputs`; `None` if all do.
 fn kinds(inputs: &[Input]) -> Option<String> {
-    let all = KINDS.iter().map(|it| it.0);
-    let some = Vec::from_iter(all.filter(|kind| inputs.iter().any(|it| it.keys(kind).is_some())));
-    (some.len() < KINDS.len()).then(|| some.join(" "))
+    let mut some = Vec::from_iter(fields::kinds().map(|(kind, _)| kind));
+    let total = some.len();
+    some.retain(|kind| inputs.iter().any(|it| it.keys(kind).is_some()));
+    (some.len() < total).then(|| some.join(" "))
+}
+
+/// The kinds that `filter` selects, as the value of `data-for`.
+fn kinds_where(filter: Filter) -> String {
+    let selected = Profile::all().into_iter().filter(|kind| filter(kind));
+    Vec::from_iter(selected.map(|kind| kind.name)).join(" ")
 }
 
 /// Warns of the status pages that would show a new target without a tick.

@@ -10,7 +10,7 @@ use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
-use super::fields::{KIND, KINDS, NAME};
+use super::fields::{KIND, NAME, known_kind};
 use super::{address, draft};
 use crate::problem::Problem;
 use crate::ui::common::document::take;
@@ -62,7 +62,7 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
     let view = handle.view.load();
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
-    if !KINDS.iter().any(|it| it.0 == kind) {
+    if known_kind(kind).is_none() {
         return Err(Problem::conflict(format!(
             "a target of the kind '{kind}' cannot be added here; copy it in the config file"
         )));
