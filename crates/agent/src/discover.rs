@@ -187,7 +187,8 @@ impl Follower {
         if let Ok(update) = tokio::time::timeout(READ_TIMEOUT, &mut read).await {
             return update;
         }
-        let (name, error) = (Arc::clone(&self.discovery.name), "the read does not return");
+        let name = Arc::clone(&self.discovery.name);
+        let error = "the read does not return";
         self.handle
             .applied
             .list_errors()
@@ -224,7 +225,8 @@ impl Follower {
     /// Publishes whether this node can read the list. Returns whether it is responsible for the
     /// list: it follows it, or no node can.
     fn report(&self, is_owner: bool) -> bool {
-        let (name, applied) = (Arc::clone(&self.discovery.name), &self.handle.applied);
+        let name = Arc::clone(&self.discovery.name);
+        let applied = &self.handle.applied;
         let listing = self.listing.as_ref();
         let has_nothing =
             listing.is_none_or(|listing| listing.is_partial && listing.entries() == 0);
@@ -256,7 +258,8 @@ impl Follower {
             .difference(&self.target_errors)
             .take(LOGGED_ERRORS_MAX)
         {
-            let (list, count) = (&*self.discovery.name, errors.len());
+            let list = &*self.discovery.name;
+            let count = errors.len();
             tracing::warn!(
                 event = "discovered_target_invalid",
                 list,

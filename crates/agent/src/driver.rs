@@ -341,7 +341,8 @@ impl Driver {
 
     /// Runs until [`Message::Stop`] or an [`ExitReason`], then flushes pending writes.
     pub fn run(mut self, messages: &Receiver<Message>) -> Option<ExitReason> {
-        let (mut stopping, mut turn_time) = (false, Duration::ZERO);
+        let mut stopping = false;
+        let mut turn_time = Duration::ZERO;
         while !stopping {
             self.urgent.idle();
             let first = messages.recv_timeout(self.until_wake());
@@ -508,7 +509,8 @@ impl Driver {
     }
 
     fn confirm_writes(&mut self) {
-        let (mut last, mut count) = (None, 0);
+        let mut last = None;
+        let mut count = 0;
         while count < CONFIRMED_MAX
             && let Some((batch, writes)) = self.unconfirmed.pop_front_if(|it| it.0 <= self.synced)
         {

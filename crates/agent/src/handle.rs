@@ -363,7 +363,8 @@ impl NodeHandle {
 
     /// The default page, followed by the named ones.
     pub fn pages(&self) -> Vec<Arc<StatusPage>> {
-        let (default, named) = (self.status_page.load_full(), self.named_pages.load());
+        let default = self.status_page.load_full();
+        let named = self.named_pages.load();
         [default].into_iter().chain(named.iter().cloned()).collect()
     }
 
@@ -394,7 +395,8 @@ impl NodeHandle {
 
     /// The warnings about the config, without those that the Access page has resolved.
     pub fn config_warnings(&self) -> Vec<Private> {
-        let (all, is_closed) = (self.applied.config_warnings.load(), self.are_reads_closed());
+        let all = self.applied.config_warnings.load();
+        let is_closed = self.are_reads_closed();
         let applies = |it: &&Private| !is_closed || !it.for_node().contains(config::CLOSE_READS);
         all.iter().filter(applies).cloned().collect()
     }

@@ -150,10 +150,8 @@ impl Report {
     #[must_use]
     pub fn conclusion(&self) -> String {
         let has_data = |row: &&ReportRow| row.without_maintenance.observed_ms > 0;
-        let (count, all) = (
-            self.worst().len(),
-            self.rows.iter().filter(has_data).count(),
-        );
+        let count = self.worst().len();
+        let all = self.rows.iter().filter(has_data).count();
         let noun = if self.by.starts_with("label:") {
             "row"
         } else {
@@ -248,7 +246,8 @@ impl ReportRow {
     /// "99.9312 % with maintenance", if that tells more than the figures without it.
     #[must_use]
     pub fn maintenance(&self) -> Option<String> {
-        let (with, without) = (&self.with_maintenance, &self.without_maintenance);
+        let with = &self.with_maintenance;
+        let without = &self.without_maintenance;
         let is_all = without.observed_ms == 0 && with.observed_ms > 0;
         (is_all || with.down_ms > without.down_ms)
             .then(|| format!("{} with maintenance", with.uptime()))

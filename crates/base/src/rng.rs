@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_numbers() {
-        let (mut a, mut b) = (Rng::new(7), Rng::new(7));
+        let mut a = Rng::new(7);
+        let mut b = Rng::new(7);
         for _ in 0..100 {
             assert_eq!(a.word(), b.word());
         }

@@ -289,7 +289,8 @@ mod tests {
     #[test]
     fn a_number_field_has_the_same_bytes_as_a_field_that_holds_the_number() {
         for n in (0..64).flat_map(|bits| [(1 << bits) - 1, 1 << bits, u64::MAX]) {
-            let (mut short, mut long) = (Writer::new(), Writer::new());
+            let mut short = Writer::new();
+            let mut long = Writer::new();
             short.field_number(200, n);
             long.field(200, |w| w.number(n));
             assert_eq!(short.finish(), long.finish(), "{n}");

@@ -48,7 +48,8 @@ impl<T> Deref for Loan<T> {
 ///
 /// With mimalloc, a large block can stay resident unless the thread that allocated it also frees it.
 pub(crate) fn lend<T>(value: T, send: impl FnOnce(Loan<T>)) {
-    let (value, (sender, dropped)) = (Arc::new(value), mpsc::channel());
+    let value = Arc::new(value);
+    let (sender, dropped) = mpsc::channel();
     send(Loan {
         value: Arc::clone(&value),
         _wakes_lender: sender,

@@ -141,7 +141,8 @@ impl Cron {
         for hour in (0..24).filter(|hour| self.has(1, *hour) && self.is_day(date)) {
             for minute in (0..60).filter(|minute| self.has(0, *minute)) {
                 let time = zone.to_ambiguous_timestamp(date.at(hour, minute, 0, 0));
-                let (earlier, later) = (time.earlier().ok(), time.later().ok());
+                let earlier = time.earlier().ok();
+                let later = time.later().ok();
                 match (time.offset(), self.has_fixed_time) {
                     (AmbiguousOffset::Gap { .. }, true) => {
                         let change = earlier.and_then(|at| zone.following(at).next());
@@ -230,9 +231,11 @@ mod tests {
 
     #[test]
     fn weekday_schedule_skips_the_weekend() {
-        let (cron, zone) = ("0 3 * * mon-fri".into(), "Europe/Berlin".into());
+        let cron = "0 3 * * mon-fri".into();
+        let zone = "Europe/Berlin".into();
         let at = |text: &str| Wall(text.parse::<Timestamp>().unwrap().as_millisecond());
-        let (friday, monday) = (at("2026-10-23T01:00:00Z"), at("2026-10-26T02:00:00Z"));
+        let friday = at("2026-10-23T01:00:00Z");
+        let monday = at("2026-10-26T02:00:00Z");
         assert_eq!(
             runs_around(&Schedule { cron, zone }, friday),
             Some((friday, monday))

@@ -319,7 +319,8 @@ impl<'e> Decoder<'e> {
         place: impl Into<Cow<'static, str>>,
         node: Node<'a>,
     ) -> Option<Fields<'a>> {
-        let (at, place) = (node.at, place.into());
+        let at = node.at;
+        let place = place.into();
         let pairs = self.pairs(&place, node)?;
         Some(Fields {
             at,
@@ -507,7 +508,8 @@ mod tests {
     #[test]
     fn interned_strings_are_shared_and_bounded() {
         let mut decoder = Decoder::new(&|_| None);
-        let (one, two) = (decoder.intern("web"), decoder.intern("web"));
+        let one = decoder.intern("web");
+        let two = decoder.intern("web");
         assert!(Arc::ptr_eq(&one, &two));
         for n in 0..3 * CACHE_MAX {
             decoder.intern(&n.to_string());

@@ -40,7 +40,8 @@ pub fn find_unicode_space(text: &str, position: Position) -> Option<String> {
         for (column, c) in line.chars().enumerate() {
             // Elsewhere it is a harmless part of a value.
             if is_odd(c) && matches!(before, ' ' | ':' | '-') {
-                let (line, column) = (at + 1, column + 1);
+                let line = at + 1;
+                let column = column + 1;
                 return Some(format!(
                     "non-ASCII whitespace U+{:04X} at {line}:{column}; replace it with a \
                          space",

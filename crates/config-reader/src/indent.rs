@@ -19,7 +19,9 @@ pub fn repair(text: String) -> String {
 
 /// `None` if no line needs more indentation, or if a bracket is never closed.
 fn indented(text: &str) -> Option<String> {
-    let (mut out, mut copied, mut offset) = (String::new(), 0, 0);
+    let mut out = String::new();
+    let mut copied = 0;
+    let mut offset = 0;
     // The open value with the indentation that it needs, or the indentation of a block scalar's key.
     let (mut open, mut block): (Option<(Flow, usize)>, Option<usize>) = (None, None);
     for line in text.split_inclusive('\n') {
@@ -68,7 +70,8 @@ fn indented(text: &str) -> Option<String> {
 
 /// The value of a line outside brackets, and the column of its key or dash, if it has one.
 fn value_of(line: &str, indent: usize) -> (&str, Option<usize>) {
-    let (mut rest, mut parent) = (&line[indent..], None);
+    let mut rest = &line[indent..];
+    let mut parent = None;
     loop {
         let column = line.len() - rest.len();
         let end = match rest.as_bytes() {
@@ -107,7 +110,8 @@ struct Flow {
 impl Flow {
     /// Reads a line. Returns the offset after the end of the value, if that is in the line.
     fn scan(&mut self, line: &str) -> Option<usize> {
-        let (bytes, mut at) = (line.as_bytes(), 0);
+        let bytes = line.as_bytes();
+        let mut at = 0;
         while let Some(&byte) = bytes.get(at) {
             let follows_space = at == 0 || bytes[at - 1].is_ascii_whitespace();
             at += 1;

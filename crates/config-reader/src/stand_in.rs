@@ -247,7 +247,8 @@ pub(crate) fn fill(
     form: &str,
     rest: Option<&str>,
 ) -> Result<String, ExpandError> {
-    let (mut text, mut end) = (String::new(), None);
+    let mut text = String::new();
+    let mut end = None;
     for piece in Pieces(written) {
         match piece? {
             Piece::Literal(literal) => text.push_str(literal),

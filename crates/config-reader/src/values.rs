@@ -45,7 +45,8 @@ pub fn secret_source(
     text_key: &'static str,
     file_key: &'static str,
 ) -> Option<(SecretSource, Position)> {
-    let (text, file) = (fields.take(text_key), fields.take(file_key));
+    let text = fields.take(text_key);
+    let file = fields.take(file_key);
     if let (Some(text), Some(file)) = (&text, &file) {
         let message = format!("'{text_key}' and '{file_key}' are mutually exclusive; remove one");
         decoder.error(text.at.max(file.at), message);

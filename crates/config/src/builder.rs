@@ -300,7 +300,8 @@ impl<'a> Builder<'a> {
     }
 
     fn read_section(&mut self, name: &str, node: Tree<'_>) {
-        let (decoder, config) = (&mut self.decoder, &mut self.config);
+        let decoder = &mut self.decoder;
+        let config = &mut self.config;
         match name {
             shared::ALERTS | section::MAINTENANCE => config.shared.add(decoder, name, &node, None),
             "defaults" => self.written_defaults = Some(shared::Tree::of(&node)),

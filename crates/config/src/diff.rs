@@ -92,7 +92,8 @@ fn changed_probe_keys(old: &Definition, new: &Definition) -> Vec<String> {
 /// as they are in `shown`, where secrets are hidden.
 #[must_use]
 pub fn settings(actual: [&Value; 2], shown: [&Value; 2]) -> Vec<KeyChange> {
-    let ([before, after], [old, new]) = (actual.map(leaves), shown.map(leaves));
+    let [before, after] = actual.map(leaves);
+    let [old, new] = shown.map(leaves);
     let is_shown = |key: &str| {
         [&old, &new]
             .iter()

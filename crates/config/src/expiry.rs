@@ -12,7 +12,8 @@ const REMEDY: &str = "set 'expires: YYYY-MM-DD' in its 'domain' probe";
 #[must_use]
 pub fn manual_date_note(host: &str) -> Option<String> {
     let domain = probes::domain::public_domain(host)?;
-    let (suffix, top) = (domain.split_once('.')?.1, domain.rsplit('.').next()?);
+    let suffix = domain.split_once('.')?.1;
+    let top = domain.rsplit('.').next()?;
     let listed = psl::suffix(domain.as_bytes())?;
     let is_private =
         listed.typ() == Some(psl::Type::Private) && listed.as_bytes() == suffix.as_bytes();

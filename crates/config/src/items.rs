@@ -126,7 +126,8 @@ impl Tree {
         match self {
             Self::Text(text) => text.into(),
             Self::Plain(text) => {
-                let (text, at) = (text.into(), Position::START);
+                let text = text.into();
+                let at = Position::START;
                 let kind = Kind::Scalar { text, plain: true };
                 Node { at, kind }.into_value()
             }

@@ -112,7 +112,8 @@ pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> 
             .filter(|(open, _)| open.as_millisecond() >= now.0)
             .take(3);
         let starts: Vec<String> = next.map(|(open, _)| window.format_time(open)).collect();
-        let (name, starts) = (&window.name, starts.join(", "));
+        let name = &window.name;
+        let starts = starts.join(", ");
         (!starts.is_empty()).then(|| format!("maintenance window '{name}' next starts at {starts}"))
     });
     lines.collect()
@@ -129,7 +130,8 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
     }
     let mut names = BTreeSet::new();
     for window in &alerting.windows {
-        let (name, next) = (&window.name, window.next(now, 50));
+        let name = &window.name;
+        let next = window.next(now, 50);
         if let Some(why) = window.why_over(now).filter(|_| window.once().is_none()) {
             warn(format!(
                 "maintenance window '{name}' {why}; change or remove it"

@@ -100,7 +100,8 @@ pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<Arc<Definition>>;
 
 /// Reads at most `limit` targets. Any invalid row fails the whole list, so that no server is left unchecked unnoticed.
 pub fn read(text: &str, limit: usize, lookup: Lookup<'_>) -> Result<List, LineErrors> {
-    let (mut list, mut errors) = (List::default(), Vec::new());
+    let mut list = List::default();
+    let mut errors = Vec::new();
     let rows = table::read(text, limit, &mut list, &mut errors);
     let mut names = Names {
         given: rows.iter().map(|row| row.name.clone()).collect(),
@@ -142,7 +143,8 @@ fn add(row: &Row, names: &mut Names<'_>, list: &mut List) -> Result<(), String> 
     let definition = target.definition(&json!({}))?;
     let (name, is_new) = names.choose(row, &definition)?;
     if !row.name.is_empty() && name != row.name {
-        let (line, given) = (row.line, &row.name);
+        let line = row.line;
+        let given = &row.name;
         let note = format!("line {line} repeats the name '{given}', so its target is '{name}'");
         list.notes.push(Warning::of(&note));
     }
@@ -167,7 +169,8 @@ impl Target {
             name => name.to_owned(),
         };
         check_name(&name).map_err(|why| why.to_string())?;
-        let (mut probe, mut warnings) = (row.probe.clone(), row.warnings.clone());
+        let mut probe = row.probe.clone();
+        let mut warnings = row.warnings.clone();
         if address::implies_tls(kind, given) == Some(true) {
             probe["tls"] = true.into();
         }

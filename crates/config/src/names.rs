@@ -57,7 +57,8 @@ impl Names {
                 true => "a renamed target keeps its first name, so no other target can have it",
                 false => "rename one",
             };
-            let (text, line) = (quote(text), first.line);
+            let text = quote(text);
+            let line = first.line;
             return Err(format!(
                 "duplicate target name {text} (first defined on line {line}{of_file}); {remedy}"
             ));

@@ -107,7 +107,8 @@ impl Tree {
 /// The variables and files that an item refers to.
 fn references(item: &Item) -> BTreeSet<String> {
     let fields: BTreeMap<String, Tree> = serde_json::from_slice(&item.content).unwrap_or_default();
-    let (mut pending, mut found) = (Vec::from_iter(&fields), BTreeSet::new());
+    let mut pending = Vec::from_iter(&fields);
+    let mut found = BTreeSet::new();
     while let Some((key, tree)) = pending.pop() {
         match tree {
             // These select neither a receiver nor a list.
@@ -239,7 +240,8 @@ impl SharedSections {
     /// Refuses an item of an unrelated file that refers to a variable or file which this file uses
     /// for another item. Its value here probably belongs to another receiver or list.
     pub fn check_references(&self, section: &str, item: &Item) -> Result<(), String> {
-        let (own, wanted) = (self.items(section), references(item));
+        let own = self.items(section);
+        let wanted = references(item);
         if section == MAINTENANCE
             || wanted.is_empty()
             || own.iter().any(|own| own.name == item.name)

@@ -249,7 +249,8 @@ pub(crate) fn read(
         true => "an entry of 'status_pages'",
         false => "'status_page'",
     };
-    let (mut fields, mut page) = (decoder.fields(place, node)?, StatusPage::default());
+    let mut fields = decoder.fields(place, node)?;
+    let mut page = StatusPage::default();
     if is_named {
         name_and_path(decoder, &mut fields, &mut page);
     } else if fields.has("path")
@@ -270,7 +271,8 @@ pub(crate) fn read(
 
 /// Adds the `status_page` of a file to `config`.
 pub(crate) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
-    let (at, written) = (node.at, replication::written(&node));
+    let at = node.at;
+    let written = replication::written(&node);
     config.status_page = read(decoder, STATUS_PAGE, node, true).map(Arc::new);
     if let Some(page) = &config.status_page {
         replication::add_default(decoder, &mut config.shared, at, page, written);
@@ -279,16 +281,19 @@ pub(crate) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &m
 
 /// Adds the `status_pages` of one file to `config`.
 pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
-    let (at, mut items) = (node.at, Vec::new());
+    let at = node.at;
+    let mut items = Vec::new();
     let nodes = decoder.list(STATUS_PAGES, node).unwrap_or_default();
     let count = config.status_pages.len() + nodes.len();
     decoder.at_most(at, STATUS_PAGES, count, "entries", PAGES_MAX);
     for node in nodes.into_iter().take(PAGES_MAX) {
-        let (at, written) = (node.at, replication::written(&node));
+        let at = node.at;
+        let written = replication::written(&node);
         let Some(page) = read(decoder, STATUS_PAGES, node, true) else {
             continue;
         };
-        let (name, mut known) = (page.id(), config.status_pages.iter());
+        let name = page.id();
+        let mut known = config.status_pages.iter();
         let error = known.find_map(|other| match other.id() == name {
             true => Some(format!("duplicate status page '{name}'; rename one")),
             false => page.collision(other),
@@ -386,7 +391,8 @@ fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str
 }
 
 fn targets(decoder: &mut Decoder<'_>, node: Node<'_>) -> BTreeMap<Arc<str>, Option<Arc<str>>> {
-    let (at, mut targets) = (node.at, BTreeMap::new());
+    let at = node.at;
+    let mut targets = BTreeMap::new();
     let items = decoder.list("targets", node).unwrap_or_default();
     decoder.at_most(at, "targets", items.len(), "entries", TARGETS_MAX);
     for item in items {
@@ -426,7 +432,9 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
     let at = node.at;
     let items = decoder.list("groups", node).unwrap_or_default();
     decoder.at_most(at, "groups", items.len(), "entries", GROUPS_MAX);
-    let (mut groups, mut names, mut listed) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    let mut groups = Vec::new();
+    let mut names = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     for item in items {
         let Some(mut fields) = decoder.fields("an entry of 'groups'", item) else {
             continue;

@@ -174,7 +174,8 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
     defaults.read_from(decoder, &mut fields);
     let mut keys = Vec::new();
-    let (mut labels, mut initial) = (Vec::new(), Labels::new());
+    let mut labels = Vec::new();
+    let mut initial = Labels::new();
     for key in SHARED {
         match fields.take(key) {
             Some(node) if key == "labels" => {
@@ -217,7 +218,8 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         keys,
         defaults,
     };
-    let (name, (source, refresh)) = (name?, source?);
+    let name = name?;
+    let (source, refresh) = source?;
     if decoder.errors.count() > before {
         return None;
     }

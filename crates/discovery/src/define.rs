@@ -132,8 +132,10 @@ impl Template {
     pub(crate) fn check(&self, decoder: &mut Decoder<'_>, name: &str) {
         if self.probe.is_none() && self.probes.is_empty() {
             // Annotations specify the probes, but the other keys can be validated now.
-            let (at, text) = (self.at, "tcp".into());
-            let (kind, settings) = (Key { at, text }, Vec::new());
+            let at = self.at;
+            let text = "tcp".into();
+            let kind = Key { at, text };
+            let settings = Vec::new();
             let probe = Some(Probe { kind, settings });
             return Self {
                 probe,

@@ -241,7 +241,8 @@ fn change_case<I: ExactSizeIterator<Item = char>>(text: &str, map: fn(char) -> I
 
 /// Replaces `$1`, `${1}`, `$name` and `$$` as Go does. A malformed reference stays as it is.
 fn expand(template: &str, groups: &Captures<'_>) -> String {
-    let (mut out, mut rest) = (String::new(), template);
+    let mut out = String::new();
+    let mut rest = template;
     while let Some((before, after)) = rest.split_once('$') {
         out.push_str(before);
         let Some((name, after)) = reference(after) else {

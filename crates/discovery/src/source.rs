@@ -109,7 +109,8 @@ pub(crate) fn parse(
     let given = KINDS.iter().filter_map(|it| Some((it, item.take(it.key)?)));
     let mut given: Vec<(&Entry, Node<'_>)> = given.collect();
     if let [(first, _), (second, _), ..] = given[..] {
-        let (first, second) = (first.key, second.key);
+        let first = first.key;
+        let second = second.key;
         let message = format!("'{first}' and '{second}' are mutually exclusive; use two items");
         return decoder.fail(item.at, message);
     }

@@ -144,10 +144,12 @@ impl PathReport {
     }
 
     fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (name, is_lost) = (truncate(r.text()?).into(), r.number()? != 0);
+        let name = truncate(r.text()?).into();
+        let is_lost = r.number()? != 0;
         let mut hosts = Vec::new();
         while r.left() > 0 && hosts.len() < CONSULTED_MAX {
-            let (host, finding) = (truncate(r.text()?).into(), r.small::<usize>("finding")?);
+            let host = truncate(r.text()?).into();
+            let finding = r.small::<usize>("finding")?;
             let age = Duration::from_micros(r.number()?);
             let finding = Finding::ALL.get(finding);
             hosts.extend(finding.map(|&finding| Consulted { host, finding, age }));
@@ -233,7 +235,9 @@ impl OwnerStats {
         let mut by: Option<Arc<str>> = None;
         let mut explanation = Explanation::default();
         let mut results = RecentResults::default();
-        let (mut unable, mut heartbeat_age, mut path) = (Vec::new(), None, None);
+        let mut unable = Vec::new();
+        let mut heartbeat_age = None;
+        let mut path = None;
         let mut job = None;
         while let Some((tag, mut field)) = r.field()? {
             match tag {
@@ -253,10 +257,8 @@ impl OwnerStats {
                 12 => results.http_status = Some(field.small("http status")?),
                 13 => results.cert_expiry = Some(Wall(field.signed()?)),
                 15 => {
-                    let (version, cipher) = (
-                        truncate(field.text()?).into(),
-                        truncate(field.text()?).into(),
-                    );
+                    let version = truncate(field.text()?).into();
+                    let cipher = truncate(field.text()?).into();
                     results.tls_fallback = Some(Arc::new(TlsFallback { version, cipher }));
                 }
                 14 if unable.len() < UNABLE_MAX => unable.push(field.rest_text()?.into()),

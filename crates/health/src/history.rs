@@ -290,7 +290,8 @@ impl History {
             // instead of writing a new `LastRun`, so that those gaps can be found again after a crash.
             Input::Running(_) if self.has_unstored_absence() => self.keep_first_absence(),
             Input::Running(was_current) => {
-                let (until, marker) = (self.wall, self.ledger.as_mut().map(Ledger::marker));
+                let until = self.wall;
+                let marker = self.ledger.as_mut().map(Ledger::marker);
                 let last_run = LastRun { until, was_current };
                 last_run.write(&mut self.cell_store, marker.unwrap_or_default());
                 let peers = self.ledger.iter().flat_map(Ledger::peer_markers);
@@ -343,7 +344,8 @@ impl History {
     /// The current state.
     #[must_use]
     pub fn totals(&self) -> HistoryTotals {
-        let (pager, ledger) = (&self.cell_store.pager, self.ledger.as_ref());
+        let pager = &self.cell_store.pager;
+        let ledger = self.ledger.as_ref();
         HistoryTotals {
             targets: self.cell_store.locations.len()
                 - self.cell_store.locations.range(last_run::RESERVED).count(),

@@ -224,7 +224,8 @@ impl Node {
                 .outputs
                 .extend(self.stats.request(cx, request, name).map(Output::from)),
             Input::RecentResults(query, results) => {
-                let (slot, explanation) = (query.slot, self.explain(query.slot));
+                let slot = query.slot;
+                let explanation = self.explain(query.slot);
                 let cx = &mut self.shared.context();
                 let stats = explanation.map(|explanation| OwnerStats {
                     by: Arc::clone(&cx.members().name),
@@ -294,7 +295,8 @@ impl Node {
     }
 
     fn probed(&mut self, probed: Probed) {
-        let (slot, cx) = (probed.slot, &mut self.shared.context());
+        let slot = probed.slot;
+        let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
         if is_check && self.scheduler.accept(cx.active, &probed) {

@@ -114,7 +114,8 @@ pub(crate) struct Scheduler {
 impl Scheduler {
     pub(crate) fn new(in_flight_max: u32, slice: usize) -> Self {
         let slice = slice.max(1);
-        let (scan_max, mut drops) = (slice.saturating_mul(SLICES_PER_SCAN), Slice::default());
+        let scan_max = slice.saturating_mul(SLICES_PER_SCAN);
+        let mut drops = Slice::default();
         drops.renew(scan_max);
         Self {
             pace: Pace::new(in_flight_max),
@@ -168,7 +169,8 @@ impl Scheduler {
 
     /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
-        let (slot, role) = (row.slot, cx.active[row.slot.index()].role);
+        let slot = row.slot;
+        let role = cx.active[row.slot.index()].role;
         if role == Role::Owner {
             self.leave_round(cx, row);
         }

@@ -160,7 +160,8 @@ impl View {
 
     /// The per-zone checks of a target with `each`, by zone. Empty for other targets.
     pub fn zone_rows<'a>(&'a self, target: &'a Row) -> impl Iterator<Item = (&'a str, &'a Row)> {
-        let (name, all) = (target.name(), &self.zone_checks);
+        let name = target.name();
+        let all = &self.zone_checks;
         // A per-zone check's name is the target's name, a separator and the zone. The separator sorts before
         // every character allowed in names, so one target's checks are adjacent.
         let from = match target.is_overall() {
@@ -289,7 +290,8 @@ impl View {
         let mut has_moved = false;
         for (slot, owned) in changes {
             has_moved |= self.owned(slot).three != owned.three;
-            let (chunk, at) = (slot.index() / CHUNK, slot.index() % CHUNK);
+            let chunk = slot.index() / CHUNK;
+            let at = slot.index() % CHUNK;
             while self.owners.len() <= chunk {
                 self.owners.push(Arc::new([Owned::default(); CHUNK]));
             }
@@ -410,7 +412,8 @@ impl View {
     ) -> Self {
         let mut next = self.clone();
         next.version = version;
-        let (mut renamed, mut retitled) = (Vec::new(), Vec::new());
+        let mut renamed = Vec::new();
+        let mut retitled = Vec::new();
         let mut is_redefined = false;
         // The last change of each slot wins.
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();

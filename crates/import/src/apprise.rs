@@ -112,7 +112,8 @@ impl Table {
     ) -> Option<Keys> {
         let mut rows = self.rows.iter().filter(|row| row.0 == provider);
         let url = rows.find_map(|(_, base, query)| {
-            let (base, query) = (self.fill(base, settings)?, query.split_terminator('&'));
+            let base = self.fill(base, settings)?;
+            let query = query.split_terminator('&');
             let query = Vec::from_iter(query.filter_map(|it| self.fill(it, settings)));
             let separator = if query.is_empty() { "" } else { "?" };
             Some(format!("{base}{separator}{}", query.join("&")))

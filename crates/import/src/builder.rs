@@ -372,7 +372,8 @@ impl Builder {
 
     /// Validates each entry on its own.
     fn check(&mut self, section: &str, list: fn(&mut Self) -> &mut Vec<Entry>) {
-        let (mut entries, mut head) = (std::mem::take(list(self)), String::new());
+        let mut entries = std::mem::take(list(self));
+        let mut head = String::new();
         if let Some(defaults) = self.sections.get("defaults") {
             pair(&mut head, 0, "defaults", defaults);
         }

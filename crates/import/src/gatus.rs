@@ -116,7 +116,8 @@ struct Importer<'a> {
 }
 
 fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
-    let (file, root) = (documents[0].file(), documents[0].root());
+    let file = documents[0].file();
+    let root = documents[0].root();
     let lists = LISTS.map(|key| root.get(key));
     if !lists.iter().any(|list| list.peek().is_array()) {
         let message = "not a Gatus config: the list 'endpoints' is missing";

@@ -181,7 +181,8 @@ impl Importer<'_> {
                 return self.builder.targets.push(report);
             }
         };
-        let (mut targets, mut sources) = (self.static_targets(&job), self.sources(&job));
+        let mut targets = self.static_targets(&job);
+        let mut sources = self.sources(&job);
         report.report_unread(input);
         if targets.is_empty() && sources.is_empty() {
             report.warn(Warning::predicate("has no targets"));
@@ -258,7 +259,8 @@ impl Schedule {
 
     /// Applies the keys of `global` or of a job.
     fn overridden(self, input: Input<'_>) -> Self {
-        let (interval, timeout) = (input.get("scrape_interval"), input.get("scrape_timeout"));
+        let interval = input.get("scrape_interval");
+        let timeout = input.get("scrape_timeout");
         self.with(millis(interval), millis(timeout))
     }
 

@@ -59,7 +59,8 @@ pub fn upload(bytes: &[u8]) -> Result<Items, Vec<ConfigError>> {
 }
 
 fn spreadsheet(bytes: &[u8]) -> Result<Items, Vec<ConfigError>> {
-    let (mut builder, file) = (Builder::default(), Path::new(FILE));
+    let mut builder = Builder::default();
+    let file = Path::new(FILE);
     list::add(&mut builder, file, "", bytes, ROWS_MAX).map_err(|errors| match errors[0].line {
         // A file that does not even start like a list is probably none.
         1 => file_error(file, UNKNOWN),

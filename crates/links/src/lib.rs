@@ -168,7 +168,8 @@ impl Router {
     /// Runs `action` on a peer's entry, which is removed from the table during the call. If the
     /// table is full, the entry is temporary.
     fn with_peer(&mut self, address: SocketAddr, action: impl FnOnce(&mut Self, &mut Peer)) {
-        let (now, known) = (self.now, self.peers.remove(&address));
+        let now = self.now;
+        let known = self.peers.remove(&address);
         if known.is_none() && self.peers.len() >= PEERS_MAX && self.large_probes.take(now) {
             self.peers
                 .retain(|_, peer| peer.tcp.is_pinned() || now.since(peer.used) < RETENTION);
@@ -196,7 +197,8 @@ impl Router {
     fn send(&mut self, to: SocketAddr, way: Way, bytes: Vec<u8>) {
         self.with_peer(to, |router, peer| {
             peer.used = router.now;
-            let (len, is_routed) = (bytes.len(), !peer.is_legacy && to != router.address);
+            let len = bytes.len();
+            let is_routed = !peer.is_legacy && to != router.address;
             match way {
                 Way::Datagram if peer.udp.is_avoided() && router.divert(to, peer, way, &bytes) => {
                     router.datagram_diverted(peer, len);
@@ -293,7 +295,9 @@ impl Router {
     }
 
     fn frame(&mut self, connection: Connection, bytes: &[u8]) {
-        let (now, from, message) = (self.now, connection.peer, Message::decode(bytes));
+        let now = self.now;
+        let from = connection.peer;
+        let message = Message::decode(bytes);
         self.with_peer(from, |router, peer| {
             router.progressed(peer, connection);
             match message {

@@ -115,7 +115,8 @@ impl Router {
     /// Handles a message that `from` sent through the relay `via`. `via` is `None` if `from` used
     /// this node as its relay without knowing that it is also the destination.
     pub(crate) fn relayed(&mut self, via: Option<SocketAddr>, from: SocketAddr, inner: &[u8]) {
-        let (now, message) = (self.now, Message::decode(inner));
+        let now = self.now;
+        let message = Message::decode(inner);
         match (message, via) {
             (Some(Message::Data(way, bytes)), _) => {
                 self.outputs

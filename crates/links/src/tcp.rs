@@ -227,7 +227,9 @@ impl Router {
         let Some(open) = peer.tcp.find(connection).filter(|it| !it.is_alias) else {
             return;
         };
-        let (instance, opened, is_dialed) = (open.instance, open.opened, open.is_dialed);
+        let instance = open.instance;
+        let opened = open.opened;
+        let is_dialed = open.is_dialed;
         let overlaps = |other: u64, since: Time| {
             other != instance && since > opened && sent.since(since) > OVERLAP
         };
@@ -294,7 +296,8 @@ impl Router {
 
     fn dial(&mut self, to: SocketAddr, peer: &mut Peer) {
         let is_shadowed = peer.listener.is_some() && peer.fallback().is_some();
-        let (now, tcp) = (self.now, &mut peer.tcp);
+        let now = self.now;
+        let tcp = &mut peer.tcp;
         let due = match tcp.healthy() {
             None if is_shadowed => tcp.dial_at + REDIAL,
             None => tcp.dial_at,

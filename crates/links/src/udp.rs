@@ -106,7 +106,8 @@ fn is_older(time: Option<Time>, now: Time, limit: Duration) -> bool {
 impl Router {
     /// Records a sent datagram of `len` bytes, and tests UDP if it was large or the last test is outdated.
     pub(crate) fn datagram_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
-        let (now, udp) = (self.now, &mut peer.udp);
+        let now = self.now;
+        let udp = &mut peer.udp;
         let len = u16::try_from(len).unwrap_or(u16::MAX);
         let is_larger = len > udp.largest;
         udp.largest = udp.largest.max(len);
@@ -147,7 +148,8 @@ impl Router {
     /// peer has never sent a datagram, this node may be joining the cluster, and must learn quickly whether
     /// responses can reach it.
     pub(crate) fn stream_sent(&mut self, to: SocketAddr, peer: &mut Peer, len: usize) {
-        let (now, udp) = (self.now, &peer.udp);
+        let now = self.now;
+        let udp = &peer.udp;
         if udp.is_probing() || !is_older(udp.confirmed, now, RESPONSE_WINDOW) {
             return;
         }
@@ -178,7 +180,8 @@ impl Router {
     }
 
     pub(crate) fn probe(&mut self, to: SocketAddr, size: u16, wants_connection: bool) {
-        let (from, sent) = (self.address, self.now);
+        let from = self.address;
+        let sent = self.now;
         let probe = Message::Probe {
             from,
             echo: Echo { to, sent, size },

@@ -45,7 +45,9 @@ impl Membership {
     /// Handles another member that has this node's name. `is_senior` means that the other one started first.
     fn on_name_conflict(&mut self, now: Time, other: &Record, is_senior: bool) {
         let member = &other.member;
-        let (id, address, incarnation) = (member.id, member.address, member.incarnation);
+        let id = member.id;
+        let address = member.address;
+        let incarnation = member.incarnation;
         if address == self.config.me.address {
             // The other member's address now belongs to this node, so that member cannot be running.
             self.name_is_free(now, id, incarnation);
@@ -86,7 +88,8 @@ impl Membership {
         self.announce(Incarnation(0));
         self.flush_gossip(now);
         self.phase = Phase::Refused;
-        let (holder, at) = (probe.target, probe.address);
+        let holder = probe.target;
+        let at = probe.address;
         self.outputs.push_back(Output::Refused { name, holder, at });
     }
 

@@ -276,7 +276,8 @@ impl Membership {
         if mentioned {
             required.extend(self.claim_on(now, me));
         }
-        let (digest, settled) = (self.table.digest(), self.is_settled);
+        let digest = self.table.digest();
+        let settled = self.is_settled;
         let message = Message::Ack {
             seq,
             digest,
@@ -385,7 +386,8 @@ impl Membership {
         // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
         // reports (nacks) then arrive before `wait` ends.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
-        let (target, address) = (probe.target, probe.address);
+        let target = probe.target;
+        let address = probe.address;
         let message = Message::Ask {
             seq,
             target,

@@ -60,7 +60,8 @@ mod tests {
             let born = member.incarnation;
             table.put(Record::new(member, born));
         }
-        let (mut ring, mut rng) = (Ring::default(), Rng::new(1));
+        let mut ring = Ring::default();
+        let mut rng = Rng::new(1);
         for _ in 0..5 {
             let round: BTreeSet<_> = (0..30)
                 .filter_map(|_| ring.next(&table, &mut rng))

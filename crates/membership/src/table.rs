@@ -29,7 +29,8 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn new(member: Member, born: Incarnation) -> Self {
-        let (rtt, index) = (Rtt::default(), 0);
+        let rtt = Rtt::default();
+        let index = 0;
         Self {
             member,
             born,
@@ -334,7 +335,8 @@ mod tests {
 
     #[test]
     fn the_digest_does_not_depend_on_the_order_of_updates() {
-        let (mut a, mut b) = (Table::new(member(1)), Table::new(member(1)));
+        let mut a = Table::new(member(1));
+        let mut b = Table::new(member(1));
         let empty = a.digest();
         for id in 2..200 {
             a.put(record(id, State::Alive));

@@ -157,7 +157,8 @@ impl TestCluster {
     /// Crashes the nodes `ids` and runs for `span`. Returns how long it took until all survivors had detected
     /// the crashes. Asserts that each survivor declares each crashed node dead once, and no other node.
     pub(crate) fn time_to_detect(&mut self, ids: RangeInclusive<u64>, span: Duration) -> Duration {
-        let (from, earlier) = (self.now(), self.deaths().len());
+        let from = self.now();
+        let earlier = self.deaths().len();
         ids.clone().for_each(|id| self.crash(id));
         self.run(span);
         let deaths = self.deaths().split_off(earlier);

@@ -74,7 +74,8 @@ mod tests {
             let previous = at.0 - at.0 % period;
             Some((Wall(previous), Wall(previous + period)))
         });
-        let (cron, zone) = (period.to_string().into(), "UTC".into());
+        let cron = period.to_string().into();
+        let zone = "UTC".into();
         let push = Push {
             schedule: Some(Box::new(Schedule { cron, zone })),
             grace: Duration::from_secs(grace),

@@ -69,7 +69,9 @@ impl Targets {
     /// call it on the thread that parsed the file.
     #[must_use]
     pub fn new(definitions: &[Arc<Definition>], written: u64) -> Self {
-        let (mut bytes, mut ends, mut sum) = (Vec::new(), Vec::new(), 0_u64);
+        let mut bytes = Vec::new();
+        let mut ends = Vec::new();
+        let mut sum = 0_u64;
         for definition in definitions {
             let entry = definition::encode(definition);
             sum = sum.wrapping_add(hash64(&entry));
@@ -131,7 +133,8 @@ impl Targets {
 
     /// Whether a target has this name.
     pub fn contains(&self, name: &str) -> bool {
-        let (all, hash) = (&self.encoded.by_hash, short_hash(name));
+        let all = &self.encoded.by_hash;
+        let hash = short_hash(name);
         let rest = all[all.partition_point(|it| it.0 < hash)..].iter();
         rest.take_while(|it| it.0 == hash)
             .any(|it| definition::name_in(self.entry(it.1 as usize)) == name)

@@ -84,7 +84,8 @@ impl Changes {
         let names = |items: &[Item]| -> BTreeSet<Arc<str>> {
             items.iter().map(|item| Arc::clone(&item.name)).collect()
         };
-        let (old, new) = (names(before), names(after));
+        let old = names(before);
+        let new = names(after);
         let mut changes = Self {
             differing: differing(file, after).into_iter().collect(),
             ..Self::default()
@@ -123,7 +124,8 @@ pub fn decode(bytes: &[u8]) -> Result<Vec<Item>, DecodeError> {
     let mut r = Reader::new(bytes);
     let mut items = Vec::new();
     for _ in 0..r.number()? {
-        let (name, content) = (r.text()?.into(), r.bytes()?.into());
+        let name = r.text()?.into();
+        let content = r.bytes()?.into();
         items.push(Item { name, content });
     }
     Ok(items)

@@ -78,7 +78,9 @@ mod tests {
         let sleep = Clock::start().start / 3;
         let slept = Clock { start: sleep };
         assert!(slept.now().since(Time::ZERO) >= sleep);
-        let (before, at, after) = (slept.now(), slept.at(Instant::now()), slept.now());
+        let before = slept.now();
+        let at = slept.at(Instant::now());
+        let after = slept.now();
         let slack = Duration::from_millis(1);
         assert!(before <= at + slack && at <= after, "{before} {at} {after}");
     }

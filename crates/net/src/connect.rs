@@ -340,7 +340,8 @@ fn socket(address: SocketAddr, close: Close, no_delay: bool) -> io::Result<socke
     let socket = match is_reusable(address, close).then(recycle::take).flatten() {
         Some(socket) => socket,
         None => {
-            let (domain, kind) = (Domain::for_address(address), Type::STREAM.nonblocking());
+            let domain = Domain::for_address(address);
+            let kind = Type::STREAM.nonblocking();
             let socket = socket2::Socket::new(domain, kind, Some(Protocol::TCP))?;
             if close == Close::Reset {
                 socket.set_linger(Some(Duration::ZERO))?;

@@ -175,7 +175,8 @@ impl HttpClient {
         &self,
         outgoing: &HttpRequest,
     ) -> Result<(Box<dyn Stream>, Request<String>), String> {
-        let (url, route) = (&outgoing.url, &outgoing.route);
+        let url = &outgoing.url;
+        let route = &outgoing.route;
         self.check_files(route.tls.as_ref())?;
         let Some(proxy) = route.proxy_for(url) else {
             let request = request(outgoing, None)?;
@@ -445,7 +446,8 @@ fn login(url: &Url) -> Option<HeaderValue> {
         return None;
     }
     let plain = |text| percent_decode_str(text).collect::<Vec<u8>>();
-    let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
+    let user = plain(url.username());
+    let password = plain(url.password().unwrap_or(""));
     let both = to_base64(&[&user[..], b":", &password[..]].concat());
     let mut value = HeaderValue::from_str(&format!("Basic {both}")).ok()?;
     value.set_sensitive(true);

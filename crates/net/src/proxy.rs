@@ -26,7 +26,8 @@ pub fn basic(user: &str, password: &str) -> String {
 #[must_use]
 pub fn credentials(url: &Url) -> Option<(String, String)> {
     let plain = |text| percent_decode_str(text).decode_utf8_lossy().into_owned();
-    let (user, password) = (plain(url.username()), plain(url.password().unwrap_or("")));
+    let user = plain(url.username());
+    let password = plain(url.password().unwrap_or(""));
     (!user.is_empty() || !password.is_empty()).then_some((user, password))
 }
 

@@ -33,7 +33,8 @@ pub(crate) async fn reach(
     no_delay: bool,
 ) -> Result<(TcpStream, SocketAddr), ProbeError> {
     connector.enter(Phase::Resolve);
-    let (names, family) = (connector.names(), connector.options.family);
+    let names = connector.names();
+    let family = connector.options.family;
     let found = names.resolve(name, family, connector.until).await?;
     if let Some(note) = &found.note {
         connector.trace.use_stale_address(note);
@@ -97,7 +98,8 @@ pub async fn each_address(
         }
     };
     connector.enter(Phase::Resolve);
-    let (names, family) = (connector.names(), connector.options.family);
+    let names = connector.names();
+    let family = connector.options.family;
     let found = names.resolve(name, family, connector.until).await?;
     if let Some(note) = &found.note {
         connector.trace.use_stale_address(note);

@@ -74,10 +74,8 @@ mod tests {
         let options = crate::ConnectOptions::new(crate::parse_address("127.0.0.1:1").unwrap());
         let connect = |to: &TcpListener| dial(to.local_addr().unwrap(), &options, true);
 
-        let (one, extra) = (
-            connect(&first).await.unwrap(),
-            connect(&first).await.unwrap(),
-        );
+        let one = connect(&first).await.unwrap();
+        let extra = connect(&first).await.unwrap();
         let (mut server, _) = first.accept().unwrap();
         server.write_all(b"old").unwrap();
         one.readable().await.unwrap();

@@ -179,7 +179,8 @@ impl Resolver {
     /// Whether the name servers return NXDOMAIN for `domain`; `None` if they give no usable response.
     /// The hosts file and the search list do not apply.
     pub async fn is_nonexistent(&self, domain: &str, until: Instant) -> Option<bool> {
-        let (system, name) = (self.system(), format!("{domain}."));
+        let system = self.system();
+        let name = format!("{domain}.");
         if !system.is_complete || !system.uses_dns {
             return None;
         }

@@ -444,7 +444,8 @@ impl Trace {
             return Ok(());
         }
         self.settle();
-        let (mut phases, most) = (self.phases.get(), Duration::from_millis(most.into()));
+        let mut phases = self.phases.get();
+        let most = Duration::from_millis(most.into());
         for (total, earlier) in phases.0.iter_mut().zip(earlier.0) {
             *total = total.saturating_sub(earlier);
         }
@@ -472,7 +473,8 @@ impl Trace {
         let (result, detail) = match (found, proxy) {
             (Ok(()), _) => (CheckResult::Passed, None),
             (Err(error), Some((proxy, _))) => {
-                let (name, why) = (&proxy.name, error.description());
+                let name = &proxy.name;
+                let why = error.description();
                 let detail = format!("cannot connect to the proxy {name}: {why}");
                 (error.result, Some(detail.into()))
             }

@@ -133,7 +133,8 @@ mod tests {
     #[test]
     fn a_webhook_has_the_same_variables_as_for_an_alert() {
         let names = |it: Value| Vec::from_iter(it.as_object().unwrap().keys().cloned());
-        let (alert, origin) = (crate::test_message("s", Wall(0)), crate::samples::origin());
+        let alert = crate::test_message("s", Wall(0));
+        let origin = crate::samples::origin();
         let of_alert = crate::wording::context(&alert, &origin, &jiff::tz::TimeZone::UTC);
         let own = Bulletin::test(Wall(0)).context(Wall(0));
         assert_eq!(names(own), names(of_alert));

@@ -66,7 +66,8 @@ pub fn sinks(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<SinkConfig> {
 
 /// Reads one entry of `alerts`.
 pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option<SinkConfig> {
-    let (at, before) = (node.at, decoder.errors.count());
+    let at = node.at;
+    let before = decoder.errors.count();
     let mut fields = decoder.fields("an entry of 'alerts'", node)?;
     let name = fields.read(decoder, "name", name);
     if name.is_none() && decoder.errors.count() == before {
@@ -97,7 +98,8 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     let mut given = KINDS.iter().filter(|kind| fields.has(kind.name));
     let (Some(kind), None) = (given.next(), given.next()) else {
         // A misspelled kind is reported as an unknown key, which gives a suggestion.
-        let (before, names) = (decoder.errors.count(), Vec::from_iter(kinds()));
+        let before = decoder.errors.count();
+        let names = Vec::from_iter(kinds());
         kinds().for_each(|kind| drop(fields.take(kind)));
         fields.finish(decoder, &[]);
         if decoder.errors.count() == before {
@@ -194,7 +196,8 @@ pub fn hours(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Hours
 
 /// Reads the name of a sink or maintenance window.
 pub(crate) fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {
-    let (name, limit) = (decoder.expanded(key, node)?, Sink::NAME_MAX);
+    let name = decoder.expanded(key, node)?;
+    let limit = Sink::NAME_MAX;
     let is_valid = (1..=limit).contains(&name.len()) && !name.contains(char::is_control);
     let message = || format!("'name' must have 1 to {limit} bytes and no control characters");
     decoder.value(node.at, is_valid.then(|| name.into()).ok_or_else(message))
@@ -249,7 +252,9 @@ pub fn listed_values(matcher: &Matcher) -> Vec<String> {
     if !matcher.is_regex {
         return vec![matcher.value.clone().into()];
     }
-    let (mut values, mut value, mut chars) = (Vec::new(), String::new(), matcher.value.chars());
+    let mut values = Vec::new();
+    let mut value = String::new();
+    let mut chars = matcher.value.chars();
     while let Some(c) = chars.next() {
         match c {
             '|' => values.push(std::mem::take(&mut value)),

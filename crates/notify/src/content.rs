@@ -81,7 +81,9 @@ impl<'m> Content<'m> {
         if let Some(bulletin) = delivery.bulletin {
             return bulletin.content(format);
         }
-        let (message, origin, style) = (delivery.message, delivery.origin, delivery.style);
+        let message = delivery.message;
+        let origin = delivery.origin;
+        let style = delivery.style;
         let (content, failure) = Self::or_default(message, origin, style, format);
         if let Some(failure) = failure {
             log_fallback(&message.sink, &failure.to_string());

@@ -77,7 +77,8 @@ impl Endpoint {
         mut default_url: Option<Url>,
         rest: impl FnOnce(&mut Keys<'_, '_, '_>) -> Result<T, &'static str>,
     ) -> Option<(Self, T)> {
-        let (decoder, kind) = (&mut *parser.decoder, parser.kind);
+        let decoder = &mut *parser.decoder;
+        let kind = parser.kind;
         if matches!(node.kind, Kind::Scalar { .. }) {
             default_url = Some(url(decoder, kind, &node)?);
             node.kind = Kind::Map(Vec::new());

@@ -29,7 +29,8 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, zone: TimeZone) ->
     let at = node.at;
     let items = decoder.one_or_more("hours", node)?;
     decoder.at_most(at, "hours", items.len(), "ranges", RANGES_MAX)?;
-    let (mut week, mut texts) = (vec![false; WEEK_MINUTES], Vec::new());
+    let mut week = vec![false; WEEK_MINUTES];
+    let mut texts = Vec::new();
     for item in &items {
         texts.extend(
             decoder.parsed("hours", item, |text| match add_range(&mut week, text) {
@@ -75,7 +76,8 @@ fn add_range(week: &mut [bool], text: &str) -> Result<(), String> {
     };
     for span in days.split(',') {
         let (first, last) = span.split_once('-').unwrap_or((span, span));
-        let (first, last) = (day(first.trim())?, day(last.trim())?);
+        let first = day(first.trim())?;
+        let last = day(last.trim())?;
         for day in first..=last + 7 * usize::from(last < first) {
             (from..until).for_each(|at| week[(day * DAY_MINUTES + at) % WEEK_MINUTES] = true);
         }

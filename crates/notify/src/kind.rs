@@ -161,7 +161,8 @@ macro_rules! sink_kinds {
                 // As with a recovery, an address that does not exist is not tried again.
                 let act = model::alerting::Act::Ends;
                 let message = &model::alerting::Message { id: bulletin.id, sink, act, items: Vec::new(), reached };
-                let (style, bulletin) = (&self.1, Some(bulletin));
+                let style = &self.1;
+                let bulletin = Some(bulletin);
                 self.send(crate::kind::Delivery { message, origin, client, style, bulletin }).await
             }
 

@@ -137,7 +137,8 @@ fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
         return Ok(exact);
     }
     let local: DateTime = text.parse().map_err(|_| invalid())?;
-    let (time, name) = (zone.to_ambiguous_timestamp(local), zone_name(zone));
+    let time = zone.to_ambiguous_timestamp(local);
+    let name = zone_name(zone);
     match time.offset() {
         AmbiguousOffset::Unambiguous { .. } => time.unambiguous().map_err(|_| invalid()),
         AmbiguousOffset::Gap { .. } => Err(format!(

@@ -110,7 +110,8 @@ fn in_words(text: &str) -> impl Iterator<Item = (&str, char, &str, Place)> {
         let rest = word.trim_start_matches(['(', '"', '\'']);
         let link = rest.split(['<', '>', '"', ')']).next().unwrap_or_default();
         let link = Some(link.trim_end()).filter(|it| is_link(it));
-        let (link, start) = (link.unwrap_or_default(), word.len() - rest.len());
+        let link = link.unwrap_or_default();
+        let start = word.len() - rest.len();
         let path = link.match_indices('/').nth(2).map(|(at, _)| at);
         let path = path.filter(|at| link[..*at].trim_end_matches('.').contains('.'));
         word.char_indices().map(move |(at, c)| {

@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn expressions_that_are_no_longer_used_are_dropped() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         cache.insert("in use", None, start);
         for minute in 0..600 {
             let now = start + Duration::from_mins(minute);

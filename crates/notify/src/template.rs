@@ -249,7 +249,8 @@ fn on_own_thread<T: Send>(render: impl FnOnce() -> Result<T, String> + Send) -> 
 }
 
 fn bounded(body: String, items: usize) -> Result<String, String> {
-    let (size, limit) = (body.len(), OUTPUT_MAX + items * OUTPUT_PER_ITEM);
+    let size = body.len();
+    let limit = OUTPUT_MAX + items * OUTPUT_PER_ITEM;
     match size <= limit {
         true => Ok(body),
         false => Err(format!(

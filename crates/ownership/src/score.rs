@@ -98,7 +98,8 @@ fn minus_log2(bits: u64) -> u64 {
     let rest = (n << (63 - whole)) << 1;
     let step = usize::try_from(rest >> 54).expect("ten bits");
     let within = (rest >> 22) & 0xffff_ffff;
-    let (low, high) = (LOG2[step], LOG2[step + 1]);
+    let low = LOG2[step];
+    let high = LOG2[step + 1];
     let log = (u64::from(whole) << FRACTION) + low + (((high - low) * within) >> 32);
     (64 << FRACTION) - log
 }

@@ -190,7 +190,9 @@ async fn probe(request: &ProbeRequest, shared: &Shared) -> Found {
 
 async fn attempt(probing: Probing<'_>) -> Found {
     let request = probing.request;
-    let (gauges, module, timeout) = (&probing.gauges, &request.module, request.timeout);
+    let gauges = &probing.gauges;
+    let module = &request.module;
+    let timeout = request.timeout;
     gauges.secrets.borrow_mut().url(&request.target);
     let run = async {
         match &*module.prober {
@@ -236,7 +238,8 @@ impl Probing<'_> {
         family: Family,
         phases: Option<&'static str>,
     ) -> Result<Endpoint, Failure> {
-        let (gauges, start) = (&self.gauges, Instant::now());
+        let gauges = &self.gauges;
+        let start = Instant::now();
         let found = self.lookup(&endpoint.host, family).await;
         let took = start.elapsed();
         gauges.set("probe_dns_lookup_time_seconds", took.as_secs_f64());
@@ -263,7 +266,8 @@ impl Probing<'_> {
             (Host::Ip(ip), _) => return Ok(*ip),
             (Host::Name(name), _) => name,
         };
-        let (names, deadline) = (&self.shared.names, self.started + self.request.timeout);
+        let names = &self.shared.names;
+        let deadline = self.started + self.request.timeout;
         let found = names.resolve(name, family, deadline).await?;
         // Our resolver always adds ::1 for "localhost". The exporter uses only the hosts file.
         let mut ips = found.list.iter().map(SocketAddr::ip);

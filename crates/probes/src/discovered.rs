@@ -135,7 +135,8 @@ impl<'a> Discovered<'a> {
         secure: &str,
     ) -> Result<(&'static str, String), String> {
         let authority = self.authority();
-        let (scheme, path) = (self.take("scheme"), self.take("path"));
+        let scheme = self.take("scheme");
+        let path = self.take("path");
         let usual = if self.port.as_deref() == Some("443") {
             secure
         } else {
@@ -171,6 +172,7 @@ fn pair<'a>(at: Position, key: &'static str, kind: Kind<'a>) -> (Key<'a>, Node<'
 }
 
 fn scalar<'a>(text: String) -> Kind<'a> {
-    let (text, plain) = (Cow::Owned(text), false);
+    let text = Cow::Owned(text);
+    let plain = false;
     Kind::Scalar { text, plain }
 }

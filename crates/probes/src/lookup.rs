@@ -40,7 +40,8 @@ pub fn safe_address(spec: &ProbeSpec) -> String {
 impl Probe {
     /// Reads the stored form.
     pub fn decode(spec: &ProbeSpec) -> Result<Self, DecodeError> {
-        let (what, value) = ("probe", spec.tag());
+        let what = "probe";
+        let value = spec.tag();
         let kind = entry(value).ok_or(DecodeError::Unknown { what, value })?;
         (kind.decode)(Reader::new(spec.bytes()))
     }

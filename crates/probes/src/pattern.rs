@@ -78,7 +78,8 @@ impl Pattern {
         if bytes.len().saturating_mul(self.cost()) <= INLINE_MAX / 16 {
             return Ok(self.regex.find(bytes).map(|found| found.range()));
         }
-        let (regex, bytes) = (self.regex.clone(), bytes.to_vec());
+        let regex = self.regex.clone();
+        let bytes = bytes.to_vec();
         run.evaluate(0, move |_| regex.find(&bytes).map(|found| found.range()))
             .await
     }
@@ -132,7 +133,8 @@ mod tests {
 
     #[test]
     fn the_patterns_of_removed_targets_do_not_accumulate() {
-        let (mut patterns, start) = (Patterns::default(), Instant::now());
+        let mut patterns = Patterns::default();
+        let start = Instant::now();
         for minute in 0..100 {
             let now = start + Duration::from_mins(minute);
             patterns.compiled(&minute.to_string(), false, now).unwrap();

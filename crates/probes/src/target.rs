@@ -65,7 +65,8 @@ pub fn target_to_json(definition: &Definition) -> Value {
 /// Like [`target_to_json`], but with the secrets. The result must not be displayed or logged.
 #[must_use]
 pub fn target_with_secrets(definition: &Definition) -> Value {
-    let (mut json, probe) = (target_to_json(definition), Probe::of(definition));
+    let mut json = target_to_json(definition);
+    let probe = Probe::of(definition);
     probe.reveal(&mut json[probe.kind()]);
     json
 }
@@ -134,7 +135,8 @@ fn from_request(decoder: &mut Decoder<'_>, node: Node<'_>, name: &str) -> Option
     if let Some((inner, at)) = fields.read_at(decoder, "name", Decoder::expanded)
         && inner != name
     {
-        let (inner, name) = (quote(&inner), quote(name));
+        let inner = quote(&inner);
+        let name = quote(name);
         let message =
             format!("'name' is {inner} but the request path specifies {name}; remove 'name'");
         decoder.error(at, message);
@@ -261,7 +263,8 @@ fn definition_from(
     } else {
         defaults.confirm
     };
-    let (mut rule, mut confirm) = (defaults.rule, votes);
+    let mut rule = defaults.rule;
+    let mut confirm = votes;
     timing.apply(&mut rule, &mut confirm);
     let definition = Definition {
         title: title.filter(|title| *title != name),

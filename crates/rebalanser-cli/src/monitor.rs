@@ -187,7 +187,8 @@ impl Monitor {
 }
 
 fn combine(checks: impl Iterator<Item = Check>) -> (StatusCode, String) {
-    let (mut status, mut body) = (StatusCode::OK, String::new());
+    let mut status = StatusCode::OK;
+    let mut body = String::new();
     for check in checks {
         if check.is_err() {
             status = StatusCode::SERVICE_UNAVAILABLE;
@@ -225,7 +226,8 @@ impl Metrics {
         for (bound, count) in histogram.buckets() {
             let _ = writeln!(text, "{name}_bucket{{le=\"{}\"}} {count}", bound.number());
         }
-        let (count, sum) = (histogram.count(), histogram.sum().number());
+        let count = histogram.count();
+        let sum = histogram.sum().number();
         let _ = writeln!(text, "{name}_bucket{{le=\"+Inf\"}} {count}");
         let _ = writeln!(text, "{name}_sum {sum}\n{name}_count {count}");
     }

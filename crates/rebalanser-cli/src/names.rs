@@ -106,7 +106,8 @@ fn lines<'a>(
 ) -> Result<(Vec<Line<'a>>, usize), Failure> {
     let numbered = text.lines().flat_map(|line| line.split('\r')).zip(1..);
     let parts = numbered.flat_map(|(line, at)| line.split(BOM).map(move |part| (part.trim(), at)));
-    let (mut lines, mut comments) = (Vec::new(), 0);
+    let mut lines = Vec::new();
+    let mut comments = 0;
     for (text, number) in parts {
         let mut line = Line {
             number,
@@ -157,7 +158,8 @@ impl Line<'_> {
         const SHOWN: usize = 60;
         let start: String = self.text.chars().take(SHOWN).collect();
         let more = if start == self.text { "" } else { "…" };
-        let (start, number) = (out::plain(&start.replace('\t', "\\t")), self.number);
+        let start = out::plain(&start.replace('\t', "\\t"));
+        let number = self.number;
         Failure::input(format!("{source}, line {number} (`{start}{more}`): {why}"))
     }
 }
@@ -191,13 +193,15 @@ fn check_name(name: &str) -> Result<(), String> {
 
 /// Returns the first line for each name. Fails if a later line gives the name another weight.
 fn first_mentions<'a>(lines: &'a [Line<'a>], source: &str) -> Result<Vec<&'a Line<'a>>, Failure> {
-    let (mut seen, mut mentions) = (BTreeMap::new(), Vec::new());
+    let mut seen = BTreeMap::new();
+    let mut mentions = Vec::new();
     for line in lines {
         let first = *seen.entry(&line.name).or_insert_with(|| {
             mentions.push(line);
             line
         });
-        let (number, weight) = (first.number, first.weight.unwrap_or(1));
+        let number = first.number;
+        let weight = first.weight.unwrap_or(1);
         if weight != line.weight.unwrap_or(1) {
             let why = format!("line {number} gives this resource weight {weight}; keep one line");
             return Err(line.refuse(source, &why));

@@ -213,7 +213,8 @@ impl Subject {
     }
 
     async fn ready(&self) {
-        let (until, prefix) = (Instant::now() + TIMEOUT, "ready".into());
+        let until = Instant::now() + TIMEOUT;
+        let prefix = "ready".into();
         let read = Op::Read { prefix };
         while let Err(error) = self.other.submit(read.clone()).await {
             assert!(Instant::now() < until, "the registry is not ready: {error}");

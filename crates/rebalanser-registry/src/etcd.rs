@@ -101,7 +101,8 @@ impl Registry for Etcd {
     fn warnings(&self) -> Answer<'_, Vec<String>> {
         Box::pin(async {
             let link = self.pool.link().await?;
-            let (key, tls) = (self.key().clone(), self.pool.backend.tls.as_ref());
+            let key = self.key().clone();
+            let tls = self.pool.backend.tls.as_ref();
             let mut growth = self.growth.lock().await;
             // After a timeout, the earlier warnings remain.
             let _ = timeout(2 * REQUEST_TIMEOUT, growth.inspect(&link, tls, &key)).await;

@@ -89,7 +89,8 @@ mod tests {
         let mut history = History::new(Revision(0), 1000);
         let value: crate::Value = vec![0; MAX_BYTES / 64].into();
         for revision in (1..=100).map(Revision) {
-            let (key, value) = ("a".into(), value.clone());
+            let key = "a".into();
+            let value = value.clone();
             history.push(vec![Event::Put(crate::Entry {
                 key,
                 value,

@@ -223,7 +223,8 @@ impl Pinning {
     /// One warning for each address that belongs to another registry.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let warning = |(target, probed): (&Target, &Probed)| {
-            let (pinned, other) = (self.pinned?, probed.identity()?);
+            let pinned = self.pinned?;
+            let other = probed.identity()?;
             (other != pinned).then(|| {
                 format!(
                     "{target} belongs to registry {other} instead of {pinned} and is not used; \
@@ -291,8 +292,9 @@ mod tests {
     }
 
     fn after(steps: &[&str]) -> (Pinning, Verdict) {
-        let (mut pinning, mut verdict, start) =
-            (Pinning::default(), Verdict::Pending, Instant::now());
+        let mut pinning = Pinning::default();
+        let mut verdict = Verdict::Pending;
+        let start = Instant::now();
         for (n, step) in (0..).zip(steps) {
             verdict = feed(&mut pinning, start + GRACE * n, step);
         }
@@ -339,7 +341,8 @@ mod tests {
         for (reports, size, is_trusted) in
             [("aa---", 2, false), ("aa---", 5, true), ("aa--", 2, true)]
         {
-            let (mut pinning, now) = (Pinning::default(), Instant::now());
+            let mut pinning = Pinning::default();
+            let now = Instant::now();
             feed(&mut pinning, now, &".".repeat(reports.len()));
             pinning.report_size(&target(0), size);
             let verdict = feed(&mut pinning, now, reports);

@@ -230,7 +230,8 @@ impl<B: Backend> Pool<B> {
 
     /// Waits for a verified connection. Until the first one exists, the time that this takes moves `until`.
     async fn acquire(self: &Arc<Self>, until: &mut Instant) -> Result<Shared<B>, Refusal> {
-        let (began, is_first) = (Instant::now(), self.update(|state| !state.has_connected()));
+        let began = Instant::now();
+        let is_first = self.update(|state| !state.has_connected());
         let wait = async {
             loop {
                 let changed = self.changed.notified();
@@ -277,7 +278,8 @@ impl<B: Backend> Pool<B> {
 
     /// A watch that follows the client from server to server, and ends when the registry is replaced.
     pub(crate) fn watch(self: &Arc<Self>, prefix: Key, mut after: Revision) -> Watch {
-        let (pool, generation) = (self.clone(), self.update(|state| state.generation()));
+        let pool = self.clone();
+        let generation = self.update(|state| state.generation());
         feed::fed(after, |feed| async move {
             loop {
                 let link = pool.link().await;
@@ -312,7 +314,8 @@ impl<B: Backend> Pool<B> {
         let before = state.version();
         state.advance(Instant::now(), || net::targets(&self.servers));
         let result = change(&mut state);
-        let (tasks, has_changed) = (state.due(), state.version() != before);
+        let tasks = state.due();
+        let has_changed = state.version() != before;
         drop(state);
         if has_changed {
             self.changed.notify_waiters();

@@ -88,7 +88,8 @@ impl Backup {
     }
 
     async fn read(registry: &impl Registry, prefix: Key) -> Result<Self, Error> {
-        let (time_micros, mut groups) = (micros(wall_clock()), BTreeMap::new());
+        let time_micros = micros(wall_clock());
+        let mut groups = BTreeMap::new();
         for (name, entries) in read_groups(registry, prefix).await? {
             let saved = Saved::of(&name, &entries).map_err(|error| in_group(&name, error))?;
             groups.insert(name, saved);

@@ -59,7 +59,8 @@ pub async fn groups(registry: impl Registry) -> Result<Vec<GroupSummary>, Error>
     let registry = Arc::new(registry);
     let all = read_groups(&registry, Keys::ALL.into()).await?.into_iter();
     let mut pending = all.filter(|(name, entries)| exists(&Keys::new(name), entries));
-    let (mut polled, mut summaries) = (JoinSet::new(), Vec::new());
+    let mut polled = JoinSet::new();
+    let mut summaries = Vec::new();
     loop {
         for (name, entries) in pending.by_ref().take(POLLED_AT_ONCE - polled.len()) {
             polled.spawn(summarize(Group::new(registry.clone(), &name), entries));
@@ -125,7 +126,8 @@ impl Group {
     /// fencing token, so that a new group of the same name starts above it. If the call fails or is cancelled,
     /// call it again to delete the rest.
     pub async fn delete(&self) -> Result<Deletion, Error> {
-        let (keys, mut has_begun) = (self.keys(), false);
+        let keys = self.keys();
+        let mut has_begun = false;
         for _ in 0..TRIES {
             let entries = self.read(keys.root()).await?;
             if !exists(&keys, &entries) {
@@ -151,7 +153,8 @@ impl Group {
     /// Waits until the leases of all members have expired. Returns the refusal if a member may be working.
     async fn wait_for_leases(&self, view: &View) -> Result<Option<Deletion>, Error> {
         let first = self.heartbeats().await?;
-        let (begin, mut now) = (Instant::now(), first.clone());
+        let begin = Instant::now();
+        let mut now = first.clone();
         loop {
             let revision = |session: &SessionId| first.get(session).map(|(at, _)| *at);
             let mut heartbeats = now.iter();

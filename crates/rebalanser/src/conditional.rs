@@ -49,7 +49,9 @@ impl Group {
         guard: Option<&Compare>,
         steps: &[Step],
     ) -> Result<bool, Error> {
-        let (mut rest, mut size, mut is_complete) = (steps, BATCH_SIZE, true);
+        let mut rest = steps;
+        let mut size = BATCH_SIZE;
+        let mut is_complete = true;
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(size.min(rest.len()));
             let compares = batch.iter().flat_map(|step| &step.compares).chain(guard);

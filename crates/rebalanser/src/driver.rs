@@ -86,7 +86,8 @@ impl Driver {
     /// Drives the member until it has left its group.
     pub(crate) async fn run(mut self) {
         let mut warnings = JoinSet::new();
-        let (name, published) = (self.core.name().clone(), self.published.clone());
+        let name = self.core.name().clone();
+        let published = self.published.clone();
         warnings.spawn(follow_warnings(self.registry.clone(), name, published));
         loop {
             while let Some(output) = self.core.poll() {
@@ -246,9 +247,11 @@ impl Driver {
         if self.core.is_polling() {
             self.stalled_until = self.counted + STALL_REPORTED;
         }
-        let (view, is_stalled) = (self.core.view(), self.counted < self.stalled_until);
-        let (unserved, lost, mut warnings) =
-            (view.unserved(), view.lost().count(), view.warnings());
+        let view = self.core.view();
+        let is_stalled = self.counted < self.stalled_until;
+        let unserved = view.unserved();
+        let lost = view.lost().count();
+        let mut warnings = view.warnings();
         let (before, was_stalled) = {
             let published = self.published.borrow();
             (

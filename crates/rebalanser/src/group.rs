@@ -156,11 +156,13 @@ impl Group {
 
     /// Joins the group, and reports changes to this member's resources as a stream of events.
     pub fn events(&self, config: Config) -> Result<(Member, Events), ConfigError> {
-        let (ttl, failover) = (config.ttl, self.options.failover);
+        let ttl = config.ttl;
+        let failover = self.options.failover;
         let core =
             protocol::Member::with_options(config.clone(), boot_info(), self.options.clone())?;
         if config.group != self.name {
-            let (what, bytes) = (OTHER_GROUP, config.group.len());
+            let what = OTHER_GROUP;
+            let bytes = config.group.len();
             return Err(ConfigError::Name { what, bytes });
         }
         if ttl <= failover {
@@ -193,7 +195,8 @@ fn ttl_warning(config: &Config, failover: Duration) -> Option<String> {
     if Timing::new(config, failover).survives_failover {
         return None;
     }
-    let (ttl, budget) = (config.ttl, config.stop_budget);
+    let ttl = config.ttl;
+    let budget = config.stop_budget;
     let enough = Timing::shortest_ttl(failover, Duration::from_secs(1));
     Some(format!(
         "a ttl of {ttl:?} with a stop budget of {budget:?} is too short for a leader \

@@ -33,7 +33,8 @@ impl WarningLimiter {
 
 /// Logs an event of the protocol at the appropriate level.
 pub(crate) fn log_event(core: &Member, log_event: &LogEvent) {
-    let (event, member) = (event_name(log_event), core.name());
+    let event = event_name(log_event);
+    let member = core.name();
     let name_of = |session: &Option<SessionId>| match session
         .map(|session| (session, core.view().name_of(session)))
     {
@@ -105,7 +106,8 @@ pub(crate) fn has_ended(core: &Member, resource: &str, token: u64) {
 
 /// Derives the reason for a stop from the member's current state.
 fn why(core: &Member, resource: &str, token: u64) -> String {
-    let (view, name) = (core.view(), core.name());
+    let view = core.view();
+    let name = core.name();
     if !core.may_work() {
         return "this member's lease has expired".to_owned();
     }

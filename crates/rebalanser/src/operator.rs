@@ -195,7 +195,8 @@ impl Group {
         view: &View,
         resources: impl IntoIterator<Item = (R, u32)>,
     ) -> Result<usize, Error> {
-        let (keys, is_declared) = (self.keys(), view.is_declared());
+        let keys = self.keys();
+        let is_declared = view.is_declared();
         let put = |(name, weight): (R, u32)| {
             let name = checked_name(name.as_ref())?;
             if is_declared && view.resources.get(name).map(|it| it.value.weight) != Some(weight) {
@@ -213,8 +214,10 @@ impl Group {
         &self,
         resources: impl IntoIterator<Item = R>,
     ) -> Result<usize, Error> {
-        let (keys, view) = (self.keys(), self.view().await?);
-        let (mut changes, mut found) = (Vec::new(), BTreeSet::new());
+        let keys = self.keys();
+        let view = self.view().await?;
+        let mut changes = Vec::new();
+        let mut found = BTreeSet::new();
         let is_declared = view.is_declared();
         for name in resources.into_iter().map(|it| Name::from(it.as_ref())) {
             let exists = view.resources.contains_key(&name);
@@ -235,7 +238,8 @@ impl Group {
     async fn write(&self, mut changes: Vec<Change>) -> Result<usize, Error> {
         changes.sort_by(|a, b| a.key().cmp(b.key()));
         changes.dedup_by(|a, b| a.key() == b.key());
-        let (mut rest, mut batch) = (&changes[..], BATCH_SIZE);
+        let mut rest = &changes[..];
+        let mut batch = BATCH_SIZE;
         while !rest.is_empty() {
             let (part, later) = rest.split_at(batch.min(rest.len()));
             let op = Op::Write {
@@ -289,7 +293,8 @@ impl Group {
     /// Returns `false` and changes nothing if the group has members. A new group uses the strategy
     /// of its first member.
     pub async fn set_strategy(&self, strategy: Strategy) -> Result<bool, Error> {
-        let (keys, view) = (self.keys(), self.view().await?);
+        let keys = self.keys();
+        let view = self.view().await?;
         if view
             .cards
             .values()
@@ -342,7 +347,8 @@ impl Group {
 
     /// The revision and key of a member's record, and the changes that remove the member.
     fn removal(&self, view: &View, member: &str) -> Option<(Revision, Key, Vec<Change>)> {
-        let (keys, record) = (self.keys(), view.cards.get(member)?);
+        let keys = self.keys();
+        let record = view.cards.get(member)?;
         let id = keys.at(&RecordId::Member(member.into()));
         let heartbeat = record
             .value

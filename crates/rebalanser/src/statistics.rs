@@ -82,7 +82,8 @@ pub(crate) struct Published {
 impl Published {
     /// Updates everything that takes constant time.
     pub(crate) fn update(&mut self, core: &protocol::Member, now: Duration) {
-        let (statistics, view) = (&mut self.statistics, core.view());
+        let statistics = &mut self.statistics;
+        let view = core.view();
         (self.turned_at, self.stops_at) = (now, core.stops_at());
         statistics.joined = core.has_joined();
         statistics.leaving = core.is_leaving();

@@ -36,7 +36,8 @@ struct Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        let (resource, token) = (self.resource.clone(), self.token);
+        let resource = self.resource.clone();
+        let token = self.token;
         self.lease.release(&(resource.clone(), token));
         self.lease.notify(match self.succeeded.get() {
             Some(true) => Request::Completed(resource, token).into(),
@@ -108,7 +109,8 @@ impl Work {
     /// [`Group::with_progress_deadline`](crate::Group::with_progress_deadline). Call it for each message, and
     /// also while the work is idle. It is cheap, and does nothing without a deadline.
     pub fn report_progress(&self) {
-        let (held, order) = (&self.held, Ordering::Relaxed);
+        let held = &self.held;
+        let order = Ordering::Relaxed;
         let Some(interval) = held.lease.progress_interval else {
             return;
         };

@@ -82,7 +82,8 @@ impl Principal {
 /// `api.token` is shared and has no name of its own, so its clients choose any author that does not
 /// begin with the name of another token or of a user.
 pub fn author(tokens: &Tokens, token: &Token, given: &str) -> String {
-    let (name, given) = (&*token.name, given.trim());
+    let name = &*token.name;
+    let given = given.trim();
     let begins_with = |name: &str| given.split_whitespace().next() == Some(name);
     let is_unnamed = tokens.unnamed().as_ref() == Some(token);
     let is_user = tokens.settings.oidc.is_some() && given.starts_with(USER_PREFIX);

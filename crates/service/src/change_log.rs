@@ -48,7 +48,8 @@ impl TargetVersion {
     }
 
     pub(crate) fn before_deletion(handle: &NodeHandle, definition: &Definition) -> Self {
-        let (view, own) = (handle.view.load(), Selector::Name(definition.name.clone()));
+        let view = handle.view.load();
+        let own = Selector::Name(definition.name.clone());
         let pause = view.pauses().iter().find(|(of, _)| **of == own);
         Self {
             places: places(handle, &definition.name),

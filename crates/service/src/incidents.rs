@@ -50,18 +50,17 @@ pub async fn find(
     selection: Selection,
     part: Part,
 ) -> Result<Incidents, Error> {
-    let (handle, caller) = (Arc::clone(&service.handle), caller.clone());
+    let handle = Arc::clone(&service.handle);
+    let caller = caller.clone();
     // Each search holds a copy of the journal's index, and a full journal takes too long for a request thread.
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let overview = service.overview(Freshness::ThisView);
     let run = move || {
         let _permit = permit;
         let (found, next) = search(&handle.journal(), &overview.view, selection, part);
-        let (view, items, now) = (
-            &*overview.view,
-            handle.items.load_full(),
-            handle.clock.wall(),
-        );
+        let view = &*overview.view;
+        let items = handle.items.load_full();
+        let now = handle.clock.wall();
         Incidents {
             next,
             items: Vec::from_iter(

@@ -96,7 +96,8 @@ impl Section {
             Value::Object(fields) => fields,
             _ => serde_json::Map::new(),
         };
-        let (running, stored) = (handle.applied.running.load(), handle.items.load());
+        let running = handle.applied.running.load();
+        let stored = handle.items.load();
         let in_files = running
             .sections
             .get(self.key)

@@ -105,7 +105,8 @@ fn unknown(key: &str, known: &[&str], repeatable: &[&str]) -> Error {
     }
     let all = || known.iter().chain(repeatable).copied();
     let nearest = all().max_by(|a, b| {
-        let (a, b) = (strsim::jaro_winkler(key, a), strsim::jaro_winkler(key, b));
+        let a = strsim::jaro_winkler(key, a);
+        let b = strsim::jaro_winkler(key, b);
         a.total_cmp(&b)
     });
     Error::malformed(match nearest {

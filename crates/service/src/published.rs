@@ -68,7 +68,8 @@ pub struct Listing {
 
 /// The pages from the API that list `target`, if there are any.
 pub fn listing(handle: &NodeHandle, target: &str) -> Option<Vec<Listing>> {
-    let (items, mut all) = (handle.items.load(), Vec::new());
+    let items = handle.items.load();
+    let mut all = Vec::new();
     for section in [STATUS_PAGE, STATUS_PAGES] {
         for (name, item) in items.section(section) {
             if let Some(Ok(Resolved::Page(page))) = &item.resolved

@@ -87,7 +87,9 @@ fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
 }
 
 fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
-    let (view, now, range) = (handle.view.load_full(), handle.clock.wall(), request.range);
+    let view = handle.view.load_full();
+    let now = handle.clock.wall();
+    let range = request.range;
     let rows = request.present(&view);
     // A node whose disk has stalled still shows which targets there are, and marks them.
     let status = handle.history.with_ledger(|it| it.status());
@@ -118,10 +120,8 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
         }
     }
     let incidents = outages(handle, &view, range);
-    let (mut draft, mut unseen) = (
-        Draft::new(request, &incidents, now),
-        request.targets.clone(),
-    );
+    let mut draft = Draft::new(request, &incidents, now);
+    let mut unseen = request.targets.clone();
     for timeline in timelines.finish() {
         if draft.add(&timeline) || view.get(timeline.name()).is_none() {
             unseen.remove(&**timeline.name());
@@ -162,7 +162,8 @@ fn read(
         }
         Ok::<_, Error>(bytes)
     };
-    let (mut timelines, months) = (Timelines::default(), status.months_of(request.range));
+    let mut timelines = Timelines::default();
+    let months = status.months_of(request.range);
     if request.is_filtered() {
         for month in months {
             timelines.select(&chunks(*month)?, |it| request.selects(it));

@@ -53,7 +53,8 @@ pub fn with_reading(
     now: Time,
     audience: Audience,
 ) -> Target {
-    let (definition, status) = (&*row.definition, handle.status(row, now));
+    let definition = &*row.definition;
+    let status = handle.status(row, now);
     let latency = reading.last.map(|last| last.latency);
     let latency = latency.or_else(|| latency::last_known(handle, row));
     let is_here = handle.is_checked_here(row);

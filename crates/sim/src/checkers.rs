@@ -172,7 +172,8 @@ pub struct Violation {
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (invariant, at) = (self.invariant, seconds(self.at));
+        let invariant = self.invariant;
+        let at = seconds(self.at);
         let harm = match invariant.harm() {
             Harm::Serious => "serious",
             Harm::Minor => "minor",
@@ -227,7 +228,8 @@ const CHECKERS: [Checker; 25] = [
 /// violations in the order of time.
 #[must_use]
 pub fn check(env: &Environment, record: &Record) -> Vec<Violation> {
-    let (truth, mut violations) = (Truth::new(env, record), Violations(Vec::new()));
+    let truth = Truth::new(env, record);
+    let mut violations = Violations(Vec::new());
     CHECKERS
         .iter()
         .for_each(|checker| checker(&truth, &mut violations));

@@ -81,7 +81,8 @@ impl Cluster {
     pub fn new(scenario: &Scenario) -> Self {
         let env = Rc::new(Environment::new(scenario));
         let mut rng = Rng::new(scenario.seed ^ 0xc105);
-        let (nodes, targets) = (env.nodes.len(), env.targets.len());
+        let nodes = env.nodes.len();
+        let targets = env.targets.len();
         let polled = if scenario.detail > Detail::Minimal {
             targets
         } else {

@@ -166,13 +166,15 @@ impl Environment {
                 )
             })
         });
-        let (mut targets, mut by_name) = (Vec::<Server>::new(), BTreeMap::new());
+        let mut targets = Vec::<Server>::new();
+        let mut by_name = BTreeMap::new();
         for (entry, target) in scenario.targets.iter().enumerate() {
             for name in numbered(&target.name, target.count) {
                 let name: Arc<str> = name.into();
                 let index = *by_name.entry(Arc::clone(&name)).or_insert(targets.len());
                 if index == targets.len() {
-                    let (site, entries) = (site(&target.site), Vec::new());
+                    let site = site(&target.site);
+                    let entries = Vec::new();
                     targets.push(Server {
                         name,
                         site,
@@ -198,7 +200,8 @@ impl Environment {
     }
 
     fn resolve_steps(&mut self) {
-        let (sites, sinks) = (self.sites.len(), self.sink_sites.len());
+        let sites = self.sites.len();
+        let sinks = self.sink_sites.len();
         let counts = [
             sites,
             self.nodes.len(),
@@ -210,7 +213,8 @@ impl Environment {
         let mut steps = self.scenario.steps.clone();
         steps.sort_by_key(|step| step.at);
         for step in steps {
-            let (subject, on) = (step.action.subject(), &step.on);
+            let subject = step.action.subject();
+            let on = &step.on;
             let on = match subject {
                 Subject::Site => positions(on, self.sites.iter().map(|it| &it.name)),
                 Subject::Node => self.nodes_named(on),
@@ -394,7 +398,8 @@ impl Environment {
     /// The network path from a node to a target.
     #[must_use]
     pub fn path_to_target(&self, node: usize, target: usize, at: Time) -> Path {
-        let (from, to) = (self.nodes[node].1, self.targets[target].site);
+        let from = self.nodes[node].1;
+        let to = self.targets[target].site;
         let fault = self.route_to_target(node, target).fault();
         match self.original(target).local {
             true => Path::CLEAR,
@@ -442,7 +447,8 @@ impl Environment {
     /// The network path from a node to a sink.
     #[must_use]
     pub fn path_to_sink(&self, node: usize, sink: usize, at: Time) -> Path {
-        let (from, to) = (self.nodes[node].1, self.sink_sites[sink]);
+        let from = self.nodes[node].1;
+        let to = self.sink_sites[sink];
         match self.scenario.sinks[sink].private && from != to {
             true => Path::Unreachable,
             false => self.path(from, to, at),

@@ -251,7 +251,8 @@ impl Simulation {
     }
 
     fn faults(&self) -> Vec<Step> {
-        let (mut steps, always) = (Vec::new(), (Duration::ZERO, FOREVER));
+        let mut steps = Vec::new();
+        let always = (Duration::ZERO, FOREVER);
         match self.loss {
             0 => {}
             _ if self.zones.is_some() => {}
@@ -285,7 +286,8 @@ impl Simulation {
 
     /// Picks random targets and makes each fail once, for long enough that every node must show the outage.
     fn draw_outages(&self, zones: &Zones) -> Vec<Step> {
-        let (rng, checking) = (&mut Rng::new(self.seed ^ 0x0f0_7ece), zones.checking());
+        let rng = &mut Rng::new(self.seed ^ 0x0f0_7ece);
+        let checking = zones.checking();
         let slack = self.span.saturating_sub(self.least_span_of_outages());
         let mut healthy: Vec<u32> = (1..=self.targets).collect();
         let outage = |nth: usize| {

@@ -187,7 +187,8 @@ pub fn lone(seed: u64) -> Scenario {
 #[must_use]
 pub fn bulk(seed: u64) -> Scenario {
     let mut draw = Draw::new("bulk", seed, (65, 70), 110);
-    let (nodes, is_discovered) = (draw.between(2, 3), draw.rng.chance(50));
+    let nodes = draw.between(2, 3);
+    let is_discovered = draw.rng.chance(50);
     let kbits = draw.pick(&[0, 0, 1_000, 3_000, 20_000]);
     let has_slow_machines = draw.rng.chance(40);
     let hourly = Target {

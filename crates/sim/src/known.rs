@@ -49,7 +49,8 @@ pub fn entry<'a>(
     scenario: &Scenario,
     violations: impl IntoIterator<Item = &'a Violation>,
 ) -> String {
-    let (mut names, mut lines) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut lines = Vec::new();
     for violation in violations {
         let name = json!(violation.invariant);
         let name = name.as_str().unwrap_or_default().to_owned();

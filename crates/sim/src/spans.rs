@@ -200,7 +200,9 @@ mod tests {
                 let plain: Vec<bool> = (0..50).map(has).collect();
                 (Spans::from_iter(spans), plain)
             };
-            let ((a, in_a), (b, in_b), span) = (draw(), draw(), Duration::from_micros(3));
+            let (a, in_a) = draw();
+            let (b, in_b) = draw();
+            let span = Duration::from_micros(3);
             for (i, at) in (3..50).map(|i| (i, Time(i as u64))) {
                 assert_eq!((a.clone() & &b).contains(at), in_a[i] && in_b[i]);
                 assert_eq!((a.clone() | &b).contains(at), in_a[i] || in_b[i]);

@@ -175,7 +175,9 @@ mod tests {
         assert!(one.is_shared_with(&other));
         one.insert(2, Seen::up_to(9));
         one.insert(3, Seen::up_to(1));
-        let (five, nine, first) = (Seen::up_to(5), Seen::up_to(9), Seen::up_to(1));
+        let five = Seen::up_to(5);
+        let nine = Seen::up_to(9);
+        let first = Seen::up_to(1);
         assert_eq!(all(&one), [(1, five), (2, nine), (3, first)].into());
         assert_eq!((one.prefix(2), other.prefix(2)), (9, 7));
         assert_eq!(all(&other), vector);

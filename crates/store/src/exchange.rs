@@ -369,13 +369,16 @@ impl Store {
     fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
         let has = self.by_slot(vector);
         let empty = Seen::default();
-        let (mut lacks, mut knows_more) = (false, false);
+        let mut lacks = false;
+        let mut knows_more = false;
         let mut all = has.seen.iter().peekable();
         for (slot, known) in (0..).zip(&self.known) {
             let theirs = all.next_if(|(of, _)| **of == slot);
             let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
-            let (covers, is_covered) = (known.seen.covers(theirs), theirs.covers(&known.seen));
-            let (here, there) = (known.is_closed(), has.closed.contains(&slot));
+            let covers = known.seen.covers(theirs);
+            let is_covered = theirs.covers(&known.seen);
+            let here = known.is_closed();
+            let there = has.closed.contains(&slot);
             // Even with equal dots, one node may have closed the origin (marked it as finished) while the
             // other has not. Count that as a difference, so that a sync informs the other node.
             lacks |= !is_covered || (covers && here && !there);

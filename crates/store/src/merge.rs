@@ -439,7 +439,8 @@ impl Store {
     /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
     /// The changed keys of a large full resync are reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
-        let (mut flush, mut acks) = (self.on_disk, BTreeSet::new());
+        let mut flush = self.on_disk;
+        let mut acks = BTreeSet::new();
         while let Some((id, mut batch)) = self
             .pending_flushes
             .pop_front_if(|(first, _)| *first <= flush)

@@ -276,7 +276,8 @@ impl Message {
             return Err(DecodeError::TooNew(version));
         }
         if version == 0 {
-            let (what, value) = ("wire version", 0);
+            let what = "wire version";
+            let value = 0;
             return Err(WireError::Unknown { what, value }.into());
         }
         let sum = u32::from_le_bytes(reader.raw(4)?.try_into().expect("four bytes"));
@@ -591,7 +592,8 @@ pub(crate) fn get_entry(r: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeErro
     } else {
         None
     };
-    let (mut over, mut copy_of) = (Vec::new(), None);
+    let mut over = Vec::new();
+    let mut copy_of = None;
     if head & HAS_CONTEXT != 0 {
         over = get_pairs(r, "context")?;
         let times = r.number()?;

@@ -161,7 +161,8 @@ impl Store {
             return;
         }
         let gc_state = self.gc_state();
-        let (closings, floors) = (gc_state.closings, &gc_state.floors);
+        let closings = gc_state.closings;
+        let floors = &gc_state.floors;
         if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
             // Every push must carry `floors` (the progress of garbage collection). That list would fill over
             // half of the datagram, so leave the entries to anti-entropy.
@@ -211,7 +212,8 @@ impl Store {
         let capacity = self.config.packet_size.saturating_sub(head);
         let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
         let mut origins = BTreeSet::new();
-        let (bit, sends_once) = (self.bit_of(peer), self.sends_once());
+        let bit = self.bit_of(peer);
+        let sends_once = self.sends_once();
         // Pretend that the current packet is full, so that the first entry starts a new packet.
         let mut used = capacity;
         // The least transmitted entries go first.
@@ -291,7 +293,8 @@ impl Store {
     /// Dequeues the entries that were sent often enough or were superseded. If a remaining entry is too large
     /// or has waited too long, drops the whole queue and leaves its entries to anti-entropy.
     fn prune_queue(&mut self) {
-        let (table, now) = (&self.table, self.now);
+        let table = &self.table;
+        let now = self.now;
         let mut is_late = false;
         let mut bytes = 0;
         let capacity = self.config.packet_size / 2 - 40;

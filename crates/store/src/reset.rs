@@ -132,7 +132,8 @@ impl Store {
 
     /// Merges some of the received entries. Returns whether none is left.
     fn merge_slice(&mut self, reset: &mut Reset) -> bool {
-        let (mut slice, mut count) = (Vec::new(), 0);
+        let mut slice = Vec::new();
+        let mut count = 0;
         while count < SLICE
             && let Some(group) = reset.unmerged.pop_front()
         {

@@ -164,7 +164,8 @@ mod tests {
                 ranges.iter().for_each(|&(first, more)| seen.add(first, first + more));
                 seen
             };
-            let (a, b) = (build(&a), build(&b));
+            let a = build(&a);
+            let b = build(&b);
             let superset = (1..60).all(|n| !b.has(n) || a.has(n));
             prop_assert_eq!(a.covers(&b), superset);
             prop_assert_eq!(b.first_not_in(&a), (1..60).find(|&n| b.has(n) && !a.has(n)));

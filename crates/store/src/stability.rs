@@ -436,7 +436,8 @@ mod tests {
         let below = |rng: &mut Rng, max| usize::try_from(rng.below(max)).expect("small");
         match rng.below(10) {
             0 => {
-                let (live, frontier) = (random_peers(rng), random_peers(rng));
+                let live = random_peers(rng);
+                let frontier = random_peers(rng);
                 store.set_peers(live, frontier);
             }
             1..=3 => {
@@ -489,7 +490,8 @@ mod tests {
                 let has_peer_without_claims = store.has_peer_without_claims();
                 for _ in 0..6 {
                     let slot = Slot::try_from(rng.below(ORIGINS)).expect("small");
-                    let (seq, least) = (1 + rng.below(9), least(&store, slot));
+                    let seq = 1 + rng.below(9);
+                    let least = least(&store, slot);
                     assert_eq!(store.is_stable((slot, seq)), seq <= least, "seed {seed}");
                     assert!(!has_peer_without_claims || least == 0, "seed {seed}");
                 }

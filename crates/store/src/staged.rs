@@ -93,7 +93,8 @@ mod tests {
     fn staged_writes_behave_like_a_plain_queue() {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
-            let (mut writes, mut model) = (StagedWrites::default(), VecDeque::new());
+            let mut writes = StagedWrites::default();
+            let mut model = VecDeque::new();
             for seq in 1..200 {
                 if rng.chance(55) {
                     let one = staged(seq, u8::try_from(rng.below(9)).unwrap(), rng.chance(10));

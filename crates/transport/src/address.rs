@@ -193,7 +193,8 @@ mod tests {
         let distinct: std::collections::BTreeSet<_> = found.iter().collect();
         assert_eq!(distinct.len(), found.len());
         // An invalid name fails without a DNS query.
-        let (host, port) = ("a..b".into(), 7718);
+        let host = "a..b".into();
+        let port = 7718;
         assert!(Address { host, port }.resolve().is_err());
     }
 }

@@ -142,7 +142,8 @@ async fn read_frames(
     mut reader: OwnedReadHalf,
     mut position: Position,
 ) -> Result<(), Reason> {
-    let (port, limit) = (&sender.port, FRAME_MAX + OVERHEAD_MAX);
+    let port = &sender.port;
+    let limit = FRAME_MAX + OVERHEAD_MAX;
     let progress = || drop(sender.route(Input::Progress(connection)));
     while let Some((mut sealed, _permit)) =
         read_frame(port, &mut reader, limit, Some(&sender.frames), &progress).await?

@@ -175,7 +175,8 @@ impl<'a> Frame<'a> {
 
 fn hello(fields: &[u8]) -> Option<Frame<'static>> {
     let mut reader = Reader::new(fields);
-    let (mut address, mut duplex) = (None, None);
+    let mut address = None;
+    let mut duplex = None;
     while let Some((tag, mut content)) = reader.field().ok()? {
         if tag == ADDRESS {
             address = content.rest_text().ok()?.parse().ok();
@@ -250,7 +251,8 @@ mod tests {
 
     #[test]
     fn every_position_has_a_distinct_context() {
-        let (mut one, mut two) = (Position::fresh(), Position::fresh());
+        let mut one = Position::fresh();
+        let mut two = Position::fresh();
         let mut seen: Vec<[u8; 25]> = (0..5).map(|_| one.step()).collect();
         seen.extend((0..5).map(|_| two.step()));
         seen.sort_unstable();

@@ -207,7 +207,8 @@ async fn read_messages(
     from: SocketAddr,
     mut position: Position,
 ) -> Result<(), Reason> {
-    let (port, capacity) = (&sender.port, Some(&sender.frames));
+    let port = &sender.port;
+    let capacity = Some(&sender.frames);
     while let Some((mut sealed, _permit)) =
         read_frame(port, stream, FRAME_MAX, capacity, &|| ()).await?
     {

@@ -179,7 +179,8 @@ impl Keyring {
         content: &mut [u8],
         tag: &[u8; TAG],
     ) -> Option<bool> {
-        let (nonce, tag) = (XNonce::from(*nonce), Tag::from(*tag));
+        let nonce = XNonce::from(*nonce);
+        let tag = Tag::from(*tag);
         let mut keys = self.0.iter().filter(|key| key.hint() == hint).peekable();
         keys.peek()?;
         let mut opens = |key: &Key| {
@@ -243,7 +244,8 @@ mod tests {
 
     #[test]
     fn base64_and_hex_are_equivalent_and_comments_are_ignored() {
-        let (one, two) = (line(), line());
+        let one = line();
+        let two = line();
         let text = format!("# new\n{one}  # since May\r\n\n   {two}\n");
         let ring = Keyring::parse(&text).unwrap();
         let same = Keyring::parse(&format!("{}\n{}", hex(&one).to_uppercase(), hex(&two))).unwrap();
@@ -299,7 +301,8 @@ mod tests {
 
     #[test]
     fn the_first_key_encrypts_and_every_key_decrypts() {
-        let (old, new) = (line(), line());
+        let old = line();
+        let new = line();
         let ring = |lines: &[&str]| Keyring::parse(&lines.join("\n")).unwrap();
         let sealing = ring(&[&old, &new]);
         let nonce = [7; NONCE];

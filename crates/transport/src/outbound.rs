@@ -188,7 +188,8 @@ async fn run_connection(
     mut waiting: mpsc::Receiver<Queued>,
     _slot: OwnedSemaphorePermit,
 ) {
-    let (port, hello) = (&sender.port, Frame::Hello(**sender.port.advertised.load()));
+    let port = &sender.port;
+    let hello = Frame::Hello(**sender.port.advertised.load());
     let opened = timeout(CONNECT_TIMEOUT, handshake(port, to, &hello, false)).await;
     let opened = opened.unwrap_or(Err(Reason::Unreachable));
     let is_rerouted = sender.routing.is_some() && matches!(opened, Err(Reason::Unreachable));

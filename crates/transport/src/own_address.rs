@@ -28,7 +28,8 @@ impl OwnAddress {
     /// Whether `address` is known to lead to this node.
     #[must_use]
     pub fn is(&self, address: SocketAddr) -> bool {
-        let (ip, bound) = (address.ip(), self.listen.ip());
+        let ip = address.ip();
+        let bound = self.listen.ip();
         // Many hosts files map the machine's own name to loopback.
         let is_alias = ip.is_loopback() && !bound.is_loopback();
         let is_bound = || ip == bound || is_alias || bound.is_unspecified() && is_local(ip);
@@ -253,7 +254,8 @@ mod tests {
             return;
         }
         let detect = |join, host| detect_advertised(one("0.0.0.0:7"), &all(join), &all(host));
-        let (first, second) = (Some(one("10.1.0.1:7")), Some(one("10.2.0.1:7")));
+        let first = Some(one("10.1.0.1:7"));
+        let second = Some(one("10.2.0.1:7"));
         assert_eq!(detect("", "127.0.1.1:0"), None);
         assert_eq!(detect("192.0.2.1:7", ""), None);
         assert_eq!(detect("127.0.0.1:8", ""), Some(one("127.0.0.1:7")));

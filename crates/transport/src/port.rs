@@ -85,7 +85,8 @@ impl Port {
             Way::Datagram => "a datagram",
             Way::Stream => "a stream or stream message",
         };
-        let (is_expected, cause) = (reason == Reason::Session, reason.description());
+        let is_expected = reason == Reason::Session;
+        let cause = reason.description();
         let reason = reason.name();
         let text = format!("{what} was dropped: {cause} (logged at most once an hour)");
         match is_expected {

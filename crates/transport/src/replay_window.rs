@@ -56,7 +56,8 @@ mod tests {
     fn every_number_is_accepted_once_in_any_order() {
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
-            let (mut window, mut seen) = (ReplayWindow::default(), BTreeSet::new());
+            let mut window = ReplayWindow::default();
+            let mut seen = BTreeSet::new();
             let mut highest = 0;
             for _ in 0..3_000 {
                 let step = if rng.chance(1) { 3_000 } else { 40 };

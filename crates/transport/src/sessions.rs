@@ -180,7 +180,8 @@ impl Sessions {
         let Some(bytes) = sent.bytes.take() else {
             return Action::Ignore;
         };
-        let (address, is_control) = (sent.address, sent.is_control);
+        let address = sent.address;
+        let is_control = sent.is_control;
         self.learn(address, session);
         match is_control {
             true => Action::ResendControl(address, bytes),
@@ -227,7 +228,8 @@ mod tests {
 
     /// Alice (1) and Bob (2) after their first exchange.
     fn connected() -> (Sessions, Sessions) {
-        let (mut alice, mut bob) = (Sessions::new(), Sessions::new());
+        let mut alice = Sessions::new();
+        let mut bob = Sessions::new();
         let packet = message(&mut alice, 2, b"hello");
         let action = incoming(&mut bob, 1, &packet);
         let resend = resend_requests(&mut alice, 2, &action);
@@ -252,7 +254,8 @@ mod tests {
     #[test]
     fn no_packet_is_accepted_twice() {
         let (mut alice, mut bob) = connected();
-        let (one, two) = (message(&mut alice, 2, b"1"), message(&mut alice, 2, b"2"));
+        let one = message(&mut alice, 2, b"1");
+        let two = message(&mut alice, 2, b"2");
         assert_eq!(incoming(&mut bob, 1, &two), Action::Accept);
         assert_eq!(incoming(&mut bob, 1, &one), Action::Accept);
         for packet in [one, two] {
@@ -300,7 +303,8 @@ mod tests {
 
     #[test]
     fn a_recorded_resend_request_is_rejected_after_a_restart() {
-        let (mut alice, mut bob) = (Sessions::new(), Sessions::new());
+        let mut alice = Sessions::new();
+        let mut bob = Sessions::new();
         let packet = message(&mut alice, 2, b"hello");
         let refusal = incoming(&mut bob, 1, &packet);
         let mut alice = Sessions::new();
@@ -313,7 +317,8 @@ mod tests {
 
     #[test]
     fn a_resend_request_may_come_from_another_address_of_the_peer() {
-        let (mut alice, mut bob) = (Sessions::new(), Sessions::new());
+        let mut alice = Sessions::new();
+        let mut bob = Sessions::new();
         let packet = message(&mut alice, 2, b"hello");
         let refusal = incoming(&mut bob, 1, &packet);
         let resend = resend_requests(&mut alice, 7, &refusal);

@@ -71,8 +71,10 @@ fn width(text: &str) -> u32 {
 }
 
 fn draw(label: &str, text: &str, colour: &str) -> Markup {
-    let (left, right) = (width(label), width(text));
-    let (middle, all) = (left + 12, left + right + 24);
+    let left = width(label);
+    let right = width(text);
+    let middle = left + 12;
+    let all = left + right + 24;
     html! {
         svg xmlns="http://www.w3.org/2000/svg" width=(all) height="20" role="img" aria-label={ (label) ": " (text) } {
             title { (label) ": " (text) }

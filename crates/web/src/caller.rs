@@ -171,10 +171,8 @@ mod tests {
             }),
             ..Settings::default()
         };
-        let (both, token_alone) = (
-            tokens(settings(Some(("ops".to_owned(), Secret::new("pä:ss"))))),
-            tokens(settings(None)),
-        );
+        let both = tokens(settings(Some(("ops".to_owned(), Secret::new("pä:ss")))));
+        let token_alone = tokens(settings(None));
         let may_read = |tokens: &Tokens, credentials: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::AUTHORIZATION, credentials.parse().unwrap());

@@ -8,7 +8,8 @@ use service::status_pages::markdown::parse;
 
 /// The text as block elements. It has no character that XML cannot represent.
 pub(crate) fn html(text: &str) -> Markup {
-    let (mut out, mut is_literal) = (String::new(), false);
+    let mut out = String::new();
+    let mut is_literal = false;
     for event in parse(text) {
         let markup = match event {
             Event::Text(text) if is_literal => html! { (&*text) }.into_string(),

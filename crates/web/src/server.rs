@@ -94,7 +94,8 @@ async fn accept(
         match accepted {
             Ok((stream, _)) => match Arc::clone(&permits).try_acquire_owned() {
                 Ok(permit) => {
-                    let (site, handle) = (site.clone(), Arc::clone(&handle));
+                    let site = site.clone();
+                    let handle = Arc::clone(&handle);
                     connections.spawn(handle_connection(stream, site, handle, permit));
                 }
                 Err(_) => refuse(&stream, &handle),
@@ -196,7 +197,8 @@ impl Site {
         mut request: Request<Incoming>,
         permit: &Arc<OwnedSemaphorePermit>,
     ) -> Responding {
-        let (handle, is_visitor) = (&*self.pages.app.handle, self.audience == Audience::Visitors);
+        let handle = &*self.pages.app.handle;
+        let is_visitor = self.audience == Audience::Visitors;
         if let Some(visit) = pages::resolve(handle, &request, is_visitor) {
             let pages = self.pages.clone();
             return Box::pin(async move {

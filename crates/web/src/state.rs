@@ -17,7 +17,8 @@ use crate::oidc::provider;
 
 /// Whether a request can succeed only if reads are open. A proxy may add a token that means nothing here.
 pub(crate) fn is_anonymous(app: &AppState, headers: &HeaderMap) -> bool {
-    let (handle, tokens) = (&*app.handle, Tokens::of(&app.handle));
+    let handle = &*app.handle;
+    let tokens = Tokens::of(&app.handle);
     let session = app.sessions.find(handle, headers);
     let token = bearer_token(headers).and_then(|it| tokens.find(it));
     token.is_none()

@@ -29,7 +29,8 @@ pub(super) async fn write(
     source: &Discovery,
     defined: Defined,
 ) -> Written {
-    let (list, targets) = (&*source.name, defined.targets.len());
+    let list = &*source.name;
+    let targets = defined.targets.len();
     let changes = changes(&handle.view.load(), source, defined);
     if changes.is_empty() {
         return Ok(());

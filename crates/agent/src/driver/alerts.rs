@@ -75,7 +75,8 @@ impl Driver {
         let Some(item) = item else {
             return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
         };
-        let (error, nodes) = (item.error.unwrap_or_default(), item.nodes.join(", "));
+        let error = item.error.unwrap_or_default();
+        let nodes = item.nodes.join(", ");
         // Only a caller with a token can test a sink.
         let error = error.show_error(health::Audience::Authenticated);
         let error =
@@ -84,9 +85,11 @@ impl Driver {
     }
 
     pub(super) fn test_connection(&self, dial: health::Dial) {
-        let (tested, queue) = (Box::new(dial.clone()), self.queue.clone());
+        let tested = Box::new(dial.clone());
+        let queue = self.queue.clone();
         let done = move |result| drop(queue.send(Message::Connected(tested, result)));
-        let (alerting, server) = (self.dispatcher.alerting(), &dial.server);
+        let alerting = self.dispatcher.alerting();
+        let server = &dial.server;
         let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
         let is_from_file = from_files.any(|way| way.sink.servers.contains(server));
         let is_configured = self.handle.settings.load().uplink.contains(&server.address);
@@ -97,7 +100,8 @@ impl Driver {
     }
 
     pub(super) fn alert(&self, alert: Box<Alert>) {
-        let (id, queue) = (alert.id, self.queue.clone());
+        let id = alert.id;
+        let queue = self.queue.clone();
         // A full queue blocks only the delivery's thread, never a check.
         let done = move |answer| drop(queue.send(Message::Alerted(id, answer)));
         self.dispatcher.send(alert, done);

@@ -78,10 +78,8 @@ impl Load {
 fn fingerprint(file: &LoadedFile) -> u64 {
     let sections = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE, STATUS_PAGES];
     let items = sections.into_iter().flat_map(|it| file.shared.items(it));
-    let (items, own) = (
-        Vec::from_iter(items.map(Item::id)),
-        Outline::default().changes(&file.outline),
-    );
+    let items = Vec::from_iter(items.map(Item::id));
+    let own = Outline::default().changes(&file.outline);
     hash64(&serde_json::to_vec(&(file.targets_written, items, own)).unwrap_or_default())
 }
 
@@ -138,7 +136,8 @@ fn add_targets(entry: &mut LoggedChange, diff: &Diff, before: Option<&View>, aft
         "targets",
         [&diff.added, &diff.changed, &diff.removed],
         |name| {
-            let (old, new) = (before?.get(name)?, after.get(name)?);
+            let old = before?.get(name)?;
+            let new = after.get(name)?;
             Some(diff::target(&old.definition(), &new.definition()))
         },
     );

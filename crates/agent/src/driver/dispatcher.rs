@@ -201,8 +201,10 @@ impl Worker {
         let guard = is_restricted.then(|| self.handle.sink_guard());
         let client = Arc::new(self.client.for_delivery().restricted(guard));
         let origin = self.handle.origin();
-        let (worker, message) = (Arc::clone(self), Arc::new(message));
-        let (sent, progress) = (Arc::clone(&message), Arc::clone(&client));
+        let worker = Arc::clone(self);
+        let message = Arc::new(message);
+        let sent = Arc::clone(&message);
+        let progress = Arc::clone(&client);
         let mut is_stopping = self.is_stopping.subscribe();
         let delivery = async move {
             let Some(way) = way else {
@@ -333,7 +335,8 @@ mod tests {
 
     #[test]
     fn a_failed_call_to_a_dead_mans_switch_is_repeated_early() {
-        let (at, every) = (Instant::now(), Duration::from_hours(1));
+        let at = Instant::now();
+        let every = Duration::from_hours(1);
         for (answer, due) in [(Answer::Delivered, every), (Answer::Lost("".into()), RETRY)] {
             let (reply, result) = oneshot::channel();
             reply.send(answer).unwrap();

@@ -89,7 +89,8 @@ impl Driver {
     /// if there are none so far, but a list has not been tried yet.
     fn discovery_errors(&self) -> Option<Vec<String>> {
         let applied = &self.handle.applied;
-        let (items, lists) = (applied.items.load(), applied.lists.load());
+        let items = applied.items.load();
+        let lists = applied.lists.load();
         let outcomes = applied.list_errors();
         let unserved = items.iter().filter_map(|((section, name), item)| {
             let is_unserved = **section == *DISCOVER && item.nodes.is_empty();
@@ -113,7 +114,8 @@ impl Driver {
 
     /// The result of a finished test of the secret files. Starts the next test when it is due.
     fn secret_errors(&mut self) -> Option<Vec<String>> {
-        let (faults, now) = (&mut self.faults, self.handle.clock.now());
+        let faults = &mut self.faults;
+        let now = self.handle.clock.now();
         if let Some(test) = faults.secret_test.take_if(|test| test.is_finished()) {
             return test.join().ok();
         }

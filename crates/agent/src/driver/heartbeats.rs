@@ -9,7 +9,8 @@ impl Driver {
     pub(super) fn take_heartbeats(&mut self) {
         for (target, waiting) in self.handle.heartbeats.take() {
             for (heartbeat, reply) in waiting {
-                let (target, heartbeat) = (target.clone(), Box::new(heartbeat));
+                let target = target.clone();
+                let heartbeat = Box::new(heartbeat);
                 self.submit(reply, |id| Input::Heartbeat(id, target, heartbeat));
             }
         }

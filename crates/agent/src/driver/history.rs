@@ -86,7 +86,8 @@ impl Driver {
         result: CheckResult,
         took: Duration,
     ) {
-        let (history, handle) = (&mut self.history, &self.handle);
+        let history = &mut self.history;
+        let handle = &self.handle;
         let has_window = history.next_window.is_some_and(|from| from <= at);
         let is_maintained = |row: &Row| has_window && handle.is_maintained(row, at);
         let recorder = &mut history.recorder;
@@ -95,14 +96,16 @@ impl Driver {
 
     /// Passes what was collected to the history thread.
     pub(super) fn hand_over(&mut self) {
-        let (wall, recorder) = (self.handle.clock.wall(), &mut self.history.recorder);
+        let wall = self.handle.clock.wall();
+        let recorder = &mut self.history.recorder;
         recorder.follow_owners(&self.node, wall, |row| self.handle.is_maintained(row, wall));
         self.send_notes();
         self.leave_once_handed_over();
     }
 
     pub(super) fn find_next_window(&mut self) {
-        let (wall, board) = (self.handle.clock.wall(), self.handle.board.load());
+        let wall = self.handle.clock.wall();
+        let board = self.handle.board.load();
         let windows = board.quiet.windows.iter().filter(|it| wall < it.until);
         self.history.next_window = windows.map(|it| it.from).min();
     }

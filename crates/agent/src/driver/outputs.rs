@@ -136,7 +136,8 @@ impl Driver {
             .current_result
             .as_ref()
             .expect("the node judges a check only after its result");
-        let (at, outcome) = (finished.finished, &finished.outcome);
+        let at = finished.finished;
+        let outcome = &finished.outcome;
         let wall = self.handle.clock.wall_at(at);
         // A result that arrives after a stall is as old as its check.
         let checked = at.min(finished.started + finished.timeout);

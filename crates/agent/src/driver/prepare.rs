@@ -197,7 +197,8 @@ impl Driver {
             }
         }
         let (preparer, jobs) = channel::<(Slot, Encoded)>();
-        let (shared, queue) = (Arc::clone(&self.shared), self.queue.clone());
+        let shared = Arc::clone(&self.shared);
+        let queue = self.queue.clone();
         let work = move || {
             for (slot, encoded) in jobs {
                 let definition = decode(&encoded);

@@ -66,7 +66,8 @@ impl Driver {
             return;
         };
         let queue = self.queue.clone();
-        let (loader, handle) = (Arc::clone(&self.loader), Arc::clone(&self.handle));
+        let loader = Arc::clone(&self.loader);
+        let handle = Arc::clone(&self.handle);
         let is_automatic = self.cause == Some(Cause::Changed);
         // A read that applies nothing must not hide a change.
         let is_applied = self.cause != Some(Cause::Wanted);
@@ -260,7 +261,8 @@ impl Driver {
 
     /// Finishes a load with the steps whose cost grows with the number of targets.
     fn respond(&self, diff: Diff, clients: Vec<ReloadReply>, logged: Option<Load>) {
-        let (handle, sections) = (Arc::clone(&self.handle), self.sections.current());
+        let handle = Arc::clone(&self.handle);
+        let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
         let zone = self

@@ -23,7 +23,8 @@ pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<Strin
         let Some(other) = other.filter(|it| !in_file.contains(it.name())) else {
             continue;
         };
-        let (shown, name) = (quote(text), quote(other.name()));
+        let shown = quote(text);
+        let name = quote(other.name());
         match other.source {
             // A conflict that is already in effect must not block other changes.
             Source::Api if view.title_of(&target.name) == &**text && *text != target.name => {}

@@ -110,7 +110,8 @@ impl Sections {
     }
 
     pub(super) fn set(&mut self, name: Arc<str>, section: Option<Arc<Section>>) {
-        let (before, after) = (items(self.current.get(&name)), items(section.as_ref()));
+        let before = items(self.current.get(&name));
+        let after = items(section.as_ref());
         if before != after {
             let changes = Changes::between(before, after, after);
             tracing::info!(
@@ -147,10 +148,8 @@ impl Sections {
         let all = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE, STATUS_PAGES]
             .into_iter()
             .map(|name| {
-                let (before, after) = (
-                    items(self.before_load.get(name)),
-                    items(self.current.get(name)),
-                );
+                let before = items(self.before_load.get(name));
+                let after = items(self.current.get(name));
                 (
                     name.into(),
                     Changes::between(before, after, self.local.file.shared.items(name)),
@@ -234,7 +233,8 @@ impl Sections {
     fn assign(&self, zone: &Arc<str>, from_api: &ApiItems) -> Option<Assignment> {
         let mut all = Assignment::default();
         for (kind, section, item) in self.all() {
-            let (id, name) = (item.id(), Arc::clone(&item.name));
+            let id = item.id();
+            let name = Arc::clone(&item.name);
             let result = self
                 .local
                 .resolved
@@ -345,7 +345,8 @@ impl Driver {
         if self.sections.is_changed || published != self.node.targets_written() {
             self.publish_running();
         }
-        let (sections, applied) = (&mut self.sections, &self.handle.applied);
+        let sections = &mut self.sections;
+        let applied = &self.handle.applied;
         sections.resolve(self.handle.clock.now());
         if sections.unreadable != *applied.unreadable() {
             sections.unreadable.clone_from(&applied.unreadable());
@@ -356,7 +357,8 @@ impl Driver {
             sections.publish_pages(&self.handle);
         }
         self.withdraw_notices();
-        let (sections, applied) = (&self.sections, &self.handle.applied);
+        let sections = &self.sections;
+        let applied = &self.handle.applied;
         let Some(assignment) = is_changed
             .then(|| sections.assign(&self.handle.identity.zone, &self.handle.items.load()))
             .flatten()
@@ -364,7 +366,8 @@ impl Driver {
             return;
         };
         for ((section, name), now) in &assignment.items {
-            let (before, source) = (applied.get(section, name), &self.handle.config_source);
+            let before = applied.get(section, name);
+            let source = &self.handle.config_source;
             log_availability(source, (section, name), before, now);
         }
         applied.items.store(Arc::new(assignment.items));

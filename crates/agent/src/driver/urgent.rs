@@ -137,7 +137,8 @@ mod tests {
 
     #[test]
     fn a_ping_is_acknowledged_while_the_driver_is_busy_and_always_queued() {
-        let ((own, _), (peer, arrivals)) = (open(), open());
+        let (own, _) = open();
+        let (peer, arrivals) = open();
         let (responder, ping) = meet([own.address(), peer.address()]);
         let arrival = |way| Arrival {
             from: peer.address(),

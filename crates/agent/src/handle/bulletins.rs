@@ -36,7 +36,8 @@ impl Subscriber {
     #[must_use]
     pub fn of(item: &str) -> Option<Self> {
         let (page, sink) = item.split_once('/')?;
-        let (page, sink) = (page.into(), sink.into());
+        let page = page.into();
+        let sink = sink.into();
         Some(Self { page, sink })
     }
 
@@ -50,10 +51,12 @@ impl Subscriber {
 impl NodeHandle {
     /// Notes the exact start of new subscriptions, which separates the backlog from the news.
     pub(crate) fn note_subscriptions(&self) {
-        let (before, mut all) = (self.applied.subscriptions.load_full(), Subscriptions::new());
+        let before = self.applied.subscriptions.load_full();
+        let mut all = Subscriptions::new();
         for page in self.pages() {
             for sink in &page.notify {
-                let (page, sink) = (page.id().into(), Arc::clone(sink));
+                let page = page.id().into();
+                let sink = Arc::clone(sink);
                 let subscriber = Subscriber { page, sink };
                 let began = before.as_ref().and_then(|it| it.get(&subscriber).copied());
                 all.insert(subscriber, began.unwrap_or_else(|| self.clock.wall()));
@@ -86,7 +89,8 @@ impl NodeHandle {
                 at: self.clock.wall(),
             })
         });
-        let (section, name) = (SECTION.into(), subscriber.item().into());
+        let section = SECTION.into();
+        let name = subscriber.item().into();
         let request = NodeRequest::Item(ItemId { section, name }, item, oneshot::channel().0);
         self.requests.try_send(request);
     }
@@ -103,8 +107,10 @@ impl NodeHandle {
             return Answer::Refused("the sink is no longer configured".into());
         };
         let guard = way.is_restricted.then(|| self.sink_guard());
-        let (client, origin) = (Arc::new(HttpClient::new().restricted(guard)), self.origin());
-        let (to, timeout) = ((Arc::clone(&subscriber.sink), reached), way.sink.deadline);
+        let client = Arc::new(HttpClient::new().restricted(guard));
+        let origin = self.origin();
+        let to = (Arc::clone(&subscriber.sink), reached);
+        let timeout = way.sink.deadline;
         let delivery = way.channel.publish(to, bulletin, &origin, &client);
         let answer = tokio::time::timeout(timeout, delivery).await;
         let answer = answer.unwrap_or_else(|_| {
@@ -114,7 +120,8 @@ impl NodeHandle {
                 false => Answer::Lost(why),
             }
         });
-        let (page, sink) = (&*subscriber.page, &*subscriber.sink);
+        let page = &*subscriber.page;
+        let sink = &*subscriber.sink;
         let (result, why) = super::deliveries::result_of(&answer);
         self.meters.alerted(sink, result);
         match why.map(|it| &**it) {

@@ -151,7 +151,9 @@ impl ApiItems {
 
     /// The entries to delete so that one more of `subject` and `class` fits.
     fn excess(&self, subject: Subject, class: Class) -> impl Iterator<Item = &Arc<str>> {
-        let (mut shard, mut own, versions) = ((1, 0), (1, 0), subject.section(VERSIONS));
+        let mut shard = (1, 0);
+        let mut own = (1, 0);
+        let versions = subject.section(VERSIONS);
         let exceeds = |sum: &mut (usize, usize), bytes: usize, limit: (usize, usize)| {
             *sum = (sum.0 + 1, sum.1 + bytes);
             sum.0 > limit.0 || sum.1 > limit.1
@@ -216,10 +218,12 @@ impl NodeHandle {
 
     /// Replaces the version of the newest entry of a subject, and does not wait.
     pub(crate) fn queue_version(&self, subject: Subject, version: &Value) {
-        let (items, version) = (self.items.load(), version.to_string());
+        let items = self.items.load();
+        let version = version.to_string();
         let latest = items.latest_change(subject);
         if let Some(latest) = latest.filter(|it| items.version(it.id) != Some(&version)) {
-            let (section, name) = (subject.section(VERSIONS).into(), Arc::clone(latest.id));
+            let section = subject.section(VERSIONS).into();
+            let name = Arc::clone(latest.id);
             let item = ApiItem {
                 content: version.into_bytes().into(),
                 by: Arc::clone(&latest.item.by),
@@ -241,7 +245,8 @@ impl NodeHandle {
         entry: LoggedChange,
         version: Option<&Value>,
     ) -> Vec<Write> {
-        let (items, at) = (self.items.load(), self.clock.wall());
+        let items = self.items.load();
+        let at = self.clock.wall();
         // The entries of one subject stay in order, whatever the clocks of their nodes say.
         let latest = items.latest_change(subject);
         let latest = latest.and_then(|it| i64::from_str_radix(it.id.split('-').next()?, 16).ok());
@@ -261,7 +266,8 @@ impl NodeHandle {
         .into();
         let by: Arc<str> = entry.by.as_str().into();
         let write = |kind, name: &Arc<str>, content: Option<Vec<u8>>| {
-            let (section, name) = (subject.section(kind).into(), Arc::clone(name));
+            let section = subject.section(kind).into();
+            let name = Arc::clone(name);
             let item = content.map(|content| ApiItem {
                 content: content.into(),
                 by: Arc::clone(&by),

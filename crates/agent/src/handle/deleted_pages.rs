@@ -29,7 +29,8 @@ pub(crate) fn writes(
     handle: &NodeHandle,
     is_deleted: impl Fn(&str) -> bool,
 ) -> Vec<(ItemId, Option<Arc<ApiItem>>)> {
-    let (view, items) = (handle.view.load(), handle.items.load());
+    let view = handle.view.load();
+    let items = handle.items.load();
     let mut deleted = BTreeSet::new();
     for notice in view.notices.iter() {
         let pages = notice.pages().iter().filter(|page| is_deleted(page));
@@ -46,7 +47,8 @@ pub(crate) fn writes(
             by: Arc::clone(&handle.identity.name),
             at: handle.clock.wall(),
         });
-        let (section, name) = (SECTION.into(), Arc::clone(page));
+        let section = SECTION.into();
+        let name = Arc::clone(page);
         (ItemId { section, name }, item.map(Arc::new))
     };
     let is_unused = |page: &&Arc<str>| !view.notices.iter().any(|it| it.pages().contains(page));

@@ -59,7 +59,8 @@ pub(crate) fn result_of(answer: &Answer) -> (&'static str, Option<&Arc<str>>) {
 impl NodeHandle {
     /// Whether any sink receives alerts. One that only serves a status page does not.
     pub fn has_sink_for_alerts(&self) -> bool {
-        let (board, usable) = (self.board.load(), self.applied.sinks.load());
+        let board = self.board.load();
+        let usable = self.applied.sinks.load();
         let without = usable.iter().map(|it| &it.sink);
         let without = without.filter(|it| !it.subscriptions.has_alerts());
         (board.sinks.iter()).any(|sink| without.clone().all(|it| it.name != sink.name))

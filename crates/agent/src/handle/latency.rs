@@ -81,7 +81,8 @@ fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
 /// The last latency of `row` that this node knows. With `each`, that of the slowest fresh zone.
 pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
     if row.is_overall() {
-        let (view, now) = (handle.view.load(), handle.clock.now());
+        let view = handle.view.load();
+        let now = handle.clock.now();
         let zones = view.zone_rows(row).map(|(_, row)| row);
         let fresh = zones.filter(|row| !handle.is_stale(row, now));
         return fresh.filter_map(|row| last_known(handle, row)).max();
@@ -103,7 +104,8 @@ pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
 /// The last results of `row` that this node knows. With `each`, those of its fresh zones combined.
 pub fn recent(handle: &NodeHandle, row: &Row) -> Recent {
     if row.is_overall() {
-        let (view, now) = (handle.view.load(), handle.clock.now());
+        let view = handle.view.load();
+        let now = handle.clock.now();
         let zones = view.zone_rows(row).map(|(_, row)| row);
         let fresh = zones.filter(|row| !handle.is_stale(row, now));
         return fresh.fold(Recent::default(), |all, row| all.merge(recent(handle, row)));
@@ -146,7 +148,8 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
             false => probed.push(row),
         }
     }
-    let (deadline, mut retry_at) = (Instant::now() + timeout, Instant::now());
+    let deadline = Instant::now() + timeout;
+    let mut retry_at = Instant::now();
     let began = handle.clock.now();
     loop {
         let updated = handle.latencies.updated.notified();
@@ -182,7 +185,8 @@ fn missing<'a>(
     now: Time,
 ) -> BTreeMap<(&'a Arc<str>, usize), Vec<&'a str>> {
     let mut missing: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    let (cache, empty) = (handle.latencies.lock(), Entry::default());
+    let cache = handle.latencies.lock();
+    let empty = Entry::default();
     for row in rows {
         if row.state() == State::Paused || measured_here(handle, row).is_some() {
             continue;
@@ -243,8 +247,10 @@ fn respond(
     mut rest: Reader<'_>,
 ) -> Result<(), DecodeError> {
     let wants_results = matches!(rest.field()?, Some((RESULTS, _)));
-    let (view, mut entries) = (handle.view.load(), Writer::new());
-    let (mut expiries, mut results) = (Writer::new(), Writer::new());
+    let view = handle.view.load();
+    let mut entries = Writer::new();
+    let mut expiries = Writer::new();
+    let mut results = Writer::new();
     entries.number(request.number()?);
     while !request.is_empty() && entries.len() + expiries.len() + results.len() <= MESSAGE_BYTES {
         let name = request.text()?;
@@ -281,7 +287,8 @@ fn store(
     mut response: Reader<'_>,
     mut rest: Reader<'_>,
 ) -> Result<(), DecodeError> {
-    let (mut expiries, mut results) = (Reader::new(&[]), Reader::new(&[]));
+    let mut expiries = Reader::new(&[]);
+    let mut results = Reader::new(&[]);
     while let Some((tag, field)) = rest.field()? {
         match tag {
             EXPIRIES => expiries = field,
@@ -300,7 +307,8 @@ fn store(
         cache.expiries.clear();
     }
     while !response.is_empty() {
-        let (key, micros) = (response.number()?, response.number()?.checked_sub(1));
+        let key = response.number()?;
+        let micros = response.number()?.checked_sub(1);
         let recent = if results.is_empty() {
             0
         } else {
@@ -322,7 +330,8 @@ fn store(
         };
     }
     while !expiries.is_empty() {
-        let (key, expiry) = (expiries.number()?, Wall(expiries.signed()?));
+        let key = expiries.number()?;
+        let expiry = Wall(expiries.signed()?);
         cache.expiries.insert(key, expiry);
     }
     handle.latencies.updated.notify_waiters();

@@ -133,7 +133,8 @@ pub async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Re
         };
         let _ = tokio::time::timeout(TIMEOUT, responses).await;
     }
-    let (mut cache, now) = (links.lock(), handle.clock.now());
+    let mut cache = links.lock();
+    let now = handle.clock.now();
     cache.reports.retain(|_, (at, _)| now.since(*at) < MAX_AGE);
     let reports = cache.reports.iter();
     let reports = reports.map(|(pair, (_, reach))| (pair.clone(), reach.clone()));
@@ -144,7 +145,8 @@ pub async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Re
 
 /// Returns `false` if the last round of requests is recent.
 fn request(handle: &NodeHandle, cluster: &ClusterView) -> bool {
-    let (mut cache, now) = (handle.peer_links.lock(), handle.clock.now());
+    let mut cache = handle.peer_links.lock();
+    let now = handle.clock.now();
     if cache.requested.is_some_and(|at| now.since(at) < INTERVAL) {
         return false;
     }
@@ -205,9 +207,13 @@ fn store(
     from: &Arc<str>,
     mut r: Reader<'_>,
 ) -> Result<(), DecodeError> {
-    let (mut cache, now) = (handle.peer_links.lock(), handle.clock.now());
+    let mut cache = handle.peer_links.lock();
+    let now = handle.clock.now();
     while !r.is_empty() {
-        let (name, transport, via, rtt) = (r.text()?, r.number()?, r.text()?, r.number()?);
+        let name = r.text()?;
+        let transport = r.number()?;
+        let via = r.text()?;
+        let rtt = r.number()?;
         let index = transport.checked_sub(1);
         let reach = match index.map(|index| TRANSPORTS.get(index as usize)) {
             None => Reach::Unreachable,

@@ -603,7 +603,8 @@ mod tests {
     #[test]
     fn a_stream_of_changes_writes_at_most_2_kb_for_each() {
         let directory = tempfile::tempdir().unwrap();
-        let (name, value) = (|n: u64| format!("{n:08}"), "x".repeat(100));
+        let name = |n: u64| format!("{n:08}");
+        let value = "x".repeat(100);
         let records = (0..10_000).map(|n| set(&name(n), &value));
         write_and_close(directory.path(), vec![records.collect()]);
         let (store, _) = open(directory.path()).unwrap();

@@ -96,7 +96,8 @@ impl HistoryHandle {
         (seed, post): (u64, Post),
     ) -> io::Result<()> {
         let inbox = Arc::clone(self.inbox.get_or_init(|| Arc::new(Inbox::new(clock))));
-        let (directory, progress) = (directory.to_owned(), Arc::clone(&self.progress));
+        let directory = directory.to_owned();
+        let progress = Arc::clone(&self.progress);
         progress.store(Arc::new(Progress {
             at: clock.now(),
             ..Progress::default()

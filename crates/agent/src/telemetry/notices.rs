@@ -298,7 +298,8 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
 }
 
 fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool) {
-    let (interval_ms, age_ms) = (interval.as_millis(), age.as_millis());
+    let interval_ms = interval.as_millis();
+    let age_ms = age.as_millis();
     if is_late {
         tracing::warn!(
             event = "results_stale",

@@ -107,7 +107,8 @@ fn listener(addresses: &[SocketAddr]) -> Option<Listener> {
 
 impl Listener {
     fn accepts(&self, to: &SocketAddr) -> bool {
-        let (own, ip) = (self.address.ip(), to.ip().to_canonical());
+        let own = self.address.ip();
+        let ip = to.ip().to_canonical();
         let is_wildcard = own.is_unspecified() && (own.is_ipv6() || ip.is_ipv4());
         self.address.port() == to.port() && (is_wildcard || own == ip)
     }

@@ -66,10 +66,8 @@ pub(crate) fn offline(directory: &Path, file: &Path) -> Result<(), Failure> {
         )));
     };
     write(file, |to| {
-        let (history, ledger) = (
-            history::at_rest(directory)?,
-            history::ledger::at_rest(directory),
-        );
+        let history = history::at_rest(directory)?;
+        let ledger = history::ledger::at_rest(directory);
         snapshot.write(FORMAT, history, ledger, to).map(drop)
     })
 }
@@ -92,7 +90,8 @@ fn write(file: &Path, fill: impl FnOnce(&mut dyn Write) -> io::Result<()>) -> Re
         drop(fs::remove_file(&new));
         failed(format!("{}: {error}", file.display()))
     })?;
-    let (file, records) = (file.display(), thousands(records));
+    let file = file.display();
+    let records = thousands(records);
     out::print_line(format!("{file}: backed up {records} records"));
     Ok(())
 }
@@ -119,7 +118,8 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     })?;
-    let (directory, records) = (arguments.data_dir.display(), thousands(restored.records));
+    let directory = arguments.data_dir.display();
+    let records = thousands(restored.records);
     out::print_line(format!("{directory}: {records} records restored"));
     out::print_line(format!("store: {}", store_line(&restored)));
     out::print_line(format!("incidents: {}", incidents_line(&restored)));

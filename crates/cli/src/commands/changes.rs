@@ -40,10 +40,8 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    let (search, limit) = (
-        options.search.as_deref().unwrap_or_default(),
-        options.limit.to_string(),
-    );
+    let search = options.search.as_deref().unwrap_or_default();
+    let limit = options.limit.to_string();
     let path = format!(
         "/v1/changes{}",
         query(&[("search", search), ("limit", &limit)])
@@ -64,7 +62,8 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
 }
 
 fn lines(entry: &LoggedChange) -> Vec<String> {
-    let (by, node) = (&entry.by, &entry.node);
+    let by = &entry.by;
+    let node = &entry.node;
     let who = match &*entry.source {
         "start" => format!("node {node} started with a new or changed config file"),
         "reload" if by.is_empty() => format!("node {node} reloaded its config file"),

@@ -198,7 +198,8 @@ impl Checked {
     }
 
     fn lines(&self) -> Vec<String> {
-        let (outcome, phases) = (&self.outcome, &self.outcome.phases);
+        let outcome = &self.outcome;
+        let phases = &self.outcome.phases;
         let (result, why) = self.summary();
         let why = why.map_or_else(String::new, |why| format!(": {why}"));
         let detail = outcome.detail.as_deref();

@@ -86,7 +86,8 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
 }
 
 fn print(report: &ConfigDiff, status: u8) {
-    let (node, changes) = (plain(&report.node), &report.changes);
+    let node = plain(&report.node);
+    let changes = &report.changes;
     let mut lines: Vec<String> = changes.iter().flat_map(change_lines).collect();
     let list = |names: &[String]| (!names.is_empty()).then(|| plain(&names.join(", ")));
     lines.extend(
@@ -144,7 +145,9 @@ pub(crate) fn change_lines(change: &Change) -> Vec<String> {
         value => cut(&plain(&scalar(value)), VALUE_MAX),
     };
     let keys = change.keys.iter().map(|key| {
-        let (name, old, new) = (plain(&key.key), value(&key.old), value(&key.new));
+        let name = plain(&key.key);
+        let old = value(&key.old);
+        let new = value(&key.new);
         match key.old == key.new {
             true => format!("    {name}: {old} (hidden value changed)"),
             false => format!("    {name}: {old} -> {new}"),

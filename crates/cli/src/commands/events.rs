@@ -171,7 +171,8 @@ mod tests {
     use super::*;
 
     fn received(stream: &str) -> (Vec<String>, Option<String>) {
-        let (mut lines, mut reader) = (Vec::new(), Stream::default());
+        let mut lines = Vec::new();
+        let mut reader = Stream::default();
         reader.read(stream.as_bytes(), |event| lines.push(event.line()));
         (lines, reader.last)
     }

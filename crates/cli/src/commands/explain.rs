@@ -47,7 +47,8 @@ fn details(explanation: &Explanation) -> Vec<String> {
         &target.status,
         explanation.zones.is_some(),
     ));
-    let (zones, mut definition) = (target.zones.as_deref().unwrap_or_default(), Vec::new());
+    let zones = target.zones.as_deref().unwrap_or_default();
+    let mut definition = Vec::new();
     section(&mut lines, "zones", zone_table(zones));
     section(
         &mut lines,
@@ -271,10 +272,8 @@ fn path(path: &api::NetworkPath) -> Vec<String> {
 }
 
 fn recent(check: &Outcome) -> String {
-    let (reason, latency) = (
-        prefixed(": ", &words(check.reason.as_deref())),
-        millis(check.latency_ms),
-    );
+    let reason = prefixed(": ", &words(check.reason.as_deref()));
+    let latency = millis(check.latency_ms);
     format!("{}  {}{reason}  {latency}", check.at, check.result)
 }
 

@@ -130,7 +130,8 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
         out::print_line(plain(&format!("{name} ({}): {result}", item.description)));
     }
     let count = |outcome: &str| outcomes.iter().filter(|it| it.outcome == outcome).count();
-    let (added, existing) = (count(ImportOutcome::ADDED), count(ImportOutcome::EXISTS));
+    let added = count(ImportOutcome::ADDED);
+    let existing = count(ImportOutcome::EXISTS);
     out::print_line(format!("{added} {verb}, {existing} already existed"));
     match count(ImportOutcome::FAILED) {
         0 => Ok(()),

@@ -149,7 +149,8 @@ fn row(it: &Incident) -> [String; 7] {
 }
 
 fn headline(it: &Incident) -> String {
-    let (name, lasted) = (name(it), lasted(it));
+    let name = name(it);
+    let lasted = lasted(it);
     let (noun, past, ongoing) = match &*it.kind {
         "outage" => ("", "was down", "has been down"),
         "gap" => ("", "could not be checked", "has not been checked"),
@@ -188,7 +189,8 @@ fn details(it: &Incident) -> Vec<String> {
         facts.push((&sent.at, vec![format!("notified {}{what}", sent.sink)]));
     }
     for ack in &it.acknowledgements {
-        let (by, comment) = (prefixed(" by ", &ack.by), prefixed(": ", &ack.comment));
+        let by = prefixed(" by ", &ack.by);
+        let comment = prefixed(": ", &ack.comment);
         facts.push((&ack.at, vec![format!("acknowledged{by}{comment}")]));
     }
     facts.sort_by_key(|fact| fact.0);

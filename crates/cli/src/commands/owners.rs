@@ -102,7 +102,8 @@ fn member(part: &str) -> Result<Member, String> {
         ));
     }
     let mut member = Member::new(name);
-    let (mut has_weight, mut has_zone) = (false, false);
+    let mut has_weight = false;
+    let mut has_zone = false;
     while let Some(kind) = rest.chars().next() {
         let end = rest[1..].find(['=', '@']).map_or(rest.len(), |at| at + 1);
         let value = &rest[1..end];
@@ -117,7 +118,8 @@ fn member(part: &str) -> Result<Member, String> {
         if kind == '=' {
             let weight = value.parse().ok().filter(|w| (1..=WEIGHT_MAX).contains(w));
             member.weight = weight.ok_or_else(|| {
-                let (name, value) = (plain(name), plain(value));
+                let name = plain(name);
+                let value = plain(value);
                 format!(
                     "invalid weight '{value}' for '{name}'; expected a number from 1 to \
                          {WEIGHT_MAX}"
@@ -232,7 +234,8 @@ impl<'a> Output<'a> {
                     let _ = writeln!(self.text, "{:<1$}  OWNERS", "TARGET", self.width);
                 }
                 let names: Vec<String> = ordered.iter().map(|m| plain(&m.name)).collect();
-                let (target, names) = (plain(target), names.join(" "));
+                let target = plain(target);
+                let names = names.join(" ");
                 let line = format!("{target:<0$}  {names}", self.width);
                 self.text += &cut(&line, self.columns);
                 self.text.push('\n');

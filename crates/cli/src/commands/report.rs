@@ -149,7 +149,8 @@ fn print_summary(report: &api::Report) {
     out::print_line(format!("\nTotal uptime: {total}\n{}.", report.conclusion()));
     let worst = report.worst();
     for row in worst.iter().take(NAMED_MAX) {
-        let (name, uptime) = (report.name_of(row), row.without_maintenance.uptime());
+        let name = report.name_of(row);
+        let uptime = row.without_maintenance.uptime();
         out::print_line(format!("  {}: {uptime}", plain(&name)));
     }
     if worst.len() > NAMED_MAX {
@@ -191,7 +192,8 @@ fn print_figures(
     remarks: impl Fn(&ReportRow) -> (&'static str, String),
 ) {
     let line = |name: &str, row: &ReportRow| {
-        let (figures, (verdict, notes)) = (of(row), remarks(row));
+        let figures = of(row);
+        let (verdict, notes) = remarks(row);
         let allowed = figures.allowed_down_ms.map(api::Report::allowance);
         [
             plain(name),

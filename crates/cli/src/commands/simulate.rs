@@ -118,7 +118,8 @@ pub(crate) struct Simulate {
 pub(crate) fn simulate(simulate: &Simulate) -> Result<ExitCode, Failure> {
     let mut simulation = scenario::simulation(simulate).map_err(Failure::Input)?;
     simulation.zones = zones::zones(simulate, &simulation).map_err(Failure::Input)?;
-    let (forecast, columns) = (simulation.run(), out::prose_columns());
+    let forecast = simulation.run();
+    let columns = out::prose_columns();
     let print = |lines: Vec<String>| lines.iter().for_each(out::print_line);
     match (&simulation.zones, simulate.json) {
         (None, true) => out::json(&document::document(&simulation, &forecast)),

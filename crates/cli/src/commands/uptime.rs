@@ -82,7 +82,9 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
             .iter()
             .map(|label| ("label", label.as_str())),
     );
-    let (mut items, mut cursor, mut is_partial) = (Vec::new(), None::<String>, false);
+    let mut items = Vec::new();
+    let mut cursor = None::<String>;
+    let mut is_partial = false;
     loop {
         let mut parameters = pairs.clone();
         parameters.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
@@ -103,7 +105,8 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
 }
 
 fn line(item: &api::Uptime) -> [String; 8] {
-    let (figures, nothing) = (&item.figures, || "-".to_owned());
+    let figures = &item.figures;
+    let nothing = || "-".to_owned();
     let time = |ms: Option<f64>| ms.map_or_else(nothing, millis);
     let coverage = Coverage {
         is_partial: item.partial,

@@ -101,7 +101,8 @@ pub(super) async fn follow(
 ) {
     loop {
         tokio::time::sleep(FOLLOW_EVERY).await;
-        let (name, OwnAddress { listen, advertised }) = (name.clone(), *own.borrow());
+        let name = name.clone();
+        let OwnAddress { listen, advertised } = *own.borrow();
         let lookup = move || choose_advertised((&name, &name.resolve()?), listen, Some(advertised));
         // A failed lookup keeps the address.
         if let Ok(Ok(address)) = tokio::task::spawn_blocking(lookup).await

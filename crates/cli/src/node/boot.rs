@@ -98,7 +98,8 @@ impl Boot {
 
     /// Chooses the advertised address, and starts the lookups of that name and of the join list.
     fn advertise(&self, transport: &Transport) -> Result<OwnAddress, RunError> {
-        let (cluster, listen) = (&self.config.cluster, transport.address());
+        let cluster = &self.config.cluster;
+        let listen = transport.address();
         let advertised = address::advertised(cluster, listen)?;
         transport.advertise(advertised);
         tracing::info!(target: "roundsman_agent::run::boot", event = "cluster_listening", %listen, %advertised, "listening for other nodes");
@@ -139,7 +140,9 @@ impl Boot {
         (transport, urgent, own): (Option<Transport>, Arc<Urgent>, Option<OwnAddress>),
         (store, records): (disk::Store, Vec<health::Record>),
     ) -> Result<Driver, RunError> {
-        let (handle, limits, queue) = (&self.handle, &self.limits, &self.queue);
+        let handle = &self.handle;
+        let limits = &self.limits;
+        let queue = &self.queue;
         let is_clustered = transport.is_some();
         let node = Node::new(health::Config {
             in_flight_max: limits.in_flight,
@@ -153,7 +156,8 @@ impl Boot {
         })
         .map_err(|error| RunError::Machine(error.to_string()))?;
         let shared = Arc::new(Shared::new());
-        let (to_driver, from_disk) = (queue.clone(), queue.clone());
+        let to_driver = queue.clone();
+        let from_disk = queue.clone();
         let sink = move |finished| drop(to_driver.send(Message::Finished(finished)));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let workers = Workers::start(cores, &shared, handle.clock, limits.idle, sink)
@@ -176,7 +180,8 @@ impl Boot {
         let dispatcher =
             Dispatcher::start(handle).map_err(cannot_start("the notification thread"))?;
         agent::discover::start(handle).map_err(cannot_start("the discovery thread"))?;
-        let (to_driver, seed) = (queue.clone(), entropy(handle.clock));
+        let to_driver = queue.clone();
+        let seed = entropy(handle.clock);
         // A message that a full queue drops is repeated in the next period or by the requester.
         let post = move |to, bytes| drop(to_driver.try_send(Message::Post(to, bytes)));
         let data_dir = self.options.data_dir();
@@ -221,7 +226,8 @@ impl Boot {
 
     /// The node's cluster settings. Without a cluster address, it runs alone.
     fn cluster_config(&self, own: Option<OwnAddress>) -> ClusterConfig {
-        let (config, clock) = (&self.config, self.handle.clock);
+        let config = &self.config;
+        let clock = self.handle.clock;
         let join = &config.cluster.join;
         ClusterConfig {
             name: Arc::clone(&config.node.name),
@@ -240,7 +246,8 @@ impl Boot {
     }
 
     fn fixed(&self) -> RestartSettings {
-        let (cluster, options) = (&self.config.cluster, &self.options);
+        let cluster = &self.config.cluster;
+        let options = &self.options;
         RestartSettings {
             listen: options
                 .cluster_listen
@@ -280,7 +287,9 @@ fn transport(
         traffic: Arc::clone(&handle.meters.traffic),
         has_router: true,
     };
-    let (queue, urgent, clock) = (queue.clone(), Arc::clone(urgent), handle.clock);
+    let queue = queue.clone();
+    let urgent = Arc::clone(urgent);
+    let clock = handle.clock;
     let sink = move |arrival: Arrival| {
         if health::packet::is_urgent(&arrival.bytes) {
             urgent.push(clock.now(), arrival);

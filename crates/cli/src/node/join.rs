@@ -77,8 +77,10 @@ pub(super) fn start(
         WITH_PEERS
     };
     for (index, name) in cluster.join.iter().cloned().enumerate() {
-        let (handle, queue) = (Arc::clone(handle), queue.clone());
-        let (entries, own) = (entries.clone(), own.clone());
+        let handle = Arc::clone(handle);
+        let queue = queue.clone();
+        let entries = entries.clone();
+        let own = own.clone();
         tokio::spawn(async move {
             loop {
                 let own = *own.borrow();

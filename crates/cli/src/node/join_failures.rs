@@ -111,10 +111,8 @@ impl Monitor {
     }
 
     fn update(&mut self, now: Time, entries: &[Entry], members: &Members) -> Joining {
-        let (tests, since) = (
-            std::mem::take(&mut self.tests),
-            std::mem::take(&mut self.since),
-        );
+        let tests = std::mem::take(&mut self.tests);
+        let since = std::mem::take(&mut self.since);
         let mut joining = Joining::default();
         for (entry, resolved) in missing(entries, members).take(ADDRESSES_MAX) {
             joining.is_alone = !members.has_peers;
@@ -222,8 +220,10 @@ mod tests {
 
     /// The seconds at which a warning is logged in half an hour, and the final state.
     fn run(entry: Entry, members: &Members, cause: fn(u64) -> JoinCause) -> (Vec<u64>, Joining) {
-        let (mut monitor, entries) = (Monitor::default(), [entry]);
-        let (mut warnings, mut joining) = (Vec::new(), Joining::default());
+        let mut monitor = Monitor::default();
+        let entries = [entry];
+        let mut warnings = Vec::new();
+        let mut joining = Joining::default();
         for second in 0..1_800 {
             joining = monitor.update(at(second), &entries, members);
             for address in monitor.due(at(second)) {

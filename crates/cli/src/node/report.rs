@@ -26,12 +26,14 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
     if !supervisor.is_connected() {
         return;
     }
-    let (mut is_ready, mut last_status) = (false, String::new());
+    let mut is_ready = false;
+    let mut last_status = String::new();
     let mut running_since = None;
     loop {
         let mut liveness = handle.liveness();
         if !is_ready && liveness == Liveness::Running && !handle.history.is_ready() {
-            let (now, view) = (handle.clock.now(), handle.view.load());
+            let now = handle.clock.now();
+            let view = handle.view.load();
             let has_peers = view
                 .cluster_view()
                 .map(|cluster_view| cluster_view.seen_of_known().0 > 1);
@@ -98,7 +100,8 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
     };
-    let (down, unknown) = (counts.down, counts.unknown);
+    let down = counts.down;
+    let unknown = counts.unknown;
     let mut line = format!("{targets}, {down} down, {unknown} unknown");
     if let Some(cluster_view) = view.cluster_view() {
         let (seen, known) = cluster_view.seen_of_known();

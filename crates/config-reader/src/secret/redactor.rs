@@ -128,7 +128,8 @@ impl Redactor {
             |c: char| c.is_whitespace() || c.is_control() || "\"'=:,;&{}[]()<>".contains(c);
         // Text that a script prints is its message, not a secret.
         let prints = text.contains("echo ") || text.contains("print");
-        let (mut rest, most) = (text, self.0.len() + GUESSES_MAX);
+        let mut rest = text;
+        let most = self.0.len() + GUESSES_MAX;
         while !rest.is_empty() && self.0.len() < most {
             let (word, after) = rest.split_at(rest.find(is_separator).unwrap_or(rest.len()));
             let near = &after[..after.floor_char_boundary(LENGTH_MAX)];
@@ -176,7 +177,8 @@ impl Redactor {
 
     /// Replaces every secret in `text` with `***`.
     pub fn redact(&self, text: &str) -> String {
-        let (mut safe, mut hidden_until) = (String::with_capacity(text.len()), 0);
+        let mut safe = String::with_capacity(text.len());
+        let mut hidden_until = 0;
         for (at, c) in text.char_indices() {
             let lengths = self
                 .0
@@ -246,7 +248,8 @@ fn occurrence(secret: &[u8], text: &[u8]) -> Option<usize> {
     let hex = |high: &u8, low: &u8| {
         Some(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?)
     };
-    let (mut rest, mut matched) = (text, 0);
+    let mut rest = text;
+    let mut matched = 0;
     for byte in secret {
         rest = match rest {
             [b'%', high, low, tail @ ..] | [b'\\', b'x', high, low, tail @ ..]

@@ -45,10 +45,8 @@ impl Size {
     ) -> Result<(), SyntaxError> {
         self.values += copy.values;
         self.bytes += copy.bytes;
-        let (values, bytes) = (
-            length.saturating_mul(4).max(1_000_000),
-            length.saturating_mul(32).max(32 << 20),
-        );
+        let values = length.saturating_mul(4).max(1_000_000);
+        let bytes = length.saturating_mul(32).max(32 << 20);
         if self.values > values || self.bytes > bytes {
             let message = format!(
                 "aliases expand to more than {values} values or {bytes} bytes in this file; use fewer or smaller ones"

@@ -25,7 +25,8 @@ pub fn validate(
     mut node: Node<'_>,
     stored: Option<&Value>,
 ) -> Result<(SinkConfig, Value), Vec<ConfigError>> {
-    let (mut decoder, at) = (Decoder::without_files(&|_| None), node.at);
+    let mut decoder = Decoder::without_files(&|_| None);
+    let at = node.at;
     secrets::restore(&mut decoder, &mut node, stored);
     let settings = node.clone().into_value();
     if matches!(name, "." | "..") {

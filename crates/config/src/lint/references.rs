@@ -301,7 +301,8 @@ impl<'a> Known<'a> {
         let groups = self.config.status_page.iter().flat_map(|it| &it.groups);
         let listed = groups.flat_map(|(group, all)| all.iter().map(move |it| (&**it, group)));
         let listed = BTreeMap::from_iter(listed);
-        let (mut public, mut labelled) = (BTreeSet::new(), BTreeMap::new());
+        let mut public = BTreeSet::new();
+        let mut labelled = BTreeMap::new();
         let page = self.config.status_page.clone().unwrap_or_default();
         for target in page.targets.keys().filter(|it| !self.may_be_target(it)) {
             warn(format!(
@@ -313,7 +314,8 @@ impl<'a> Known<'a> {
                 let found = target.labels.iter().find(|(key, _)| **key == *name);
                 found.map(|(_, value)| value)
             };
-            let (value, group) = (label(LABEL).map(|it| &**it), label(GROUP_LABEL));
+            let value = label(LABEL).map(|it| &**it);
+            let group = label(GROUP_LABEL);
             let is_labelled = value.is_some_and(|it| labelled_name(&target.name, it).is_some());
             if is_labelled && page.entry(&target.name, target.title()).is_some() {
                 warn(format!(

@@ -184,7 +184,8 @@ fn pause(row: &mut Row, cells: &mut Cells<'_>) {
             meaning(&FLAGS, it)
         })
     };
-    let (paused, enabled) = (flag(Role::Paused), flag(Role::Enabled));
+    let paused = flag(Role::Paused);
+    let enabled = flag(Role::Enabled);
     let mut is_paused = paused == Some(true) || enabled == Some(false);
     if cells
         .get(&Role::Status)

@@ -159,7 +159,8 @@ fn row(header: &Header, cells: Vec<String>) -> Result<Row, String> {
     if cells.iter().any(|cell| cell.ends_with(END)) {
         return Err("a quote in this row is never closed; close or remove it".to_owned());
     }
-    let (mut row, mut others) = (Row::default(), Cells::new());
+    let mut row = Row::default();
+    let mut others = Cells::new();
     for (at, cell) in cells.into_iter().enumerate().filter(|it| !it.1.is_empty()) {
         let Some(column) = header.columns.get(at).filter(|it| !it.title.is_empty()) else {
             return Err(format!(

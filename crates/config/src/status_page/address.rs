@@ -37,7 +37,8 @@ pub fn check_name(text: &str) -> Result<Arc<str>, String> {
 }
 
 pub(super) fn path(text: &str) -> Result<Arc<str>, String> {
-    let (path, shown) = (text.strip_suffix('/').unwrap_or(text), quote(text));
+    let path = text.strip_suffix('/').unwrap_or(text);
+    let shown = quote(text);
     let rest = path.strip_prefix('/').unwrap_or_default();
     if path.len() > PATH_MAX || !rest.split('/').all(is_segment) {
         return Err(format!(
@@ -83,7 +84,8 @@ pub(super) fn origin(text: &str) -> Result<Arc<str>, String> {
             None => (rest, String::new()),
         };
         let (wildcard, name) = name.strip_prefix("*.").map_or(("", name), |it| ("*.", it));
-        let (scheme, name) = (scheme.to_ascii_lowercase(), domain(name)?);
+        let scheme = scheme.to_ascii_lowercase();
+        let name = domain(name)?;
         matches!(&*scheme, "http" | "https").then(|| format!("{scheme}://{wildcard}{name}{port}"))
     };
     parse().map(Arc::from).ok_or_else(|| {
@@ -111,7 +113,8 @@ impl StatusPage {
     /// The error if this page and another one cannot both be served.
     #[must_use]
     pub fn collision(&self, other: &Self) -> Option<String> {
-        let (own, name) = (self.id(), other.id());
+        let own = self.id();
+        let name = other.id();
         if let Some(host) = self.host.as_ref().filter(|_| self.host == other.host) {
             return Some(format!(
                 "the status pages '{own}' and '{name}' have the same host {host}; change one"
@@ -136,7 +139,8 @@ impl StatusPage {
             ("status_page.url", default.and_then(|it| it.url.as_deref())),
         ];
         let error = urls.into_iter().find_map(|(key, url)| {
-            let (parsed, prefix) = (Url::parse(url?).ok()?, prefix(url?));
+            let parsed = Url::parse(url?).ok()?;
+            let prefix = prefix(url?);
             let (part, value) = match parsed.host_str().filter(|it| self.has_host(it)) {
                 Some(host) => ("host", host),
                 None if !prefix.is_empty() && overlap(prefix, &self.path) => ("path", &*self.path),

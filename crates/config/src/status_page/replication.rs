@@ -181,15 +181,18 @@ impl StatusPage {
     }
 
     pub(crate) fn decode(content: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut page) = (Reader::new(content), Self::default());
+        let mut r = Reader::new(content);
+        let mut page = Self::default();
         while !r.is_empty() {
-            let (tag, bytes) = (r.number()?, r.bytes()?);
+            let tag = r.number()?;
+            let bytes = r.bytes()?;
             let mut field = Reader::new(bytes);
             match tag {
                 1 => page.title = field.rest_text()?.into(),
                 2 => page.logo = Logo::new(bytes),
                 3 => {
-                    let (name, mut services) = (field.text()?.into(), Vec::new());
+                    let name = field.text()?.into();
+                    let mut services = Vec::new();
                     while !field.is_empty() {
                         services.push(field.text()?.into());
                     }

@@ -52,7 +52,8 @@ impl Selection {
     /// Whether the target is selected.
     #[must_use]
     pub fn selects(&self, target: &Definition) -> bool {
-        let (patterns, mut matchers) = (Patterns(notify::pattern_matches), self.matchers.iter());
+        let patterns = Patterns(notify::pattern_matches);
+        let mut matchers = self.matchers.iter();
         matchers.all(|it| it.selects(target, Kind::Outage, patterns))
     }
 

@@ -58,7 +58,8 @@ impl SourceKind for DnsSd {
     }
 
     async fn fetch(&self, resolver: &mut RecordResolver, _: Poll) -> Update {
-        let (mut found, mut error) = (BTreeSet::new(), None);
+        let mut found = BTreeSet::new();
+        let mut error = None;
         for name in &self.names {
             match self.query(resolver, name).await {
                 Ok(targets) => found.extend(targets),
@@ -119,7 +120,8 @@ mod tests {
     #[test]
     fn records_have_the_addresses_and_labels_of_prometheus() {
         let srv = "a.example:9 srv_record_port=9 srv_record_target=a.example.";
-        let (mx, ns) = ("m:25 mx_record_target=m.", "n:25 ns_record_target=n.");
+        let mx = "m:25 mx_record_target=m.";
+        let ns = "n:25 ns_record_target=n.";
         for (record_type, host, port, expected) in [
             ("SRV", "a.example.", Some(9), srv),
             ("MX", "m.", None, mx),

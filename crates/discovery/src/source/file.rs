@@ -40,7 +40,8 @@ impl SourceKind for FileSd {
 
     async fn fetch(&self, state: &mut Files, poll: Poll) -> Update {
         // A network file system may block.
-        let (mut files, patterns) = (std::mem::take(state), self.patterns.clone());
+        let mut files = std::mem::take(state);
+        let patterns = self.patterns.clone();
         let scan = move || (files.scan(&patterns, poll.is_forced), files);
         let (update, files) = tokio::task::spawn_blocking(scan)
             .await
@@ -216,7 +217,8 @@ pub fn matching(pattern: &str) -> io::Result<Vec<PathBuf>> {
 /// Translates a file name with `?` or a class such as `[0-9]`. Any other name needs no regex.
 fn glob_regex(glob: &str) -> Option<Regex> {
     glob.find(['?', '['])?;
-    let (mut regex, mut in_class) = ("^".to_owned(), false);
+    let mut regex = "^".to_owned();
+    let mut in_class = false;
     for c in glob.chars() {
         match (c, in_class) {
             ('*', false) => regex.push_str(".*"),
@@ -247,7 +249,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
         let pattern = at("t-*.yml").display().to_string();
-        let (mut files, patterns) = (Files::default(), [pattern.into()]);
+        let mut files = Files::default();
+        let patterns = [pattern.into()];
         let mut scan = || files.scan(&patterns, false);
         let update = scan();
         assert!(
@@ -291,7 +294,8 @@ mod tests {
     #[test]
     fn replacement_with_the_same_length_and_time_is_detected() {
         let folder = tempfile::tempdir().unwrap();
-        let (at, next) = (folder.path().join("a.yml"), folder.path().join("next"));
+        let at = folder.path().join("a.yml");
+        let next = folder.path().join("next");
         let then = SystemTime::UNIX_EPOCH + Duration::from_secs(1_700_000_000);
         let put = |text: &str| {
             fs::write(&next, text).unwrap();
@@ -299,7 +303,8 @@ mod tests {
             file.set_modified(then).unwrap();
             fs::rename(&next, &at).unwrap();
         };
-        let (mut files, patterns) = (Files::default(), [at.display().to_string().into()]);
+        let mut files = Files::default();
+        let patterns = [at.display().to_string().into()];
         put("- targets: [a]");
         assert_eq!(names(&files.scan(&patterns, false).listing.unwrap()), ["a"]);
         put("- targets: [b]");

@@ -214,7 +214,8 @@ impl KubernetesSd {
     /// Converts the cached objects. A namespace with an error is omitted instead of being listed as
     /// it was last seen, so that outdated objects never overwrite what another node has written.
     fn listing(&self, cache: &Cache) -> Update {
-        let (mut groups, mut annotated) = (Groups::default(), Vec::new());
+        let mut groups = Groups::default();
+        let mut annotated = Vec::new();
         let mut error = cache.values().find_map(|it| it.as_ref().err().cloned());
         for (namespace, _) in cache.keys().filter(|(_, role)| *role == self.role) {
             let inputs = self.role.inputs().into_iter();

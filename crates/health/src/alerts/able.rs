@@ -63,7 +63,8 @@ impl Able {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut able) = (Reader::new(bytes), Self::default());
+        let mut r = Reader::new(bytes);
+        let mut able = Self::default();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => able.incarnation = field.number()?,

@@ -281,7 +281,8 @@ impl Alerts {
             let is_new = |a: &&Alert| a.act == act && delivery.is_unattempted(a);
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
-        let (begins, ends) = (new(Act::Begins), new(Act::Ends));
+        let begins = new(Act::Begins);
+        let ends = new(Act::Ends);
         // Batch warnings about faults on their own timer, so that their wait does not delay outage alerts.
         let (faults, begins): (Vec<_>, Vec<_>) =
             begins.into_iter().partition(|a| a.record.kind.is_fault());
@@ -335,7 +336,8 @@ impl Alerts {
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         let mut batches: BTreeMap<_, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
-            let (retry, record) = (delivery.retries.get(&alert), &alert.record);
+            let retry = delivery.retries.get(&alert);
+            let record = &alert.record;
             if let Some(retry) = retry.filter(|retry| retry.not_before > now) {
                 self.wake(retry.not_before);
                 continue;

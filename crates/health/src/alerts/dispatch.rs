@@ -123,7 +123,8 @@ impl Alerts {
                 Act::Repeats => {}
             }
         }
-        let (mut waits, mut group) = (BTreeSet::new(), None);
+        let mut waits = BTreeSet::new();
+        let mut group = None;
         // Give the new incidents a shared `group` id, which identifies the message that first reported them.
         // A retried alert keeps its id, even if the alert is now batched with other alerts.
         for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {

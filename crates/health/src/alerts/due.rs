@@ -82,7 +82,8 @@ impl Evaluation<'_> {
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
             let mut subjects = following(self.subjects, self.due.subject.as_deref());
-            let (mut records, mut last) = (Cursor::new(&delivery.records), None);
+            let mut records = Cursor::new(&delivery.records);
+            let mut last = None;
             for (id, subject) in subjects.by_ref().take(slice) {
                 let records = records.get(id).map_or(&[][..], Vec::as_slice);
                 for incident in &subject.incidents {
@@ -412,7 +413,8 @@ impl Evaluation<'_> {
     fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
         let groups = &mut delivery.groups;
         let mut all = following(&delivery.records, self.due.record.as_deref());
-        let (mut subjects, mut last) = (Cursor::new(self.subjects), None);
+        let mut subjects = Cursor::new(self.subjects);
+        let mut last = None;
         for (id, records) in all.by_ref().take(slice) {
             let subject = subjects.get(id).map(Arc::as_ref);
             last = Some(id);

@@ -370,7 +370,8 @@ impl Incidents {
         key: &Key,
         value: Option<Vec<u8>>,
     ) {
-        let (is_delivery, key) = (matches!(key, Key::Delivery(..)), key.to_bytes());
+        let is_delivery = matches!(key, Key::Delivery(..));
+        let key = key.to_bytes();
         // The store may hold delivery records from peers that the alerts state machine has not seen, because
         // they are not on disk yet. Merge those records into this write. If they were overwritten, the
         // recovery messages for their alerts would never be sent.

@@ -97,7 +97,9 @@ impl DeliveryRecord {
             // Skip an incident kind that only a newer release knows.
             return Ok(None);
         };
-        let (began, level, delivery) = (Wall(r.signed()?), r.small("level")?, r.number()?);
+        let began = Wall(r.signed()?);
+        let level = r.small("level")?;
+        let delivery = r.number()?;
         Ok(Some(Self {
             kind,
             began,

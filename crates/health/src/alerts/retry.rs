@@ -163,7 +163,8 @@ impl Retries {
         may_split: bool,
         now: Time,
     ) -> Diagnosis {
-        let (first, count) = (&batch.alerts[0], batch.alerts.len());
+        let first = &batch.alerts[0];
+        let count = batch.alerts.len();
         let mut retry = self.get(first).copied().unwrap_or_default();
         let is_partial = matches!(answer, Answer::Partial(..));
         let is_permanent = is_partial || matches!(answer, Answer::Rejected(_));

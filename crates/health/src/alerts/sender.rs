@@ -51,8 +51,11 @@ impl Failure {
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
-        let (mut at, mut why, mut times) = (Wall(0), Private::default(), 1);
-        let (mut is_partial, mut since) = (false, None);
+        let mut at = Wall(0);
+        let mut why = Private::default();
+        let mut times = 1;
+        let mut is_partial = false;
+        let mut since = None;
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => at = Wall(field.signed()?),

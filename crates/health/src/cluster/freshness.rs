@@ -99,11 +99,9 @@ impl FreshnessTracker {
     }
 
     pub(super) fn accept(&mut self, cluster: &mut Cluster, scan: Scan) {
-        let (store, assignments, membership) = (
-            &cluster.store,
-            &self.assignments,
-            &cluster.members.membership,
-        );
+        let store = &cluster.store;
+        let assignments = &self.assignments;
+        let membership = &cluster.members.membership;
         // A watermark is accepted only once this node has the owner's writes up to its `version`. The writes
         // must be on disk, because the API and the web UI do not show them before that.
         let defect = Defect::of(cluster.members.defect);

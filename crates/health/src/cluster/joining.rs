@@ -300,7 +300,8 @@ impl Cluster {
             }
             Output::Left => self.effects.push_back(Effect::Left),
             Output::Accused { member, by, .. } => {
-                let (member, by) = (self.members.name_of(member), self.members.name_of(by));
+                let member = self.members.name_of(member);
+                let by = self.members.name_of(by);
                 self.remember_accusation(&member, &by);
                 let log_event = LogEvent::Accused { member, by };
                 self.effects.push_back(Effect::Log(log_event));
@@ -341,7 +342,8 @@ impl Cluster {
         // Several node ids may have used this name. Record the wire versions only for the id that has it now.
         if change.holder == Some(member.id) {
             let members = self.members.membership.known();
-            let (peers, membership) = (&self.members.peers, &self.members.membership);
+            let peers = &self.members.peers;
+            let membership = &self.members.membership;
             let is_live_there = |other: NodeId| {
                 let other = membership.member(other);
                 other.is_some_and(|other| {

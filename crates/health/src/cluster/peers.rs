@@ -615,7 +615,8 @@ mod tests {
 
     #[test]
     fn a_node_on_a_copied_data_directory_takes_a_new_id() {
-        let (ann, bob) = (stored("ann", 1), stored("bob", 2));
+        let ann = stored("ann", 1);
+        let bob = stored("bob", 2);
         let mut known = Known::nobody(NodeId(7));
         known.home = Some(ann.clone());
         known.others.insert(NodeId(9), bob.clone());

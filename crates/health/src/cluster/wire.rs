@@ -234,7 +234,8 @@ mod tests {
 
     #[test]
     fn an_address_claimed_by_two_live_members_gets_a_version_that_both_support() {
-        let (old, new) = ((address(1), NodeId(1)), (address(1), NodeId(2)));
+        let old = (address(1), NodeId(1));
+        let new = (address(1), NodeId(2));
         for (first, second) in [(old, new), (new, old)] {
             let mut ours = PeerVersions::new(WIRE);
             let reads = |of| if of == old { (1, 1) } else { (1, WIRE) };

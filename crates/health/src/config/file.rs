@@ -202,7 +202,8 @@ impl ConfigSync {
     pub(super) fn publish_checksums(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
         self.own_file.reading.publishing = self.publishing().cloned();
-        let (me, reading) = (cx.members().me, &self.own_file.reading);
+        let me = cx.members().me;
+        let reading = &self.own_file.reading;
         if self.files.readings.get(&me) != Some(reading) {
             let content = reading.encode();
             self.files.readings.insert(me, reading.clone());

@@ -27,7 +27,8 @@ pub(crate) struct Files {
 
 impl Files {
     pub(crate) fn state(&self) -> RevisionState {
-        let (revisions, manifest) = (&self.revisions, self.revisions.manifest());
+        let revisions = &self.revisions;
+        let manifest = self.revisions.manifest();
         let is_first = |announced: &Manifest| manifest.revision == 0 && announced.past.is_empty();
         RevisionState {
             cluster_id: manifest.root.id,
@@ -41,7 +42,8 @@ impl Files {
     }
 
     pub(crate) fn stored(&self, members: &Members) -> StoredConfig {
-        let (is_complete, manifest) = (self.revisions.is_complete(), self.revisions.manifest());
+        let is_complete = self.revisions.is_complete();
+        let manifest = self.revisions.manifest();
         let targets = |file: &Reading| file.parts.get(TARGETS).copied();
         let has_no_targets = manifest.revision == 0 && manifest.root.id != 0;
         let mut files = self.readings.values().filter_map(targets);

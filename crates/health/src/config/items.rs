@@ -47,9 +47,11 @@ impl ApiItem {
     }
 
     fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut item) = (Reader::new(bytes), Self::default());
+        let mut r = Reader::new(bytes);
+        let mut item = Self::default();
         while !r.is_empty() {
-            let (tag, field) = (r.number()?, r.bytes()?);
+            let tag = r.number()?;
+            let field = r.bytes()?;
             match tag {
                 1 => item.content = field.into(),
                 2 => item.by = Reader::new(field).rest_text()?.into(),
@@ -73,7 +75,8 @@ impl Items {
         id: &ItemId,
         item: Option<&ApiItem>,
     ) -> Reply {
-        let (key, value) = (item_key(id), item.map(ApiItem::encode));
+        let key = item_key(id);
+        let value = item.map(ApiItem::encode);
         let names = self.0.entry(Arc::clone(&id.section)).or_default();
         let fits = |value: &Vec<u8>| key.len() <= store::KEY_MAX && value.len() <= store::VALUE_MAX;
         let answer = match (&value, names.contains(&id.name)) {

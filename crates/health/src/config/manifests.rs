@@ -95,7 +95,8 @@ impl ConfigSync {
     /// Keeps the cluster's id and size in the manifest current, and merges concurrent manifests into one.
     /// Only the live node whose name sorts first does this work.
     pub(crate) fn update_cluster_identity(&mut self, cx: &mut Context<'_>) {
-        let (now, wall) = (cx.now, wall_ms(cx));
+        let now = cx.now;
+        let wall = wall_ms(cx);
         // Skip the update while a revision is being written, because its manifest would overwrite the update.
         if !cx.cluster.is_first() || self.files.revisions.announced().is_some() {
             self.identity = None;

@@ -115,7 +115,8 @@ impl ConfigSync {
     }
 
     fn choose_part(&mut self, cx: &mut Context<'_>, part: &Arc<str>) {
-        let (now, wall) = (cx.now, wall_ms(cx));
+        let now = cx.now;
+        let wall = wall_ms(cx);
         let manifest = self.manifest(part);
         let own = &mut self.own_file;
         let mine = own.reading.parts.get(part);

@@ -292,7 +292,8 @@ impl ConfigSync {
         source: Source,
         name: &Arc<str>,
     ) -> Option<Arc<Definition>> {
-        let (key, store) = (definition_key(source, name), &cx.cluster.store);
+        let key = definition_key(source, name);
+        let store = &cx.cluster.store;
         let content = match source {
             Source::File => store.get(&key)?,
             // Of concurrent writes, the latest wins. Without dates, this agrees with the store's choice.

@@ -37,11 +37,9 @@ impl Heartbeats {
         slot: Slot,
         push: &Push,
     ) -> Outcome {
-        let (name, status, now) = (
-            cx.row(slot).shared_name(),
-            verdicts.newest_of(cx.row(slot), cx.cluster),
-            self.clocks(cx),
-        );
+        let name = cx.row(slot).shared_name();
+        let status = verdicts.newest_of(cx.row(slot), cx.cluster);
+        let now = self.clocks(cx);
         let role = cx.active[slot.index()].role;
         let writes = matches!(role, Role::Owner | Role::HandingOver);
         self.refresh_job(cx, &name);

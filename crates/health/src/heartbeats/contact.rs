@@ -78,7 +78,9 @@ impl Heartbeats {
         let Some((slot, push)) = slot.and_then(|slot| Some((slot, self.push_of(cx, slot)?))) else {
             return;
         };
-        let (row, now, is_alone) = (cx.row(slot).clone(), self.clocks(cx), cx.is_alone);
+        let row = cx.row(slot).clone();
+        let now = self.clocks(cx);
+        let is_alone = cx.is_alone;
         let is_watched = row.state() != State::Paused && !row.is_outage();
         // A member's incarnation number starts as its boot time in ms. Use that to tell whether all members
         // booted at about the same time as this node, or later.

@@ -151,7 +151,8 @@ impl Job {
     /// Adds the heartbeat's arrival time on this node's wall clock to the record, so that the age survives a
     /// restart. Does nothing if a stored timestamp is within `CLOCK_TOLERANCE`. Returns whether the record changed.
     pub(crate) fn add_own_stamp(&mut self, now: Now) -> bool {
-        let (own, stamps) = (self.arrival(now), &self.record.stamps);
+        let own = self.arrival(now);
+        let stamps = &self.record.stamps;
         let differs = |at: &Wall| Duration::from_millis(at.0.abs_diff(own.0)) > CLOCK_TOLERANCE;
         let is_needed = stamps.len() < STAMPS_MAX && stamps.iter().all(differs);
         if is_needed {
@@ -214,7 +215,8 @@ impl Job {
     /// After a restart, a deadline that is already extended is extended again only if the node was also down
     /// when that following run was due. A node that keeps restarting therefore still reports a dead job.
     pub(crate) fn extend(&mut self, push: &Push, now: Now, is_restart: bool) -> bool {
-        let (age, extension) = (self.age(now), self.record.extension);
+        let age = self.age(now);
+        let extension = self.record.extension;
         let is_due =
             self.is_due(push, now) || self.due(push, now).is_some_and(|due| age + JITTER >= due);
         // A job that has never reported may run at any time, including while this node was down.
@@ -309,7 +311,8 @@ impl Job {
         // A run that started after the deadline is not why the deadline was missed.
         let overdue = self.overdue(push, now).min(push.grace);
         if let Some(running) = self.running(now).filter(|it| *it > overdue) {
-            let (running, grace) = (span(running), span(push.grace));
+            let running = span(running);
+            let grace = span(push.grace);
             let detail =
                 format!("started {running} ago and did not finish in time (grace: {grace})");
             return (CheckResult::Failed(Reason::Unfinished), detail);

@@ -236,8 +236,12 @@ impl Record {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut record) = (Reader::new(bytes), Self::default());
-        let (mut is_well, mut took, mut words, mut order) = (true, None, None, None);
+        let mut r = Reader::new(bytes);
+        let mut record = Self::default();
+        let mut is_well = true;
+        let mut took = None;
+        let mut words = None;
+        let mut order = None;
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => record.add_stamp(Wall(field.signed()?)),
@@ -329,7 +333,8 @@ mod tests {
         let new = Record::after(Some(&old), run(true), Wall(20));
         old.is_missed = true;
         assert_eq!(merged(&old, &new), new);
-        let (early, late) = (Record::expecting(Wall(800)), Record::expecting(Wall(900)));
+        let early = Record::expecting(Wall(800));
+        let late = Record::expecting(Wall(900));
         assert_eq!(merged(&late, &new), new);
         assert_eq!(merged(&late, &early), early);
     }
@@ -341,7 +346,8 @@ mod tests {
             is_extension_used,
             ..Record::after(None, run(true), Wall(1))
         };
-        let (used, later) = (extended(5, true), extended(9, false));
+        let used = extended(5, true);
+        let later = extended(9, false);
         assert_eq!(merged(&used, &later), later);
         assert_eq!(merged(&used, &extended(5, false)), used);
     }

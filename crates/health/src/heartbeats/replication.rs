@@ -28,7 +28,8 @@ impl Heartbeats {
         let Some(push) = slot.and_then(|slot| self.push_of(cx, slot)) else {
             return Reply::Now(Answer::NotFound);
         };
-        let (now, me) = (self.clocks(cx), hash64(cx.members().name.as_bytes()));
+        let now = self.clocks(cx);
+        let me = hash64(cx.members().name.as_bytes());
         self.refresh_job(cx, &target);
         let has_changed = match signal {
             Signal::Start(run) => self.job_or_new(cx, &target).start(run, me, now),
@@ -66,7 +67,8 @@ impl Heartbeats {
         mut heartbeat: Heartbeat,
         run: RunId,
     ) -> bool {
-        let (now, job) = (self.clocks(cx), self.jobs.get(target));
+        let now = self.clocks(cx);
+        let job = self.jobs.get(target);
         let recent = job.filter(|job| {
             job.age(now) < WRITTEN_EVERY && !job.record.is_missed && job.record.starts.is_empty()
         });

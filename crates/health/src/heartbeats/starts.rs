@@ -166,7 +166,8 @@ impl Job {
     /// Extends the deadlines of the runs that started at least `ago`, because their finish may have been lost.
     /// Each is extended once, so a node that keeps restarting still reports it. Returns whether the record changed.
     pub(super) fn extend_runs(&mut self, push: &Push, now: Now, ago: Duration) -> bool {
-        let (clock, mut has_changed) = (self.clock(now), false);
+        let clock = self.clock(now);
+        let mut has_changed = false;
         for start in &mut self.record.starts {
             if start.extended.is_none() && between(start.at, clock) >= ago {
                 let next = now.calendar.due_after(push, now.wall).unwrap_or_default();

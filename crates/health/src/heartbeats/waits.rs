@@ -53,8 +53,10 @@ impl Heartbeats {
             None => Some(after(at, push.every)),
         };
         let running = i64::try_from(cx.now.since(cx.members().began()).as_millis()).ok()?;
-        let (started, first) = (Wall(cx.wall().0.saturating_sub(running)), due(end)?);
-        let (row, deadline) = (cx.row(slot), after(first, push.grace));
+        let started = Wall(cx.wall().0.saturating_sub(running));
+        let first = due(end)?;
+        let row = cx.row(slot);
+        let deadline = after(first, push.grace);
         if row.is_outage() && row.since() >= deadline {
             // A node has seen the job miss that run.
             return Some(deadline);

@@ -186,7 +186,9 @@ impl Sum {
         let Some(histogram) = &self.histogram else {
             return [Step::NONE; N];
         };
-        let (all, mut at, mut below) = (histogram.iter().sum::<u64>(), 0, 0);
+        let all = histogram.iter().sum::<u64>();
+        let mut at = 0;
+        let mut below = 0;
         ranks.map(|rank| {
             while below == 0 || below * 100 < all * rank.min(100) {
                 below += histogram[at];
@@ -224,9 +226,11 @@ impl Sum {
 
 /// Adds a cell's uptime to the histogram, spread evenly between its known percentiles.
 fn add_to_histogram(histogram: &mut [u64; 256], steps: [Step; 5], weight: u64) {
-    let (mut at, mut below) = (usize::from(steps[0].0), 0);
+    let mut at = usize::from(steps[0].0);
+    let mut below = 0;
     for (step, rank) in steps.into_iter().zip(RANKS) {
-        let (to, share) = (usize::from(step.0), weight * (rank - below));
+        let to = usize::from(step.0);
+        let share = weight * (rank - below);
         let width = to.saturating_sub(at) as u64;
         if let Some(each) = share.checked_div(width) {
             histogram[at + 1..=to].iter_mut().for_each(|w| *w += each);
@@ -295,7 +299,9 @@ mod tests {
         let mut rng = Rng::new(3);
         for _ in 0..2_000 {
             let mut copy = || cell(rng.below(9) as u32, rng.below(3) as u32, [60; 5]);
-            let (a, b, c) = (copy(), copy(), copy());
+            let a = copy();
+            let b = copy();
+            let c = copy();
             assert_eq!(a.or(b).down_ms, a.down_ms.max(b.down_ms));
             assert_eq!(a.or(b), b.or(a));
             assert_eq!(a.or(b).or(c), a.or(b.or(c)));
@@ -306,7 +312,8 @@ mod tests {
     #[test]
     fn percentiles_aggregated_over_a_month_are_within_15_percent_of_the_exact_values() {
         let mut rng = Rng::new(11);
-        let (mut all, mut hours) = (Vec::<u32>::new(), Vec::new());
+        let mut all = Vec::<u32>::new();
+        let mut hours = Vec::new();
         for hour in 0..720_u64 {
             // Response times vary with the time of day and have a long tail.
             let base = 20_000 + 15_000 * (hour % 24).abs_diff(12);

@@ -43,7 +43,8 @@ fn locations_of(group: u32) -> impl Iterator<Item = Location> {
 
 impl CellStore {
     pub(super) fn open(pages: Box<dyn Pages>, now: Wall, defect: Option<Defect>) -> Self {
-        let (mut names, mut used) = (BTreeMap::new(), BTreeMap::<u32, u128>::new());
+        let mut names = BTreeMap::new();
+        let mut used = BTreeMap::<u32, u128>::new();
         let pager = Pager::open(pages, now, defect, |key, entries| match key {
             Key::Names(group, _) => {
                 used.entry(group).or_default();
@@ -236,10 +237,8 @@ impl CellStore {
             return true;
         }
         let stored = self.stored(group, (ring, 0, u32::MAX));
-        let (now, capacity) = (
-            ring.period_at(self.pager.now),
-            ring.count() as usize + SPARE,
-        );
+        let now = ring.period_at(self.pager.now);
+        let capacity = ring.count() as usize + SPARE;
         if Defect::ExpiresByClock.is_in(self.defect) {
             for old in stored.iter().filter(|old| **old + ring.count() <= now) {
                 self.pager.remove(Key::Cells(group, ring, *old));

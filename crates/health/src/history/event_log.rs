@@ -109,7 +109,8 @@ impl EventLog {
         statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
         is_first_boot: bool,
     ) -> Vec<Event> {
-        let (origin, events) = (self.version.origin, saved.events);
+        let origin = self.version.origin;
+        let events = saved.events;
         if let Some(version) = saved.counter {
             (self.version, self.written) = (version, version);
         }

@@ -146,7 +146,8 @@ impl Gaps {
 impl History {
     /// Tracks when this node was not running. `silence` is the time since the previous input.
     pub(super) fn note_absence(&mut self, silence: Duration) {
-        let (gaps, wall) = (&mut self.gaps, self.wall);
+        let gaps = &mut self.gaps;
+        let wall = self.wall;
         if !self.replication.layout.is_joined
             && let Some((_, until)) = &mut gaps.absence
         {
@@ -192,7 +193,8 @@ impl History {
     fn close_gap_if_covered(&mut self, name: u64) {
         let wall = self.wall;
         let is_owner = self.accumulator_of(name).is_some_and(|it| it.is_owner());
-        let (first, now) = (self.period.saturating_sub(1), (!is_owner).then_some(wall));
+        let first = self.period.saturating_sub(1);
+        let now = (!is_owner).then_some(wall);
         if self.gaps.close_if_covered(name, first, now)
             && let Some(accumulator) = self.accumulator_of(name)
         {
@@ -210,7 +212,8 @@ impl History {
 
     /// Counts the time that a peer has observed towards filling a gap. Call this before storing `record`.
     pub(super) fn note_recorded_elsewhere(&mut self, location: Location, record: &Record) {
-        let (name, period) = (record.name, record.period);
+        let name = record.name;
+        let period = record.period;
         // This node began to record alone, and a peer now sends older history. The time between that history
         // and this node's first result is a gap that this node could not know of, so mark it now.
         let began = self.gaps.began_alone;
@@ -281,7 +284,8 @@ impl History {
 
     /// Stores the gaps that peers can no longer fill. At shutdown (`is_final`), does not wait for peers.
     pub(super) fn store_gaps(&mut self, is_final: bool) {
-        let (layout, is_settled) = (&self.replication.layout, self.is_settled());
+        let layout = &self.replication.layout;
+        let is_settled = self.is_settled();
         if is_settled {
             self.gaps.elsewhere.clear();
         }

@@ -32,7 +32,8 @@ impl LastRun {
 }
 
 fn read(cell_store: &mut CellStore, name: u64, now: Wall) -> Option<(LastRun, Marker)> {
-    let (location, ring) = (cell_store.find(name)?, Ring::Minutes);
+    let location = cell_store.find(name)?;
+    let ring = Ring::Minutes;
     let mut cells = cell_store.cells(location, (ring, 0, ring.period_at(now)), None);
     let (period, cell) = cells.pop()?;
     let run = LastRun {

@@ -65,7 +65,8 @@ impl Layout {
     fn replicas(&self, name: u64) -> [u16; 3] {
         // Names are evenly distributed hashes, so a name's position can be estimated. A binary search of the
         // whole list would miss the CPU cache at most of its steps.
-        let (all, len) = (&self.targets, self.targets.len());
+        let all = &self.targets;
+        let len = self.targets.len();
         let guess = ((u128::from(name) * len as u128) >> 64) as usize;
         let error = all
             .get(guess)

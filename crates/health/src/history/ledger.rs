@@ -78,7 +78,8 @@ impl Status {
     /// The months to read for a range. The one before it shows which targets existed when the range began.
     #[must_use]
     pub fn months_of(&self, range: Span) -> &[Month] {
-        let (first, last) = (Month::of(Wall(range.from)), Month::of(Wall(range.until)));
+        let first = Month::of(Wall(range.from));
+        let last = Month::of(Wall(range.until));
         let first = self.months.partition_point(|it| *it < first);
         let end = self.months.partition_point(|it| *it <= last);
         &self.months[first.saturating_sub(1).min(end)..end]

@@ -43,7 +43,8 @@ impl Side {
             return self.lost;
         };
         let both = other.lost.map(|it| (from.max(it.0), until.min(it.1)));
-        let (before, after) = ((from, until.min(first)), (from.max(last), until));
+        let before = (from, until.min(first));
+        let after = (from.max(last), until);
         hull([Some(before), Some(after), both])
     }
 }
@@ -60,7 +61,8 @@ pub fn merge(
     now: Wall,
 ) -> Result<Merged, Broken> {
     let mut history = History::new(new, now, 0);
-    let (mut saved, mut found) = (Side::default(), Side::default());
+    let mut saved = Side::default();
+    let mut found = Side::default();
     let damaged_in_backup = history.add_file(backup, now, &mut saved)?;
     // A backup has all that the node knew at the time, even if that is nothing.
     let until = stopped_at(&mut history.cell_store, now);
@@ -142,7 +144,8 @@ impl History {
         let mut targets = Vec::from_iter(source.locations.iter().map(|(name, at)| (*at, *name)));
         targets.retain(|(_, name)| !last_run::RESERVED.contains(name));
         targets.sort_unstable();
-        let (mut first, last) = (self.wall, stopped_at(source, self.wall));
+        let mut first = self.wall;
+        let last = stopped_at(source, self.wall);
         for (from, name) in targets {
             let to = self.cell_store.location(name).ok_or(Broken)?;
             for ring in Ring::ALL {

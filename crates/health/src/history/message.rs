@@ -286,7 +286,8 @@ fn put_records(w: &mut Writer, records: &[Record]) {
 fn get_records(r: &mut Reader<'_>) -> Result<Vec<Record>, DecodeError> {
     let mut records = Vec::new();
     while !r.is_empty() {
-        let (name, ring) = (fixed(r)?, get_ring(r)?);
+        let name = fixed(r)?;
+        let ring = get_ring(r)?;
         for _ in 0..r.number()? {
             let period = r.small("period")?;
             let bytes: &[u8; BYTES] = r

@@ -37,7 +37,8 @@ pub fn reconcile(
         } else {
             end.min(now)
         };
-        let (from, until) = (begin.at.0, end.0.max(begin.at.0.saturating_add(1)));
+        let from = begin.at.0;
+        let until = end.0.max(begin.at.0.saturating_add(1));
         let periods =
             ring.period_at(begin.at).max(first)..=ring.period_at(Wall(until - 1)).min(last);
         let overlap = |period, until: i64| {

@@ -158,7 +158,8 @@ impl Pager {
     pub(super) fn lose(&mut self, key: Option<Key>) {
         match key {
             Some(Key::Cells(_, ring, period)) => {
-                let (from, until) = (ring.start(period), ring.start(period.saturating_add(1)));
+                let from = ring.start(period);
+                let until = ring.start(period.saturating_add(1));
                 self.widen_gap(
                     from,
                     if from < self.now {
@@ -347,7 +348,8 @@ impl Pager {
             };
             return Some((0, header.encode().to_vec()));
         }
-        let (at, mut bytes) = (offset(export.blocks), Vec::new());
+        let at = offset(export.blocks);
+        let mut bytes = Vec::new();
         for key in keys {
             if let Key::Names(group, _) | Key::Cells(group, ..) = key {
                 export.groups = export.groups.max(group.saturating_add(1));
@@ -388,7 +390,8 @@ impl Export {
         &mut self,
         targets: impl Iterator<Item = (u64, TargetHistory)>,
     ) -> (u64, Vec<u8>) {
-        let (first, mut blocks) = (self.groups, BTreeMap::new());
+        let first = self.groups;
+        let mut blocks = BTreeMap::new();
         for (index, (name, periods)) in targets.enumerate() {
             let group = first.saturating_add((index / GROUP) as u32);
             self.groups = group.saturating_add(1);

@@ -52,7 +52,8 @@ pub(super) struct PendingQuery {
 impl History {
     /// The local history of a target, including the period in progress.
     pub(super) fn read_local(&mut self, name: u64, slices: &[Slice]) -> Vec<Record> {
-        let (wall, period) = (self.wall, self.period);
+        let wall = self.wall;
+        let period = self.period;
         let slot = self.by_name.get(&name).copied();
         let accumulator = slot
             .and_then(|slot| self.at(slot))
@@ -114,7 +115,8 @@ impl History {
 
     pub(super) fn start_query(&mut self, query: Question) {
         let mut peers: BTreeMap<Arc<str>, Vec<u64>> = BTreeMap::new();
-        let (mut histories, mut complete) = (Vec::new(), Vec::new());
+        let mut histories = Vec::new();
+        let mut complete = Vec::new();
         for (name, replicas) in &query.targets {
             let records = self.read(*name, &query.slices).into_iter();
             histories.push(
@@ -148,7 +150,8 @@ impl History {
 
     /// Responds to a peer's query with this node's history of the targets in `names`.
     pub(super) fn serve(&mut self, peer: &Arc<str>, number: u64, slices: &[Slice], names: &[u64]) {
-        let (mut records, mut extension) = (Vec::new(), self.extension(peer));
+        let mut records = Vec::new();
+        let mut extension = self.extension(peer);
         for name in names.iter().take(NAMES_MAX) {
             records.extend(self.read(*name, slices));
             if !self.is_complete(*name, slices) {
@@ -216,7 +219,9 @@ impl History {
     }
 
     fn finish_query(&mut self, pending: PendingQuery) {
-        let (query, mut histories, silent) = (pending.query, pending.histories, pending.silent);
+        let query = pending.query;
+        let mut histories = pending.histories;
+        let silent = pending.silent;
         for (at, (_, replicas)) in query.targets.iter().enumerate() {
             // If `clock.offset` is nonzero, the local clock is wrong, so the query named the wrong periods.
             if !pending.complete[at]

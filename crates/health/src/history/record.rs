@@ -278,7 +278,8 @@ impl History {
         let Some(accumulator) = accumulator.filter(|accumulator| accumulator.is_unsaved()) else {
             return;
         };
-        let (name, period) = (accumulator.terms.name, self.period);
+        let name = accumulator.terms.name;
+        let period = self.period;
         let Some(location) = self.cell_store.location(name) else {
             return;
         };

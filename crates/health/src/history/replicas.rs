@@ -120,7 +120,8 @@ impl<'a> Replicas<'a> {
         // Add the outages from the target's status only if its history could be read. With outages but no
         // recorded uptime, the target would show 0 % uptime.
         if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
-            let (status, good_for) = (row.status(), recent_for(row.pace()));
+            let status = row.status();
+            let good_for = recent_for(row.pace());
             for slice in slices {
                 reconcile(history, *slice, (&status.recent, good_for), now);
             }

@@ -499,7 +499,8 @@ impl History {
     }
 
     fn acknowledged(&mut self, peer: &Arc<str>, number: u64, response: Option<Extension>) {
-        let (now, this) = (self.now, &mut self.replication);
+        let now = self.now;
+        let this = &mut self.replication;
         let Some(link) = this.links.get_mut(peer) else {
             return;
         };

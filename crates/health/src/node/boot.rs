@@ -98,10 +98,8 @@ impl Node {
             let name = &definition.name;
             self.remove_record(Key::Definition(Arc::clone(name)));
             if self.api_definition(name).is_none() {
-                let (key, content) = (
-                    definition_key(Source::Api, name),
-                    definition::encode(&definition),
-                );
+                let key = definition_key(Source::Api, name);
+                let content = definition::encode(&definition);
                 self.shared
                     .cluster
                     .write(self.shared.now, key, Some(content));

@@ -211,7 +211,8 @@ impl Node {
         // unmerged. Merge them now.
         self.verdicts(|it, cx| it.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
-        let (active, defect) = (&self.shared.active[slot.index()], self.shared.defect);
+        let active = &self.shared.active[slot.index()];
+        let defect = self.shared.defect;
         if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
             self.declare(slot, State::Unknown, Reason::None, None);
         } else if Defect::StreakInventsDown.is_in(defect) && active.counters.failures > 0 {
@@ -255,7 +256,8 @@ impl Node {
 
     /// Starts a check by emitting a probe. A `push` target has no probe, so its outcome is emitted at once.
     pub(super) fn probe(&mut self, check: Check) {
-        let (cx, has_sinks) = (&mut self.shared.context(), self.incidents.is_watching());
+        let cx = &mut self.shared.context();
+        let has_sinks = self.incidents.is_watching();
         let Some(outcome) = self
             .heartbeats
             .check(cx, &self.verdicts, has_sinks, check.slot)

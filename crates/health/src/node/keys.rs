@@ -61,7 +61,8 @@ pub(crate) fn kind_of(key: &[u8]) -> Option<Kind> {
         b'j' => Some(Kind::Journal(RecordId::from_bytes(rest)?)),
         b'e' => {
             let (section, name) = std::str::from_utf8(rest).ok()?.split_once('\0')?;
-            let (section, name) = (section.into(), name.into());
+            let section = section.into();
+            let name = name.into();
             Some(Kind::Item(ItemId { section, name }))
         }
         b'u' => {

@@ -60,7 +60,8 @@ fn take_expired<K: Ord>(
 impl Node {
     /// Deletes what remains of removed sinks and nodes. Called once a second.
     pub(super) fn sweep_leftovers(&mut self) {
-        let (now, cluster) = (self.shared.now, &self.shared.cluster);
+        let now = self.shared.now;
+        let cluster = &self.shared.cluster;
         // The other side of a partition, or a revision in transit, may have what is missing here. That only
         // postpones the deletion. If it restarted the wait, frequent joins would prevent it for ever.
         let is_informed = cluster.is_informed() && self.shared.continuity.is_current(now);
@@ -75,7 +76,8 @@ impl Node {
     }
 
     fn sweep_names(&mut self, kept: Option<Duration>) {
-        let (names, members) = (&mut self.leftovers.names, self.shared.members());
+        let names = &mut self.leftovers.names;
+        let members = self.shared.members();
         for name in self.shared.freshness.assignments.placed() {
             names.entry(Arc::clone(name)).or_default();
         }
@@ -88,7 +90,8 @@ impl Node {
     }
 
     fn sweep_ids(&mut self, kept: Option<Duration>) {
-        let (now, cluster) = (self.shared.now, &mut self.shared.cluster);
+        let now = self.shared.now;
+        let cluster = &mut self.shared.cluster;
         // The ID may belong to a node that only its peers remember. Forgetting it would end its incident.
         let kept = kept.filter(|_| !self.incidents.has_node_incidents());
         let is_gone = |id: &NodeId| !cluster.members().knows_id(*id);

@@ -112,7 +112,8 @@ impl Orphans {
     /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this. Returns
     /// them, each with the time at which its definition was first missing.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
-        let (now, mut deleted) = (cx.now, Vec::new());
+        let now = cx.now;
+        let mut deleted = Vec::new();
         let is_overdue = |_: &Arc<str>, since: &mut Time| now.since(*since) > LEFTOVERS_KEPT;
         for (name, _) in Vec::from_iter(self.left_to_owner.extract_if(.., is_overdue)) {
             if cx.known(&name).is_none() {

@@ -91,7 +91,8 @@ impl Snapshot {
 
     /// Adds the watermarks accepted since the last call.
     fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
-        let (cluster, freshness) = (&*cx.cluster, &mut *cx.freshness);
+        let cluster = &*cx.cluster;
+        let freshness = &mut *cx.freshness;
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster

@@ -43,7 +43,8 @@ impl Node {
         }
         self.unmask(slot);
         if from != was_from {
-            let (targets, cluster) = (&mut self.shared.targets, &self.shared.cluster);
+            let targets = &mut self.shared.targets;
+            let cluster = &self.shared.cluster;
             let zones = targets.relocate(cluster.members(), slot, was_from.as_ref(), from.as_ref());
             if after.is_some() {
                 self.restrict(slot, zones);
@@ -116,7 +117,8 @@ impl Node {
         }
         self.events(|it, cx| it.emit_early_transitions(cx, name, &row));
         self.put(row);
-        let (now, cluster) = (self.shared.now, &mut self.shared.cluster);
+        let now = self.shared.now;
+        let cluster = &mut self.shared.cluster;
         cluster.own_target(
             now,
             ownership::Input::Defined(slot, ownership::KeyHash::of(name)),
@@ -177,7 +179,8 @@ impl Node {
             self.row(slot)
                 .with_definition(bytes, (after.source, after.shadowed)),
         );
-        let (old, new) = (&before.definition, after.definition);
+        let old = &before.definition;
+        let new = after.definition;
         let is_check_changed = !self.config.probes.are_equal(&old.probe, &new.probe)
             || old.rule != new.rule
             || old.from != new.from;
@@ -207,13 +210,12 @@ impl Node {
 
     /// Removes a target. This node deletes the stored status if it owns the target or `cleans_up` is set.
     fn remove(&mut self, slot: Slot, cleans_up: bool) {
-        let (is_prepared, role) = (
-            self.is_prepared(slot),
-            self.shared.active[slot.index()].role,
-        );
+        let is_prepared = self.is_prepared(slot);
+        let role = self.shared.active[slot.index()].role;
         self.shared.staging.change(slot, None);
         let row = self.shared.targets.remove(slot);
-        let (name, status) = (row.shared_name(), row.status());
+        let name = row.shared_name();
+        let status = row.status();
         self.events(|it, cx| it.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
@@ -297,7 +299,9 @@ impl Node {
         let bytes = self.share_status(name, entry, version);
         let is_behind = self.verdicts.status_stored(slot, entry);
         let row = self.row(slot).clone();
-        let (shown, seen, state) = (row.entry(), row.transition(), entry.status.state);
+        let shown = row.entry();
+        let seen = row.transition();
+        let state = entry.status.state;
         let is_changed = shown.status != entry.status || shown.votes != entry.votes;
         if is_changed {
             self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
@@ -382,7 +386,8 @@ impl Node {
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
-        let (is_paused, shows_pause) = (row.is_paused(), row.state() == State::Paused);
+        let is_paused = row.is_paused();
+        let shows_pause = row.state() == State::Paused;
         // A pause has ended the warnings. If they were kept, a resume would notify them again before any check.
         if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
             self.incidents(|it, cx| it.store_warnings(cx, slot, &[], Duration::ZERO));
@@ -491,7 +496,8 @@ impl Node {
     /// Shows a target as `unknown` while none of its zones has a live node, and restores it otherwise. This
     /// *mask* replaces only the local row, not the stored status.
     pub(super) fn mask(&mut self, slot: Slot) {
-        let (wall, defect) = (self.shared.context().wall(), self.shared.defect);
+        let wall = self.shared.context().wall();
+        let defect = self.shared.defect;
         let lost = self
             .shared
             .targets

@@ -238,10 +238,8 @@ impl Node {
             }
             Effect::Gone(member) => cx.freshness.watermarks.forget(member),
             Effect::Pong(from) => {
-                let (peer, result) = (
-                    crate::uplink::Contact::Peer(from),
-                    model::Connection::Prompt,
-                );
+                let peer = crate::uplink::Contact::Peer(from);
+                let result = model::Connection::Prompt;
                 self.uplink(crate::uplink::Input::Contacted(peer, None, result));
             }
             Effect::Streak(streak) => {
@@ -468,7 +466,8 @@ impl Node {
     /// Implements the injected bug `BurstAfterPause`: after a stall, checks all owned targets at once.
     fn check_all_owned(&mut self) {
         for slot in self.shared.targets.slots() {
-            let (now, is_owner) = (self.shared.now, self.owns(slot));
+            let now = self.shared.now;
+            let is_owner = self.owns(slot);
             let active = &mut self.shared.active[slot.index()];
             if is_owner && !active.in_flight {
                 let start = self.scheduler.start(now, active, &self.verdicts, slot, now);
@@ -506,7 +505,8 @@ impl Node {
     }
 
     fn update_absences(&mut self) {
-        let (cluster, targets) = (&self.shared.cluster, &self.shared.targets);
+        let cluster = &self.shared.cluster;
+        let targets = &self.shared.targets;
         let mut attendance = Attendance {
             suspects: self.scheduler.suspects().iter().map(Arc::clone).collect(),
             late: self

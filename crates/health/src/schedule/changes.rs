@@ -26,7 +26,8 @@ impl Scheduler {
         (row, definition): (&Row, &Definition),
         is_check_changed: bool,
     ) {
-        let (slot, old) = (row.slot, cx.row(row.slot));
+        let slot = row.slot;
+        let old = cx.row(row.slot);
         let active = &mut cx.active[slot.index()];
         (active.interval, active.rule, active.owed) = (definition.interval, definition.rule, false);
         // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.

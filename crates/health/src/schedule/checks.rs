@@ -123,7 +123,8 @@ impl Scheduler {
         {
             match next {
                 Next::Due(slot, due) => {
-                    let (active, due) = (&mut checks[slot.index()], clock.time(due));
+                    let active = &mut checks[slot.index()];
+                    let due = clock.time(due);
                     if self.admit(now, active, slot, due) {
                         return Some(self.start(now, active, verdicts, slot, due));
                     }
@@ -234,11 +235,13 @@ impl Scheduler {
         verdicts: &Verdicts,
         slot: Slot,
     ) -> Option<Start> {
-        let (now, active) = (cx.now, &mut cx.active[slot.index()]);
+        let now = cx.now;
+        let active = &mut cx.active[slot.index()];
         if !std::mem::take(&mut active.owed) || active.in_flight || self.is_stopping {
             return None;
         }
-        let (name, interval) = (cx.targets.rows().get(slot)?.name(), active.interval);
+        let name = cx.targets.rows().get(slot)?.name();
+        let interval = active.interval;
         let next = next_due(cx.clock.node(now), interval, phase(name, interval));
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE + self.pace.grouping() {
@@ -304,7 +307,8 @@ mod tests {
     /// One packet can both assign a target to this node and take it away. The target must end up unscheduled.
     #[test]
     fn scheduling_and_unscheduling_within_one_input_keeps_only_the_last_change() {
-        let (target, other) = (definition("a"), definition("gone"));
+        let target = definition("a");
+        let other = definition("gone");
         let prepare = |it: &mut Scheduler| {
             it.prepare(Time(1), &NodeClock::default(), &mut ActiveChecks::default());
         };
@@ -334,9 +338,11 @@ mod tests {
     /// check starts. The queue entries of those first checks become obsolete.
     #[test]
     fn one_turn_drops_a_limited_number_of_obsolete_queue_entries() {
-        let (mut scheduler, checks) = (Scheduler::new(1, 1), &mut ActiveChecks::default());
+        let mut scheduler = Scheduler::new(1, 1);
+        let checks = &mut ActiveChecks::default();
         (0..1_000).for_each(|slot| scheduler.pace.queue_early(Slot(slot)));
-        let (now, clock) = (Time::ZERO + Duration::from_secs(1), &NodeClock::default());
+        let now = Time::ZERO + Duration::from_secs(1);
+        let clock = &NodeClock::default();
         let next = scheduler.next_check(now, clock, checks, &Verdicts::default());
         assert!(next.is_none() && scheduler.totals().waiting > 950);
         assert_eq!(scheduler.deadline(now, clock), Some(now));

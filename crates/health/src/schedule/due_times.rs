@@ -296,7 +296,8 @@ mod tests {
     }
 
     fn drain(schedule: &mut Schedule, now: NodeTime) -> (Vec<u32>, u64) {
-        let (mut due, mut missed) = (Vec::new(), 0);
+        let mut due = Vec::new();
+        let mut missed = 0;
         while let Some(next) = schedule.next(now, Duration::ZERO) {
             match next {
                 Next::Due(slot, _) => due.push(slot.0),
@@ -432,7 +433,8 @@ mod tests {
             phase: u64::from(n * 37 % 50),
             slot: Slot(n),
         };
-        let (mut ring, mut model) = (Ring::new(100, at(0)), BTreeSet::new());
+        let mut ring = Ring::new(100, at(0));
+        let mut model = BTreeSet::new();
         for round in 0..20 {
             let added: Vec<Entry> = (round * 300..round * 300 + 300).map(entry).collect();
             let removed = [round * 7, round, round * 7, round * 3, 99_999].map(entry);
@@ -474,7 +476,9 @@ mod tests {
                     })
                     .collect::<Vec<_>>(),
             );
-            let (mut now, mut given, mut missed) = (0, 0, 0);
+            let mut now = 0;
+            let mut given = 0;
+            let mut missed = 0;
             while now < 20_000 {
                 let most = if rng.chance(5) { 4_000 } else { 90 };
                 now += rng.below(most);

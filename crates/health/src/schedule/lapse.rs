@@ -22,7 +22,8 @@ pub(crate) struct Lapse {
 
 /// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
-    let (now, interval) = (cx.clock.node(cx.now), row.pace().0);
+    let now = cx.clock.node(cx.now);
+    let interval = row.pace().0;
     let next = next_due(now, interval, phase(row.name(), interval));
     micros(age) + (next.0 - now.0) < micros(interval)
 }
@@ -35,10 +36,8 @@ impl Lapse {
         former: Option<&Arc<str>>,
     ) -> Self {
         let cluster = &*cx.cluster;
-        let (now, began) = (
-            cx.clock.node(cx.now),
-            cx.clock.node(cluster.members().began()),
-        );
+        let now = cx.clock.node(cx.now);
+        let began = cx.clock.node(cluster.members().began());
         let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
         let (from, until) = match former.filter(|name| **name != cluster.members().name) {
             // No other node owned the targets, so they have not been checked since this node went down.
@@ -55,10 +54,8 @@ impl Lapse {
             }
             // A dead or suspected owner may have stopped right after it sent its last packet.
             Some(former) => {
-                let (long_ago, last_packet) = (
-                    before(now, SILENT_MAX),
-                    cluster.members().last_packet_at(former),
-                );
+                let long_ago = before(now, SILENT_MAX);
+                let last_packet = cluster.members().last_packet_at(former);
                 let sent = last_packet.map(|at| before(cx.clock.node(at), TRANSIT));
                 (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
             }
@@ -74,12 +71,14 @@ impl Lapse {
         slot: Slot,
         reported: Option<Duration>,
     ) -> Option<NodeTime> {
-        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let row = cx.row(slot);
+        let active = &cx.active[slot.index()];
         let is_ignored = Defect::NoCatchUp.is_in(cx.defect);
         if row.is_paused() || !active.was_checked || active.waits || is_ignored {
             return None;
         }
-        let (now, (interval, timeout)) = (cx.clock.node(cx.now), row.pace());
+        let now = cx.clock.node(cx.now);
+        let (interval, timeout) = row.pace();
         let next = next_due(now, interval, phase(row.name(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(TICK);

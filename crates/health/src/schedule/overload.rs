@@ -44,7 +44,8 @@ impl Overload {
             return None;
         }
         self.began = Some((now, started));
-        let (made, skipped) = (started - started_before, std::mem::take(&mut self.skipped));
+        let made = started - started_before;
+        let skipped = std::mem::take(&mut self.skipped);
         let missing = (skipped * 100).div_ceil(made.max(1));
         let is_short = missing >= TOLERATED;
         let limit = self.limit.take();

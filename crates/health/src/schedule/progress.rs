@@ -42,7 +42,8 @@ impl Progress {
         if self.scan.is_running() {
             return;
         }
-        let (now, renewals) = (cx.now, &mut self.renewals);
+        let now = cx.now;
+        let renewals = &mut self.renewals;
         renewals.retain(|_, at| *at > now);
         let lagging = cx
             .freshness
@@ -59,7 +60,8 @@ impl Progress {
     pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
         let visit =
             |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
-        let (now, mut found) = (cx.now, self.scan.advance(cx.active, limit, visit));
+        let now = cx.now;
+        let mut found = self.scan.advance(cx.active, limit, visit);
         if found.is_empty() {
             return Vec::new();
         }
@@ -94,7 +96,8 @@ fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &Activ
     if newest.is_some() && own >= newest {
         return;
     }
-    let (row, owned) = (cx.row(slot), cx.owned(slot));
+    let row = cx.row(slot);
+    let owned = cx.owned(slot);
     if row.is_paused() || owned.is_fallback {
         return;
     }

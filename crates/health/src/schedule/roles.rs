@@ -38,7 +38,8 @@ impl Scheduler {
         verdicts: &Verdicts,
         change: &Change,
     ) -> Option<Lapse> {
-        let (slot, former) = (change.slot, change.before.first());
+        let slot = change.slot;
+        let former = change.before.first();
         let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
             && former.is_some_and(|name| cx.members().living(name).is_none());
         let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
@@ -48,7 +49,8 @@ impl Scheduler {
             return None;
         }
         let mut lapse = Lapse::of(cx, &self.suspects, former);
-        let (yields, row) = (verdicts.yields(), cx.row(slot));
+        let yields = verdicts.yields();
+        let row = cx.row(slot);
         let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
         // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy
         // link, the owner may have been declared dead before its yield arrived.
@@ -77,7 +79,8 @@ impl Scheduler {
         slot: Slot,
         lapse: Option<Lapse>,
     ) {
-        let (me, [first, second, _]) = (my_place(cx), cx.owned(slot).three);
+        let me = my_place(cx);
+        let [first, second, _] = cx.owned(slot).three;
         let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == first;
         let is_active_standby =
             second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
@@ -239,7 +242,8 @@ impl Scheduler {
                 .as_ref()
                 .map(|it| cx.freshness.assignments.place(it));
             while next.index() < cx.targets.rows().capacity() {
-                let (slot, is_live) = (*next, cx.is_live(*next));
+                let slot = *next;
+                let is_live = cx.is_live(*next);
                 if is_live && !cx.cluster.slice.take() {
                     return None;
                 }

@@ -69,7 +69,8 @@ mod tests {
             role: Role::Owner,
             ..ActiveCheck::default()
         };
-        let (mut checks, mut scan) = (ActiveChecks::default(), Scan::default());
+        let mut checks = ActiveChecks::default();
+        let mut scan = Scan::default();
         (0..4).for_each(|slot| checks.activate(Slot(slot), owned.clone()));
         scan.begin([(owned.interval, Vec::new())].into());
         let visit = |found: &mut Vec<u32>, slot: Slot, _: &ActiveCheck| found.push(slot.0);

@@ -238,7 +238,8 @@ impl Scheduler {
 
     /// Continues a newly owned target's inherited streak. If there is none, deletes any saved streak.
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let row = cx.row(slot);
+        let active = &cx.active[slot.index()];
         let held = self.streaks.held.remove(row.name()).map(|it| it.streak);
         let held = held.filter(|it| it.transition == row.transition());
         let failures = held.map_or(0, |it| it.failures);
@@ -262,7 +263,8 @@ impl Scheduler {
 
     /// Keeps the failures that this node counted as an active standby, in case it checks the target again.
     pub(super) fn keep_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        let (row, active) = (cx.row(slot), &cx.active[slot.index()]);
+        let row = cx.row(slot);
+        let active = &cx.active[slot.index()];
         if active.has_failed && active.counters.failures > 0 {
             let streak = streak_of(row.shared_name(), row.transition(), active.counters);
             self.remember_streak((active.last_start, Duration::ZERO), streak);
@@ -389,7 +391,8 @@ impl Scheduler {
         };
         let mut failing = self.streaks.failing.range(from..);
         for slot in failing.by_ref().take(self.slice) {
-            let (row, active) = (cx.row(*slot), &cx.active[slot.index()]);
+            let row = cx.row(*slot);
+            let active = &cx.active[slot.index()];
             if is_failing(active) && is_costly(active.interval, active.counters.failures) {
                 let streak = current_streak(row, active);
                 cx.cluster.repeat_streak(*slot, streak, member);

@@ -87,7 +87,8 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
 
 /// Returns the time of the owner's latest watermark that covers a target, even if no view shows it yet.
 fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
-    let (cluster, interval) = (&*cx.cluster, row.pace().0);
+    let cluster = &*cx.cluster;
+    let interval = row.pace().0;
     let shown = cx.view().cluster();
     let shown =
         shown.and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
@@ -105,7 +106,8 @@ fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Da
 /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
 /// returns the target's new `Owned::epoch`, which counts such changes.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
-    let (row, place) = (cx.targets.rows().get(slot)?, owned.three[0]);
+    let row = cx.targets.rows().get(slot)?;
+    let place = owned.three[0];
     let of = is_watermarked(row, owned).then_some((place, row.pace().0));
     let assignments = &mut cx.freshness.assignments;
     let owner = assignments.names().get(usize::from(place));
@@ -171,7 +173,8 @@ impl Scheduler {
     }
 
     pub(super) fn leave_round(&mut self, cx: &mut Context<'_>, row: &Row) {
-        let (slot, active) = (row.slot, &cx.active[row.slot.index()]);
+        let slot = row.slot;
+        let active = &cx.active[row.slot.index()];
         self.streaks.failing.remove(&slot);
         if is_watermarked(row, cx.owned(slot)) {
             let rounds = &mut cx.freshness.rounds;
@@ -210,7 +213,8 @@ impl Scheduler {
         let current = Hanging::rounds(cx);
         for (interval, Hanging { mut slots, .. }) in found {
             slots.retain(|&slot| {
-                let (active, round) = (&cx.active[slot.index()], current.get(&interval));
+                let active = &cx.active[slot.index()];
+                let round = current.get(&interval);
                 cx.owns(slot)
                     && active.interval == interval
                     && round.is_some_and(|it| it.includes(cx, slot, active))

@@ -55,7 +55,8 @@ pub(crate) struct Winner {
 impl Winner {
     /// Whether the title is the only difference from `before`.
     pub(crate) fn is_retitled(&self, before: &Self) -> bool {
-        let (old, new) = (&*before.definition, &*self.definition);
+        let old = &*before.definition;
+        let new = &*self.definition;
         old.title != new.title
             && before.source == self.source
             && old.clone().with_title(new.title()) == *new

@@ -30,7 +30,8 @@ pub(crate) fn with_version(version: Version, is_ring_whole: bool) -> Vec<u8> {
 /// Decodes the event counter, and whether the ring buffer of events is complete.
 pub(crate) fn decode_version(bytes: &[u8]) -> Result<(Version, bool), DecodeError> {
     let mut r = Reader::new(bytes);
-    let (mut version, mut is_ring_whole) = (Version::default(), false);
+    let mut version = Version::default();
+    let mut is_ring_whole = false;
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => version.origin = Origin(field.number()?),
@@ -68,8 +69,10 @@ pub(crate) fn encode_event(event: &Event) -> Vec<u8> {
 
 pub(crate) fn decode_event(bytes: &[u8]) -> Result<Event, DecodeError> {
     let mut r = Reader::new(bytes);
-    let (mut target, mut transition) = (None, None);
-    let (mut detail, mut seen_only_by) = (None, None);
+    let mut target = None;
+    let mut transition = None;
+    let mut detail = None;
+    let mut seen_only_by = None;
     while let Some((tag, field)) = r.field()? {
         match tag {
             1 => target = Some(field.rest_text()?.into()),
@@ -176,8 +179,9 @@ pub(crate) fn saved_at(bytes: &[u8]) -> Option<Wall> {
 
 pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeError> {
     let mut r = Reader::new(bytes);
-    let (mut status, mut recent, mut counters) =
-        (Status::default(), Vec::new(), Counters::default());
+    let mut status = Status::default();
+    let mut recent = Vec::new();
+    let mut counters = Counters::default();
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => status.state = get_state(field.number()?)?,

@@ -65,7 +65,8 @@ impl Selector {
         if let Some(name) = key.strip_prefix(b"pn") {
             return Some(Self::Name(std::str::from_utf8(name).ok()?.into()));
         }
-        let (mut r, mut labels) = (Reader::new(key.strip_prefix(b"pl")?), BTreeMap::new());
+        let mut r = Reader::new(key.strip_prefix(b"pl")?);
+        let mut labels = BTreeMap::new();
         while !r.is_empty() {
             labels.insert(r.text().ok()?.into(), r.text().ok()?.into());
         }

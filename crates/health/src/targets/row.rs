@@ -75,7 +75,8 @@ impl OpenRow {
         status: Status,
         votes: Option<Arc<Votes>>,
     ) -> Self {
-        let (bytes, origin) = (definition::encode(&definition), (source, shadowed));
+        let bytes = definition::encode(&definition);
+        let origin = (source, shadowed);
         Self {
             row: Row::new(slot, bytes.into(), origin, &status, &votes),
             definition,

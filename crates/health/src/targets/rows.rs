@@ -94,7 +94,8 @@ mod tests {
     use model::Status;
 
     fn row(slot: u32, name: &str) -> Option<Row> {
-        let (origin, status) = ((Source::File, false), Status::new(Wall(0)));
+        let origin = (Source::File, false);
+        let status = Status::new(Wall(0));
         let row = OpenRow::new(Slot(slot), definition(name), origin, status, None);
         Some(row.row().clone())
     }
@@ -116,7 +117,8 @@ mod tests {
 
     #[test]
     fn two_sets_of_rows_share_a_chunk_until_a_row_in_that_chunk_changes() {
-        let (mut mine, mut theirs) = (Rows::default(), Rows::default());
+        let mut mine = Rows::default();
+        let mut theirs = Rows::default();
         mine.set(Slot(0), row(0, "a"));
         mine.set(Slot(40), row(40, "b"));
         theirs.take_chunk(1, &mine);

@@ -151,7 +151,8 @@ impl Targets {
 
     /// A target's zones, if none of them has a live node.
     pub(crate) fn lost_zones_of(&self, cluster: &Cluster, slot: Slot) -> Option<Zones> {
-        let (zones, live) = (cluster.ownership.zones_of(slot)?, self.zones.live.as_ref()?);
+        let zones = cluster.ownership.zones_of(slot)?;
+        let live = self.zones.live.as_ref()?;
         let has_owner = cluster.ownership.owners(slot).next().is_some();
         (!has_owner && !zones.iter().any(|zone| live.contains(zone))).then(|| Arc::clone(zones))
     }

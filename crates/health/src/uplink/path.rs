@@ -158,7 +158,9 @@ impl Path {
     }
 
     pub(super) fn failed(&mut self, now: Time, host: Host, attempt: &Attempt) {
-        let (slot, symptom, started) = (attempt.slot, attempt.symptom, Some(attempt.started));
+        let slot = attempt.slot;
+        let symptom = attempt.symptom;
+        let started = Some(attempt.started);
         let is_silent = symptom == Symptom::Silence || symptom == Symptom::Unknown && self.is_cut();
         match symptom {
             Symptom::Refusal if !self.may_reset() => self.add_target(slot, host, None),
@@ -172,7 +174,8 @@ impl Path {
 
     /// Makes a target the witness for its host. `failed` is the start of its check, if that timed out.
     fn add_target(&mut self, slot: Slot, host: Host, failed: Option<Time>) {
-        let (contact, all) = (Contact::Target(slot), &mut self.witnesses);
+        let contact = Contact::Target(slot);
+        let all = &mut self.witnesses;
         let is_same = |it: &Witness| it.is_target() && (it.host == host || it.contact == contact);
         let mut target = match all.iter().position(is_same) {
             Some(index) if all[index].contact == contact => all.remove(index),
@@ -197,10 +200,12 @@ impl Path {
 
     /// Counts the result of an attempt. Returns whether a server or a peer has begun to fail.
     pub(super) fn record(&mut self, now: Time, index: usize, result: &Connection) -> bool {
-        let (is_overridden, may_reset) = (self.is_overridden(), self.may_reset());
+        let is_overridden = self.is_overridden();
+        let may_reset = self.may_reset();
         let witness = &mut self.witnesses[index];
         let is_forgeable = is_outward(self.id) && (witness.is_server() || may_reset);
-        let (failed, had_failed) = (witness.failed, witness.has_failed());
+        let failed = witness.failed;
+        let had_failed = witness.has_failed();
         let was_silent = witness.finding == Some(Finding::Silent);
         if !witness.record(now, result, is_forgeable, &mut self.outputs) {
             return false;
@@ -382,7 +387,8 @@ impl Path {
         self.last_round = if is_round { Some(now) } else { self.last_round };
         let is_open = self.is_round_open();
         let most = PROBED.max(self.suspects().count());
-        let (is_strict, all) = (self.is_lost() || self.is_lossy(now), &mut self.witnesses);
+        let is_strict = self.is_lost() || self.is_lossy(now);
+        let all = &mut self.witnesses;
         // A node yields the targets of a lost path. Without servers or peers, only they can show its return.
         let needs_silent = self.level == Level::Lost && all.iter().all(Witness::is_target);
         let is_probed = |it: &&Witness| it.is_target() && it.is_running();

@@ -139,7 +139,8 @@ impl Uplink {
 
     /// The servers that are unreachable in every address family, or behind a link that loses most packets.
     pub(super) fn avoided(&self, now: Time) -> Avoided {
-        let (mut avoided, mut reachable) = (Avoided::default(), Vec::new());
+        let mut avoided = Avoided::default();
+        let mut reachable = Vec::new();
         let paths = self.paths.values().filter(|it| it.id != NOWHERE);
         for (path, it) in paths.flat_map(|path| path.witnesses.iter().map(move |it| (path, it))) {
             let Contact::Server(server, _) = &it.contact else {

@@ -94,7 +94,8 @@ impl Verdicts {
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
-        let (mut status, detail) = (self.newest(cx, slot), Some(AFTER_MAINTENANCE.into()));
+        let mut status = self.newest(cx, slot);
+        let detail = Some(AFTER_MAINTENANCE.into());
         if status.state != State::Unknown || status.is_outage() {
             status = status.changed(State::Unknown, cx.wall(), Reason::None, None, 0);
         }

@@ -51,7 +51,8 @@ impl Verdicts {
     fn lacks_results(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut late = self.late.0.iter();
         let is_stale = || {
-            let (view, row) = (cx.view(), cx.row(slot));
+            let view = cx.view();
+            let row = cx.row(slot);
             let age = view.vouched(row).map(|at| at.age(cx.now));
             view.is_stale(row, age) && view.is_stale_remotely(row, cx.now, || cx.wall())
         };
@@ -163,7 +164,8 @@ impl Verdicts {
     /// Whether a recent check has confirmed a target's status. If another node owns the target, that check
     /// must also have run at or after `since`.
     pub(crate) fn has_result(&self, cx: &Context<'_>, slot: Slot, since: Option<Time>) -> bool {
-        let (active, checks) = (&cx.active[slot.index()], self.overalls.zone_checks(slot));
+        let active = &cx.active[slot.index()];
+        let checks = self.overalls.zone_checks(slot);
         let row = cx.row(slot);
         if row.state() == State::Unknown && !row.is_outage() {
             return false;

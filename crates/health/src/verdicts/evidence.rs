@@ -101,7 +101,8 @@ impl Verdicts {
 
     /// Counts the result of a regular check, or holds it until its path has been tested.
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
-        let (slot, mut result) = (probed.slot, streak::evaluate(&probed));
+        let slot = probed.slot;
+        let mut result = streak::evaluate(&probed);
         let active = &mut cx.active[slot.index()];
         let path = self.uplink.route(cx.now, &probed, active.interval);
         active.path = path.map(|it| it.0);
@@ -211,7 +212,9 @@ impl Verdicts {
         symptom: Symptom,
     ) -> Proof {
         let active = &mut cx.active[probed.slot.index()];
-        let (mut counters, rule, role) = (active.counters, active.rule, active.role);
+        let mut counters = active.counters;
+        let rule = active.rule;
+        let role = active.role;
         // The usual pause between two tests would outlast a loss that spans `fall` such checks.
         let is_frequent = active.interval < RETRANSMISSION;
         // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
@@ -268,7 +271,8 @@ impl Verdicts {
         probed: &Probed,
         result: CheckResult,
     ) -> CheckResult {
-        let (now, slot) = (cx.now, probed.slot);
+        let now = cx.now;
+        let slot = probed.slot;
         let path = self.uplink.route(now, probed, Duration::ZERO);
         let symptom = symptom(probed, result, path.map(|it| it.0));
         let is_known = path.is_some() && !matches!(result, CheckResult::Inconclusive(_));
@@ -333,7 +337,8 @@ impl Verdicts {
                     format!("target {}", cx.targets.rows().get(*slot)?.name())
                 }
             };
-            let (host, age) = (host.into(), cx.now.since(tested));
+            let host = host.into();
+            let age = cx.now.since(tested);
             Some(Consulted { host, finding, age })
         });
         Some(PathReport {
@@ -405,7 +410,8 @@ impl Verdicts {
         let lost = BTreeMap::from_iter(lost);
         let before = std::mem::replace(&mut self.lost_paths, lost.keys().cloned().collect());
         for path in before.symmetric_difference(&self.lost_paths) {
-            let (at, path) = (lost.get(path).copied(), Arc::clone(path));
+            let at = lost.get(path).copied();
+            let path = Arc::clone(path);
             let change = Effect::PathChanged(at.unwrap_or(now), path, at.is_some());
             self.effects.push_back(change);
         }
@@ -430,10 +436,8 @@ impl Verdicts {
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
         let mut waiting = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
-            let (attempt, responses) = (
-                self.unproven[&slot].0,
-                &mut cx.active[slot.index()].responses,
-            );
+            let attempt = self.unproven[&slot].0;
+            let responses = &mut cx.active[slot.index()].responses;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
             if proof == Proof::Pending {
                 waiting.insert((

@@ -138,7 +138,8 @@ impl Verdicts {
         slot: Slot,
         warnings: &Warnings,
     ) -> Option<Duration> {
-        let (lasted, row) = (self.down_for(cx, slot)?, cx.row(slot));
+        let lasted = self.down_for(cx, slot)?;
+        let row = cx.row(slot);
         let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
         if row.is_outage() || row.is_paused() || stored.any(|it| matches!(it, Warning::Partial(_)))
         {
@@ -224,7 +225,8 @@ impl Verdicts {
             }
             return false;
         };
-        let (rules, written) = (overall.rules, cx.cluster.store.version());
+        let rules = overall.rules;
+        let written = cx.cluster.store.version();
         let checks = overall.checks.iter().map(|check| cx.row(*check).clone());
         let checks: Vec<_> = checks.collect();
         let waited = self.unreported_for(cx, slot, warnings).unwrap_or_default();
@@ -261,10 +263,12 @@ impl Verdicts {
         rules: Rules,
         waited: Duration,
     ) -> ZoneState<'a> {
-        let (now, wall) = (cx.now, cx.wall());
+        let now = cx.now;
+        let wall = cx.wall();
         let masked = cx.masked(check.slot);
         let real = masked.unwrap_or(check);
-        let (state, is_masked) = (real.state(), masked.is_some());
+        let state = real.state();
+        let is_masked = masked.is_some();
         let status = (state != State::Up).then(|| real.status());
         let reason = status.as_ref().map_or(Reason::None, |it| it.reason);
         let detail = status
@@ -523,7 +527,8 @@ impl Verdicts {
 
     /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
-        let ((interval, timeout), status) = (cx.row(slot).pace(), self.newest(cx, slot));
+        let (interval, timeout) = cx.row(slot).pace();
+        let status = self.newest(cx, slot);
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
         // `lasted` restarts when the owner changes, so also use `down_for`, which comes from stored statuses.
         lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD

@@ -20,7 +20,8 @@ impl Verdicts {
         if active.counters.state == State::Up || active.has_failed || cx.is_alone {
             return None;
         }
-        let (row, me) = (cx.row(slot), &cx.members().name);
+        let row = cx.row(slot);
+        let me = &cx.members().name;
         if !row.is_outage() {
             return None;
         }

@@ -193,7 +193,9 @@ impl Verdicts {
         if active.role != Role::Owner || !(active.counters.is_at_rest() || is_written || ignores) {
             return;
         }
-        let (interval, began, stamp) = (active.interval, active.last_start, active.stamp);
+        let interval = active.interval;
+        let began = active.last_start;
+        let stamp = active.stamp;
         if cx.owned(slot).is_fallback {
             return;
         }

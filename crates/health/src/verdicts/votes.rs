@@ -238,7 +238,8 @@ impl Verdicts {
     /// Writes `down` without a vote for each open round if this node's only peer is gone.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
         let cluster = &mut *cx.cluster;
-        let (rounds, stalled) = (self.vote_rounds.all(), cx.continuity.stalled());
+        let rounds = self.vote_rounds.all();
+        let stalled = cx.continuity.stalled();
         let alone = rounds.filter(|round| {
             cluster
                 .members()
@@ -280,7 +281,8 @@ impl Verdicts {
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
         let votes = self.votes_of(cx, vote_round, decision);
-        let (reason, detail) = (vote_round.reason, vote_round.detail.clone());
+        let reason = vote_round.reason;
+        let detail = vote_round.detail.clone();
         self.effects
             .push_back(Effect::Event(LogEvent::VotesDecided {
                 target: cx.row(slot).shared_name(),

@@ -219,7 +219,8 @@ impl Verdicts {
         cause: Cause,
         delay: Option<Duration>,
     ) {
-        let (now, relays) = (cx.now, &mut self.yields.relays);
+        let now = cx.now;
+        let relays = &mut self.yields.relays;
         if let Some(delay) = delay {
             relays.entry(slot).or_insert(Relay {
                 began: now,
@@ -281,7 +282,8 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        let (now, mut cause) = (cx.now, Cause::of(inconclusive, detail));
+        let now = cx.now;
+        let mut cause = Cause::of(inconclusive, detail);
         let active = &mut cx.active[slot.index()];
         let failures = active.counters.failures.min(active.rule.fall - 1);
         cause.delay = active.interval * u32::from(failures);

@@ -118,7 +118,8 @@ impl Census {
     }
 
     fn update_staleness(&mut self, context: &UpdateContext<'_>) {
-        let (view, stale) = (context.view, self.counters.stale());
+        let view = context.view;
+        let stale = self.counters.stale();
         let rechecks_stale =
             stale <= FEW_STALE || context.now >= self.evaluated_at + STALE_FOR_EACH * stale as u32;
         if rechecks_stale {

@@ -102,7 +102,8 @@ mod tests {
             let rows = view.candidates(after, group, &[(key.into(), value.into())]);
             rows.map(|row| row.slot.0).collect()
         };
-        let (version, prod) = (Version::default(), ("env", "prod"));
+        let version = Version::default();
+        let prod = ("env", "prod");
         let view = View::empty().with(version, (0..900).map(|n| row(n, n % 300, 0)));
         assert_eq!(visited(&view, None, Some("g7"), prod), [7, 307, 607]);
         assert_eq!(visited(&view, Some("t307"), Some("g7"), prod), [607]);

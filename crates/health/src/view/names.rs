@@ -108,7 +108,8 @@ mod tests {
         let row = target.map(|(name, title)| {
             let definition =
                 Definition::new(name, ProbeSpec::http_get("http://a")).with_title(title);
-            let (origin, status) = ((Source::Api, false), Status::new(Wall(0)));
+            let origin = (Source::Api, false);
+            let status = Status::new(Wall(0));
             OpenRow::new(Slot(slot), definition.into(), origin, status, None)
                 .row()
                 .clone()

@@ -178,7 +178,8 @@ impl Overview {
     }
 
     fn select(&self, wanted: &dyn Fn(Flags) -> bool) -> (ByFlags<bool>, usize) {
-        let (mut selected, mut total) = ([false; 256], 0);
+        let mut selected = [false; 256];
+        let mut total = 0;
         for (bits, &count) in (0..=u8::MAX).zip(&self.targets) {
             if count > 0 && wanted(Flags(bits)) {
                 selected[usize::from(bits)] = true;

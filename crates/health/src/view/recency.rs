@@ -173,7 +173,8 @@ impl<'a> Recency<'a> {
 
     /// Whether there is any evidence of a recent check of `row`. The cheapest evidence is tried first.
     fn has_recent_check(&self, row: &Row) -> bool {
-        let (view, observer) = (self.view, self.observer);
+        let view = self.view;
+        let observer = self.observer;
         let is_recent = |age: Option<Duration>| !view.is_stale(row, age);
         // `at` may come from a clock that runs ahead. `abs_diff` makes a time far in the future count as old.
         let age = |at: Wall| Duration::from_millis(observer.wall().0.abs_diff(at.0));

@@ -147,7 +147,8 @@ impl Staging {
             return None;
         }
         self.last_batch.0 += 1;
-        let (batch, writes) = (self.last_batch, std::mem::take(&mut stage.writes));
+        let batch = self.last_batch;
+        let writes = std::mem::take(&mut stage.writes);
         self.unpersisted.push_back((batch, version, stage));
         Some((batch, writes))
     }
@@ -320,9 +321,11 @@ mod tests {
 
     #[test]
     fn the_view_shares_a_chunk_of_rows_with_the_node_once_all_its_changes_are_on_disk() {
-        let (mut staging, mut rows) = (Staging::default(), Rows::default());
+        let mut staging = Staging::default();
+        let mut rows = Rows::default();
         let mut change = |staging: &mut Staging, slot, name| {
-            let (origin, status) = ((Source::File, false), Status::new(Wall(0)));
+            let origin = (Source::File, false);
+            let status = Status::new(Wall(0));
             let row = OpenRow::new(slot, definition(name), origin, status, None);
             rows.set(slot, Some(row.row().clone()));
             staging.change(slot, Some(row.row().clone()));

@@ -77,7 +77,8 @@ impl Builder {
 
 /// The possible defaults of `key`, best first. `None` stands for the built-in default.
 fn ranked(entries: &[&Entry], key: &str, old: Option<&Node>) -> Vec<Option<Node>> {
-    let (mut counts, mut inheriting) = (BTreeMap::<&str, usize>::new(), 0);
+    let mut counts = BTreeMap::<&str, usize>::new();
+    let mut inheriting = 0;
     for entry in entries {
         match entry.keys.get(key) {
             own if own.is_none() || own == old => inheriting += 1,
@@ -96,7 +97,8 @@ fn ranked(entries: &[&Entry], key: &str, old: Option<&Node>) -> Vec<Option<Node>
 }
 
 fn is_valid(interval: Option<&Node>, timeout: Option<&Node>) -> bool {
-    let (mut keys, mut text) = (Keys::default(), String::new());
+    let mut keys = Keys::default();
+    let mut text = String::new();
     set(&mut keys, "interval", interval.cloned());
     set(&mut keys, "timeout", timeout.cloned());
     pair(&mut text, 0, "defaults", &keys.map());

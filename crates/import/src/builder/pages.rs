@@ -27,10 +27,13 @@ pub(crate) struct Service {
 
 impl Page {
     fn node(&self) -> Node {
-        let (mut targets, mut groups) = (Vec::new(), Vec::<(&str, Vec<Node>)>::new());
-        let (mut listed, mut grouped) = (HashSet::new(), HashSet::new());
+        let mut targets = Vec::new();
+        let mut groups = Vec::<(&str, Vec<Node>)>::new();
+        let mut listed = HashSet::new();
+        let mut grouped = HashSet::new();
         for service in self.services.iter().filter(|it| listed.insert(&it.target)) {
-            let (target, name) = (Node::text(&*service.target), Node::text(&*service.name));
+            let target = Node::text(&*service.target);
+            let name = Node::text(&*service.name);
             targets.push(match target == name {
                 true => target,
                 false => Node::Map(vec![

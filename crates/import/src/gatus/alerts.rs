@@ -278,7 +278,8 @@ impl<'a> Providers<'a> {
 fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
     let own = SERVICES.iter().find(|(name, ..)| *name == provider);
     let (_, kind, keys) = own.unwrap_or(&("", "apprise", &[]));
-    let (mut sink, mut channel) = (Entry::default(), Keys::default());
+    let mut sink = Entry::default();
+    let mut channel = Keys::default();
     if own.is_none() {
         let settings = |key: &str| layers.get(key, apprise::setting);
         channel = apprise::GATUS.convert(provider, &settings, &mut sink)?;
@@ -328,7 +329,8 @@ fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
 }
 
 fn mail(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
-    let (port, user) = (layers.text("port"), layers.text("username"));
+    let port = layers.text("port");
+    let user = layers.text("username");
     let server = layers.text("host").zip(port.as_ref());
     channel.put_text(
         "server",

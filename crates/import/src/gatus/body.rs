@@ -243,7 +243,8 @@ impl Rules {
     }
 
     fn equality(&mut self, path: &str, it: &Condition, entry: &mut Entry) -> Option<()> {
-        let (choices, is_wanted) = (it.choices(), it.operator == Operator::Equal);
+        let choices = it.choices();
+        let is_wanted = it.operator == Operator::Equal;
         let is_nested = |text: &str| text.starts_with(['[', '{']);
         let is_text = |text: &str| text.parse::<f64>().is_err() && integer(text).is_none();
         match (&choices[..], is_wanted) {

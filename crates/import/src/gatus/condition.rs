@@ -77,7 +77,8 @@ impl Condition {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (sign, operator, mirrored) = OPERATORS.iter().find(|(sign, ..)| text.contains(sign))?;
         let mut sides = text.split(sign).map(str::trim);
-        let (left, right) = (sides.next()?, sides.next()?);
+        let left = sides.next()?;
+        let right = sides.next()?;
         let (placeholder, operator, literal) = match (is_placeholder(left), is_placeholder(right)) {
             (true, false) => (left, *operator, right),
             (false, true) => (right, *mirrored, left),

@@ -88,7 +88,8 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
         ..Style::VALUE
     };
     let is_plain = matches!(kind, "A" | "AAAA" | "CNAME" | "NS" | "PTR");
-    let (mut matches, mut not_matches) = (Vec::new(), Vec::new());
+    let mut matches = Vec::new();
+    let mut not_matches = Vec::new();
     for it in conditions {
         let text = &it.text;
         let is_literal = it.glob().is_none() && it.choices().len() == 1;

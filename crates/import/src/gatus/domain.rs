@@ -52,7 +52,8 @@ impl<'a> Importer<'a> {
         let mut routed = Entry::default();
         routed.keys.put("domain", Node::text(&*domain));
         routed.group = owner.get("group").text();
-        let (alerts, interval) = (endpoint.get("alerts").items(), Span::Millis(INTERVAL));
+        let alerts = endpoint.get("alerts").items();
+        let interval = Span::Millis(INTERVAL);
         self.providers.route(&alerts, Some(&interval), &mut routed);
         let is_alone = required.len() == conditions.len();
         for warning in routed.warnings.into_iter().filter(|_| is_alone) {

@@ -90,7 +90,8 @@ pub(super) fn probe(
     conditions.assume(Subject::Connected, "true", entry);
     let limit = response_time(&mut conditions, entry);
     let mut timeout = Span::read(client.get("timeout")).unwrap_or(Span::Millis(TIMEOUT));
-    let (it, mut keys) = (&mut conditions, Keys::default());
+    let it = &mut conditions;
+    let mut keys = Keys::default();
     keys.put("address", Node::text(address));
     let kind = match scheme {
         "http" | "https" => {
@@ -201,7 +202,8 @@ pub(super) fn schedule(
     if let (Span::Millis(every), Span::Millis(limit)) = (&interval, &timeout)
         && limit > every
     {
-        let (from, to) = (timeout.text(), interval.text());
+        let from = timeout.text();
+        let to = interval.text();
         if !matches!(latency, Some(Span::Millis(latency)) if latency <= every) {
             entry.warn(Message::new(
                 "the timeout is reduced from {} to the interval, {}",

@@ -73,7 +73,8 @@ fn literal(text: &mut &str) -> Option<String> {
 
 /// Converts a pattern with `*`, `?` and `[a-z]`. Returns `None` if it is malformed.
 pub(super) fn regex(pattern: &str, style: Style) -> Option<String> {
-    let (mut rest, mut parts) = (pattern, Vec::<String>::new());
+    let mut rest = pattern;
+    let mut parts = Vec::<String>::new();
     while let Some(first) = rest.chars().next() {
         if "*?/[\\".contains(first) {
             rest = &rest[1..];

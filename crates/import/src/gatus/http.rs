@@ -22,7 +22,8 @@ pub(super) fn probe(
     probe.put("url", Node::text(url.trim().replace(' ', "%20")));
     let method = endpoint.get("method").text();
     probe.put_text("method", method.filter(|method| method != "GET"));
-    let (mut defaults, mut body) = (Vec::new(), request_body(endpoint, entry));
+    let mut defaults = Vec::new();
+    let mut body = request_body(endpoint, entry);
     if endpoint.get("graphql").is_true() {
         defaults.push(("Content-Type", "application/json"));
         body = Some(serde_json::json!({ "query": body.unwrap_or_default() }).to_string());
@@ -62,7 +63,8 @@ pub(super) fn probe(
 
 /// Gatus requests the token with the client settings of the endpoint.
 fn oauth2(client: Input<'_>) -> Node {
-    let (mut keys, own) = (Keys::default(), client.get("oauth2"));
+    let mut keys = Keys::default();
+    let own = client.get("oauth2");
     for key in ["token-url", "client-id", "client-secret"] {
         keys.put_text(&key.replace('-', "_"), own.get(key).text());
     }
@@ -127,7 +129,8 @@ pub(super) fn request_body(endpoint: Input<'_>, entry: &mut Entry) -> Option<Str
 
 /// The TLS options. Gatus sends a client certificate only for some types of endpoint.
 pub(super) fn tls(client: Input<'_>, sends_certificate: bool) -> Keys {
-    let (mut tls, own) = (Keys::default(), client.get("tls"));
+    let mut tls = Keys::default();
+    let own = client.get("tls");
     if client.get("insecure").is_true() {
         tls.put("verify", Node::plain(false));
     }

@@ -37,7 +37,8 @@ const SECTIONS: [&str; 13] = [
 
 /// Returns the merged config, and warnings about its variables and conflicting values.
 pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<Warning>), Vec<ConfigError>> {
-    let (mut merged, mut warnings) = (Map::new(), Vec::new());
+    let mut merged = Map::new();
+    let mut warnings = Vec::new();
     for path in paths {
         let mut files = Vec::new();
         match path.is_dir() {
@@ -50,7 +51,8 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<Warning>), Vec<Co
         }
         for file in files {
             let (name, text) = source::read_named(&file)?;
-            let (mut conflicts, tree) = (Vec::new(), parse(&name, &text, &mut warnings)?);
+            let mut conflicts = Vec::new();
+            let tree = parse(&name, &text, &mut warnings)?;
             merge(&mut merged, tree, "", &mut conflicts);
             let file = file.display();
             let warn = |key| {

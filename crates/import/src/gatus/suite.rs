@@ -46,7 +46,8 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
     let mut context = Context::default();
     context.read("", suite.get("context"));
     let endpoints = suite.get("endpoints").items();
-    let (mut steps, mut total) = (Vec::new(), 0_u64);
+    let mut steps = Vec::new();
+    let mut total = 0_u64;
     for (at, &input) in endpoints.iter().enumerate() {
         let name = input.get("name").text().unwrap_or_default();
         let url = context.fill(&input.get("url").text().unwrap_or_default());

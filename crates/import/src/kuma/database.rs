@@ -162,7 +162,8 @@ fn open(path: &Path) -> rusqlite::Result<Connection> {
 /// `memory` is the number of bytes that the rows may take.
 fn tables(database: &Connection, mut memory: usize) -> Result<Map<String, Value>, ReadError> {
     let names = "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT GLOB 'sqlite_*'";
-    let (mut tables, mut others) = (Map::new(), Vec::new());
+    let mut tables = Map::new();
+    let mut others = Vec::new();
     let mut rows = |query: &str| rows(database, query, &mut memory);
     for table in rows(names)? {
         let name = table["name"].as_str().unwrap_or_default();
@@ -184,7 +185,8 @@ fn rows(database: &Connection, query: &str, memory: &mut usize) -> Result<Vec<Va
     let mut statement = database.prepare(query)?;
     let columns = statement.column_names().map(str::to_owned);
     let columns: Vec<String> = columns.collect();
-    let (mut found, mut rows) = (Vec::new(), statement.query([])?);
+    let mut found = Vec::new();
+    let mut rows = statement.query([])?;
     while let Some(row) = rows.next()? {
         let mut object = Map::new();
         for (index, column) in columns.iter().enumerate() {

@@ -37,7 +37,8 @@ pub(super) fn dns(monitor: &mut Monitor<'_>) -> Option<f64> {
 fn conditions(monitor: &mut Monitor<'_>, kind: &str) -> Keys {
     let column = monitor.get("conditions");
     // Every entry of `required` must match, and each has alternatives.
-    let (mut required, mut forbidden) = (Vec::<String>::new(), Vec::new());
+    let mut required = Vec::<String>::new();
+    let mut forbidden = Vec::new();
     for (index, item) in column.items().into_iter().enumerate() {
         let is_or = item.get("andOr").text().as_deref() == Some("or") && index > 0;
         match (condition(item, kind), &mut required[..]) {

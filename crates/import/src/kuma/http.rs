@@ -175,7 +175,8 @@ fn auth(monitor: &mut Monitor<'_>, headers: &Headers) -> Keys {
     let implied = text("basic_auth_user")
         .filter(|_| !has_column)
         .map(|_| "basic");
-    let (mut auth, mut keys) = (Keys::default(), Keys::default());
+    let mut auth = Keys::default();
+    let mut keys = Keys::default();
     match text("auth_method").as_deref().or(implied) {
         None | Some("null") => {}
         Some("basic" | "bearer" | "oauth2-cc") if has(headers, "authorization") => {}
@@ -262,7 +263,8 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
 /// Kuma checks only the final response, whereas the probe stops at a redirect that is in a range
 /// within 300-399.
 fn final_statuses(monitor: &mut Monitor<'_>, ranges: Vec<(u16, u16)>) -> Vec<(u16, u16)> {
-    let (mut kept, mut loses_redirect) = (Vec::new(), false);
+    let mut kept = Vec::new();
+    let mut loses_redirect = false;
     for &(from, to) in &ranges {
         let contains = |status: &u16| (from..=to).contains(status);
         if from < 300 || to > 399 || !REDIRECTS.iter().any(contains) {

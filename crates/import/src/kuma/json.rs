@@ -53,7 +53,8 @@ pub(super) fn query(monitor: &mut Monitor<'_>) -> Keys {
             .entry
             .warn("a failed JSON query is retried like any other failure");
     }
-    let (query, entry) = (query.trim(), &mut monitor.entry);
+    let query = query.trim();
+    let entry = &mut monitor.entry;
     let mut body = Keys::default();
     // Without a path, the body may also be plain text.
     if matches!(query, "" | "$") && operator == "==" {
@@ -102,7 +103,8 @@ fn selection(entry: &mut Entry, query: &str, operator: &str, expected: &str) -> 
 /// The rules for a [`CONDITION`] that must be true. JSONata compares the types too.
 fn condition(entry: &mut Entry, query: &str) -> Option<Vec<Node>> {
     let parts = CONDITION.captures(query)?;
-    let (subject, literal) = (&parts["subject"], &parts["literal"]);
+    let subject = &parts["subject"];
+    let literal = &parts["literal"];
     let operator = match &parts["operator"] {
         "=" => "==",
         other => other,
@@ -198,7 +200,8 @@ fn path(query: &str) -> Option<String> {
         None if matches!(query, "true" | "false" | "null") => return None,
         None => format!(".{query}"),
     };
-    let (mut path, mut rest) = ("$".to_owned(), &*steps);
+    let mut path = "$".to_owned();
+    let mut rest = &*steps;
     let mut follows_filter = false;
     while !rest.is_empty() {
         let step = STEP.captures(rest)?;

@@ -31,7 +31,8 @@ struct Excerpt {
 impl Excerpt {
     /// Returns `None` if the keyword cannot start inside, or outside, a string.
     fn read(keyword: &str, mut is_in_string: bool) -> Option<Self> {
-        let (mut excerpt, mut is_escaped) = (Self::default(), false);
+        let mut excerpt = Self::default();
+        let mut is_escaped = false;
         let mut previous = None;
         for (at, next) in keyword.char_indices() {
             let is_gap = |before| PUNCTUATION.contains(&before) || PUNCTUATION.contains(&next);

@@ -95,7 +95,9 @@ fn window(
             )
         })
     };
-    let (start, end, now) = (date("start_date")?, date("end_date")?, Timestamp::now());
+    let start = date("start_date")?;
+    let end = date("end_date")?;
+    let now = Timestamp::now();
     if end.is_some_and(|end| end < now) {
         return Err("it has ended".into());
     }
@@ -177,7 +179,8 @@ fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String
         let time = row.get(column).parse(|text| text.parse::<Time>().ok());
         time.ok_or_else(|| Message::new("its {} is invalid", [Message::words(column)]))
     };
-    let (start, end) = (time("start_time")?, time("end_time")?);
+    let start = time("start_time")?;
+    let end = time("end_time")?;
     let duration = end.duration_since(start).as_secs().rem_euclid(24 * 3600);
     let cron = format!("{} {} {days}", start.minute(), start.hour());
     Ok((cron, duration.unsigned_abs()))

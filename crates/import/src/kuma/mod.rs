@@ -94,7 +94,8 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
     defaults.put("fall", Node::plain(1));
     defaults.put("rise", Node::plain(1));
     builder.section("defaults", defaults.map());
-    let (mut target_names, mut sink_names) = (Names::new(150), Names::new(100));
+    let mut target_names = Names::new(150);
+    let mut sink_names = Names::new(100);
     let mut domains = Domains::default();
     for document in documents {
         let tables = document.root();
@@ -193,10 +194,8 @@ impl<'a> Monitors<'a> {
             tags.insert(tag.get("id").text(), tag.get("name").text());
         }
         for link in tables.get("monitor_tag").items() {
-            let (name, value) = (
-                tags.get(&link.get("tag_id").text()),
-                link.get("value").text(),
-            );
+            let name = tags.get(&link.get("tag_id").text());
+            let value = link.get("value").text();
             if let (Some(at), Some(Some(name))) = (self.linked(link), name) {
                 self.all[at].tag(name, value);
             }

@@ -147,7 +147,8 @@ fn channel(provider: &str, config: Input<'_>, sink: &mut Entry) -> Option<(&'sta
         "teams" => ("teams", vec![("url", text("webhookUrl"))]),
         "telegram" => {
             let url = text("telegramServerUrl").filter(|url| url != "https://api.telegram.org");
-            let (token, chat) = (text("telegramBotToken"), text("telegramChatID"));
+            let token = text("telegramBotToken");
+            let chat = text("telegramChatID");
             (
                 "telegram",
                 vec![
@@ -161,14 +162,13 @@ fn channel(provider: &str, config: Input<'_>, sink: &mut Entry) -> Option<(&'sta
         "PagerDuty" => {
             config.get("pagerdutyAutoResolve").accept(&["resolve"]);
             config.get("pagerdutyPriority").accept(&["critical"]);
-            let (url, key) = (
-                text("pagerdutyIntegrationUrl"),
-                text("pagerdutyIntegrationKey"),
-            );
+            let url = text("pagerdutyIntegrationUrl");
+            let key = text("pagerdutyIntegrationKey");
             ("pagerduty", vec![("url", url), ("key", key)])
         }
         "pushover" => {
-            let (token, user) = (text("pushoverapptoken"), text("pushoveruserkey"));
+            let token = text("pushoverapptoken");
+            let user = text("pushoveruserkey");
             ("pushover", vec![("token", token), ("user", user)])
         }
         "ntfy" => {
@@ -180,7 +180,8 @@ fn channel(provider: &str, config: Input<'_>, sink: &mut Entry) -> Option<(&'sta
         }
         "gotify" => {
             config.get("gotifyPriority").accept(&["8"]);
-            let (url, token) = (text("gotifyserverurl"), text("gotifyapplicationToken"));
+            let url = text("gotifyserverurl");
+            let token = text("gotifyapplicationToken");
             ("gotify", vec![("url", url), ("token", token)])
         }
         "smtp" => return Some(("mail", mail(config, sink))),
@@ -203,10 +204,8 @@ fn channel(provider: &str, config: Input<'_>, sink: &mut Entry) -> Option<(&'sta
 
 fn discord_url(config: Input<'_>) -> Option<String> {
     let url = config.get("discordWebhookUrl").text()?;
-    let (kind, thread) = (
-        config.get("discordChannelType"),
-        config.get("threadId").text(),
-    );
+    let kind = config.get("discordChannelType");
+    let thread = config.get("threadId").text();
     kind.accept(&["channel", "postToThread"]);
     let separator = if url.contains('?') { '&' } else { '?' };
     Some(match thread.filter(|_| kind.peek() == "postToThread") {
@@ -218,11 +217,10 @@ fn discord_url(config: Input<'_>) -> Option<String> {
 /// The URL and the token.
 fn ntfy_login(config: Input<'_>) -> (Option<String>, Option<String>) {
     let text = |key: &str| config.get(key).text();
-    let (url, token) = (text("ntfyserverurl"), text("ntfyaccesstoken"));
-    let (user, password) = (
-        text("ntfyusername"),
-        text("ntfypassword").unwrap_or_default(),
-    );
+    let url = text("ntfyserverurl");
+    let token = text("ntfyaccesstoken");
+    let user = text("ntfyusername");
+    let password = text("ntfypassword").unwrap_or_default();
     // Before the method could be selected, a user name was enough.
     match (text("ntfyAuthenticationMethod").as_deref(), user) {
         (Some("usernamePassword") | None, Some(user)) => {

@@ -41,7 +41,8 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
     let mut pages = Vec::from_iter(rows.filter_map(|row| public(row, builder)));
     for row in tables.get("status_page_cname").items() {
         row.irrelevant(&["id"]);
-        let (id, domain) = (row.get("status_page_id").text(), row.get("domain").text());
+        let id = row.get("status_page_id").text();
+        let domain = row.get("domain").text();
         if let Some(page) = pages.iter_mut().find(|page| page.id == id) {
             page.domains.extend(domain);
         }

@@ -147,7 +147,8 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
     let text = monitor.get("database_connection_string").text();
     let text = text.unwrap_or_default();
     let (url, query) = text.trim().split_once('?').unwrap_or((text.trim(), ""));
-    let (mut sslmode, mut others) = ("disable", Vec::new());
+    let mut sslmode = "disable";
+    let mut others = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         match pair.split_once('=').unwrap_or_default() {
             ("ssl", "true" | "1") => sslmode = "verify-full",
@@ -214,10 +215,8 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
     }
     command(&["PING"], "PONG");
     let mut probe = Keys::default();
-    let (host, port) = (
-        url.host_str().unwrap_or("localhost"),
-        url.port().unwrap_or(6379),
-    );
+    let host = url.host_str().unwrap_or("localhost");
+    let port = url.port().unwrap_or(6379);
     probe.put("address", Node::text(address(host, port.into())));
     match (url.scheme(), monitor.get("ignore_tls").is_true()) {
         ("rediss", true) => probe.put_unverified_tls(),

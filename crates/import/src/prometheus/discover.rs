@@ -77,7 +77,8 @@ impl Importer<'_> {
         let scraped: Vec<_> = scraped
             .map(|it| job.scraped(it, &self.modules, report))
             .collect();
-        let (mut labels, mut rules) = (job.parameter_labels(), Vec::new());
+        let mut labels = job.parameter_labels();
+        let mut rules = Vec::new();
         if job.parameters.values().any(|values| values.len() > 1) {
             report.warn("discovered targets get only the first value of each of 'params'");
         }
@@ -174,7 +175,8 @@ impl Importer<'_> {
             }
         }
         for labels in samples {
-            let (module, target) = (module(labels), label(labels, "__param_target"));
+            let module = module(labels);
+            let target = label(labels, "__param_target");
             let error = probes.get(&module).and_then(|it| it.rejects(target));
             if let Some(error) = error.filter(|_| labels.contains_key(LISTED)) {
                 report.warn_weaker(Message::new(
@@ -314,7 +316,8 @@ fn rule(rule: &Value) -> Option<Node> {
 }
 
 fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
-    let (mut patterns, mut listed) = (Vec::new(), Vec::new());
+    let mut patterns = Vec::new();
+    let mut listed = Vec::new();
     for written in config.get("files").strings() {
         let pattern = locate(folder, &written);
         let files = matching(&pattern);
@@ -423,7 +426,8 @@ fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
         "tls_config",
         client::tls(config.get("tls_config"), folder).map(),
     );
-    let (input, mut namespaces) = (config.get("namespaces"), Keys::default());
+    let input = config.get("namespaces");
+    let mut namespaces = Keys::default();
     namespaces.put("names", texts(input.get("names")));
     namespaces.put_plain("own_namespace", input.get("own_namespace").flag());
     keys.put("namespaces", namespaces.map());

@@ -201,7 +201,8 @@ impl<'a> Job<'a> {
 impl Importer<'_> {
     /// Converts the job's `static_configs`.
     pub(super) fn static_targets(&mut self, job: &Job<'_>) -> Vec<Entry> {
-        let (mut targets, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut targets = Vec::new();
+        let mut seen = BTreeSet::new();
         for group in job.input.get("static_configs").items() {
             let own: Labels = group.get("labels").pairs().into_iter().collect();
             for address in group.get("targets").strings() {
@@ -230,7 +231,8 @@ impl Importer<'_> {
         report: &mut Entry,
     ) -> Result<Keys, Message> {
         let millis = |name| quantity::millis(label(labels, name)).filter(|ms| *ms > 0);
-        let (interval, timeout) = (millis("__scrape_interval__"), millis("__scrape_timeout__"));
+        let interval = millis("__scrape_interval__");
+        let timeout = millis("__scrape_timeout__");
         let mut schedule = job.schedule.with(interval, timeout);
         let mut keys = Keys::default();
         if job.scraped(labels, &self.modules, report) == Scraped::Blackbox {
@@ -242,7 +244,8 @@ impl Importer<'_> {
             schedule = schedule.for_module(probe.timeout_ms);
             keys.put(probe.kind, probe.keys.short(probe.address_key));
         } else {
-            let (url, mut http) = (job.url(labels)?, Keys::default());
+            let url = job.url(labels)?;
+            let mut http = Keys::default();
             http.put("url", Node::text(&*url));
             job.put_scrape(&mut http, Some(&url));
             keys.put("http", http.map());

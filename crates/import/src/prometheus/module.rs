@@ -301,7 +301,8 @@ fn icmp(request: Request<'_>) -> Keys {
 }
 
 fn grpc(request: Request<'_>, report: &mut Entry) -> Keys {
-    let (settings, mut keys) = (request.settings, Keys::default());
+    let settings = request.settings;
+    let mut keys = Keys::default();
     let has_tls = settings.get("tls").is_true();
     let address = request.target.map(|target| {
         let rest = target.split_once("://").map_or(target, |(_, rest)| rest);
@@ -322,7 +323,8 @@ fn grpc(request: Request<'_>, report: &mut Entry) -> Keys {
 }
 
 fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
-    let (settings, mut keys) = (request.settings, Keys::default());
+    let settings = request.settings;
+    let mut keys = Keys::default();
     let name = settings.get("query_name").text().unwrap_or_default();
     keys.put("name", Node::text(name));
     let kind = settings.get("query_type").text();

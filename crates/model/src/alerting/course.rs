@@ -76,7 +76,8 @@ impl RecentOutages {
     pub(super) fn of(status: &Status) -> Self {
         let oldest = status.recent.first().filter(|it| it.number > 1);
         let known_from = oldest.map_or(Wall(i64::MIN), |it| it.at);
-        let (mut spans, mut began) = (Vec::new(), None);
+        let mut spans = Vec::new();
+        let mut began = None;
         let span = |began, until| Span {
             began,
             until,

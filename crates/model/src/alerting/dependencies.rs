@@ -48,7 +48,9 @@ impl Graph {
         // `open` is Tarjan's stack: the visited nodes that have no component yet. For each visited node,
         // `lowest` is the lowest index in `open` that is reachable from that node.
         let mut lowest = vec![None; self.0.len()];
-        let (mut components, mut open, mut path) = (Vec::new(), Vec::new(), Vec::new());
+        let mut components = Vec::new();
+        let mut open = Vec::new();
+        let mut path = Vec::new();
         for root in 0..self.0.len() {
             if lowest[root].is_none() {
                 path.push((root, 0, 0));

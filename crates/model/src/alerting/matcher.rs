@@ -123,7 +123,9 @@ impl Matcher {
 /// The longest literal text in a regular expression, outside all parentheses. Returns `None` for syntax that
 /// could make a match possible without that text, such as `(?i)` or a top-level alternation.
 fn longest_literal(pattern: &str) -> Option<&str> {
-    let (mut longest, mut rest, mut depth) = ("", pattern, 0_usize);
+    let mut longest = "";
+    let mut rest = pattern;
+    let mut depth = 0_usize;
     loop {
         let length = rest.find(|c| r"\.+*?()|[]{}^$".contains(c));
         let (run, tail) = rest.split_at(length.unwrap_or(rest.len()));

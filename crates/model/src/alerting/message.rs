@@ -81,7 +81,8 @@ impl Item {
             Subject { is_node: true, .. } => "node",
             _ => "target",
         };
-        let (name, kind) = (&self.subject.name, self.kind.name());
+        let name = &self.subject.name;
+        let kind = self.kind.name();
         format!("{of}/{name}/{kind}/{}", self.began.0)
     }
 }

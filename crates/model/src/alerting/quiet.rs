@@ -119,7 +119,8 @@ impl Silence {
 
     /// The inverse of [`Self::encode`].
     pub fn decode(id: Arc<str>, bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut of) = (Reader::new(bytes), Vec::new());
+        let mut r = Reader::new(bytes);
+        let mut of = Vec::new();
         let mut silence = Self {
             id,
             of: Box::default(),
@@ -133,7 +134,8 @@ impl Silence {
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => {
-                    let (name, value) = (field.text()?.into(), field.text()?.into());
+                    let name = field.text()?.into();
+                    let value = field.text()?.into();
                     let flags = field.number()?;
                     of.push(Matcher {
                         name,

@@ -509,7 +509,9 @@ mod tests {
 
     #[test]
     fn an_outage_begins_at_the_first_failing_transition_after_the_target_was_last_up() {
-        let (up, down, unknown) = (State::Up, State::Down, State::Unknown);
+        let up = State::Up;
+        let down = State::Down;
+        let unknown = State::Unknown;
         let refused = Reason::Refused;
         let status = |steps: &[_]| outage(&status(steps));
         assert_eq!(status(&[]), None);

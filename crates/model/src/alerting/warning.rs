@@ -92,7 +92,8 @@ impl Warning {
 
     /// The inverse of [`Self::encode_all`]. Skips kinds that this release does not know.
     pub fn decode_all(bytes: &[u8]) -> Result<Arc<[Self]>, DecodeError> {
-        let (mut r, mut warnings) = (Reader::new(bytes), Vec::new());
+        let mut r = Reader::new(bytes);
+        let mut warnings = Vec::new();
         while let Some((tag, mut field)) = r.field()? {
             let condition = Kind::ALL.iter().find_map(|kind| match *kind {
                 Kind::Condition(it) if tag_of(it) == tag => Some(it),
@@ -102,7 +103,8 @@ impl Warning {
             let asset = assets.find(|it| tag_of_asset(*it) == tag);
             match condition {
                 None if let Some(of) = asset => {
-                    let (at, passed) = (Wall(field.signed()?), field.small("steps")?);
+                    let at = Wall(field.signed()?);
+                    let passed = field.small("steps")?;
                     let passed: u8 = passed;
                     warnings.push(Self::Expiry(Expiry { of, at }, passed.min(100)));
                 }
@@ -139,7 +141,8 @@ const fn tag_of(condition: Condition) -> u64 {
 pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
     let last = recent.last()?;
-    let (mut downs, mut is_same_outage) = (Vec::new(), false);
+    let mut downs = Vec::new();
+    let mut is_same_outage = false;
     for t in recent {
         match (t.from, t.to) {
             // If a target is down both before and after a pause, count that as one outage.

@@ -42,7 +42,8 @@ impl Alerting {
     }
 
     pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut alerting, mut depends_on) = (Self::default(), Vec::new());
+        let mut alerting = Self::default();
+        let mut depends_on = Vec::new();
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => alerting.latency = Some(get_span(field)?),

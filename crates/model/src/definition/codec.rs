@@ -79,7 +79,9 @@ pub fn is_stored_as(content: &[u8], stored: &[u8]) -> bool {
 /// Decodes a definition.
 pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
     let mut r = Reader::new(bytes);
-    let (mut name, mut probe, mut labels) = (None, None, Vec::new());
+    let mut name = None;
+    let mut probe = None;
+    let mut labels = Vec::new();
     let mut rest = Definition {
         name: Arc::from(""),
         title: None,

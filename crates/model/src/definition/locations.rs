@@ -91,11 +91,13 @@ impl Locations {
     }
 
     pub(super) fn get(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut down_if, mut zones) = (None, Vec::new());
+        let mut down_if = None;
+        let mut zones = Vec::new();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => {
-                    let (what, value) = ("down_if", field.number()?);
+                    let what = "down_if";
+                    let value = field.number()?;
                     let rule = DownIf::ALL.into_iter().find(|rule| *rule as u64 == value);
                     down_if = Some(rule.ok_or(DecodeError::Unknown { what, value })?);
                 }

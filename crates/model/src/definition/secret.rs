@@ -23,7 +23,8 @@ pub fn put_source(w: &mut Writer, source: &SecretSource) {
 
 /// The inverse of [`put_source`].
 pub fn get_source(r: &mut Reader<'_>) -> Result<SecretSource, DecodeError> {
-    let (kind, text) = (r.number()?, r.text()?);
+    let kind = r.number()?;
+    let text = r.text()?;
     match kind {
         0 => Ok(SecretSource::Text(text.into())),
         1 => Ok(SecretSource::File(text.into())),

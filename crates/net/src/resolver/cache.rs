@@ -86,7 +86,8 @@ impl Cache {
         let came = Instant::now();
         let turn = self.turn(name);
         let _turn = turn.lock().await;
-        let (mut since, mut is_private) = (Instant::now(), None);
+        let mut since = Instant::now();
+        let mut is_private = None;
         if let Some(entry) = lock(&self.names).get(name) {
             if let Some(known) = entry.fresh() {
                 return Ok(known.clone());

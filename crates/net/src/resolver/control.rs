@@ -41,7 +41,8 @@ impl Control {
         (name, v6, is_private): (&str, bool, Option<bool>),
         (since, until): Span,
     ) -> Result<Found, LookupError> {
-        let (left, failed) = (until.duration_since(Instant::now()), Notify::new());
+        let left = until.duration_since(Instant::now());
+        let failed = Notify::new();
         // The results are swapped, so that an answer cancels the control.
         let lookup = async {
             let found = servers::query(system, name, v6, until).await;
@@ -68,7 +69,8 @@ impl Control {
 
     async fn test(&self, system: &SystemConfig, name: &str, (since, until): Span) -> bool {
         let is_com = name.trim_end_matches('.').rsplit('.').next() == Some("com");
-        let (asked, mut last) = (Instant::now(), self.last[usize::from(is_com)].lock().await);
+        let asked = Instant::now();
+        let mut last = self.last[usize::from(is_com)].lock().await;
         match *last {
             Some((at, Some(result))) if at >= since && at + INTERVAL > asked => return result,
             Some((at, _)) => sleep_until((at + INTERVAL).into()).await,

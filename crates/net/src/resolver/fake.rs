@@ -120,7 +120,8 @@ fn bind(servers: usize) -> Option<(u16, Sockets)> {
 }
 
 fn answer(udp: UdpSocket, tcp: TcpListener, zone: &Zone, asked: &Arc<AtomicUsize>) {
-    let (known, asked) = (Arc::clone(zone), Arc::clone(asked));
+    let known = Arc::clone(zone);
+    let asked = Arc::clone(asked);
     thread::spawn(move || {
         let mut room = [0; 512];
         while let Ok((length, peer)) = udp.recv_from(&mut room) {

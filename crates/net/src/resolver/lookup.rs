@@ -110,7 +110,8 @@ async fn both_families(
             _ => Ok::<_, LookupError>(Vec::new()),
         }
     };
-    let (mut v4, mut v6) = (pin!(query(RecordType::A)), pin!(query(RecordType::AAAA)));
+    let mut v4 = pin!(query(RecordType::A));
+    let mut v6 = pin!(query(RecordType::AAAA));
     let (first, other) = tokio::select! {
         first = &mut v4 => (first, v6),
         first = &mut v6 => (first, v4),

@@ -45,7 +45,8 @@ impl Files {
     pub(crate) fn stamp(&self) -> Stamp {
         Stamp(["hosts", "resolv.conf", "nsswitch.conf"].map(|name| {
             let file = std::fs::metadata(self.folder.join(name)).ok()?;
-            let (seconds, nanos) = (file.mtime(), file.mtime_nsec());
+            let seconds = file.mtime();
+            let nanos = file.mtime_nsec();
             Some((file.dev(), file.ino(), seconds, nanos, file.len()))
         }))
     }
@@ -300,7 +301,8 @@ fn services(switch: &str) -> Vec<&str> {
 /// Whether the hosts file is used, whether name servers are used, and whether they come first.
 fn order(services: &[&str]) -> (bool, bool, bool) {
     let place = |wanted: &[&str]| services.iter().position(|it| wanted.contains(it));
-    let (files, servers) = (place(&["files"]), place(&["dns", "resolve"]));
+    let files = place(&["files"]);
+    let servers = place(&["dns", "resolve"]);
     let is_reversed = matches!((files, servers), (Some(files), Some(servers)) if servers < files);
     (files.is_some(), servers.is_some(), is_reversed)
 }

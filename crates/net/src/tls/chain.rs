@@ -272,7 +272,8 @@ impl Verifier {
         let Ok(issuer) = RawPublicKeyEntity::try_from(&key) else {
             return false;
         };
-        let (text, signature) = (cert.tbs_certificate.as_ref(), &cert.signature_value.data);
+        let text = cert.tbs_certificate.as_ref();
+        let signature = &cert.signature_value.data;
         let mut all = self.algorithms.all.iter();
         all.any(|algorithm| issuer.verify_signature(*algorithm, text, signature).is_ok())
     }

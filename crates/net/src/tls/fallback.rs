@@ -166,8 +166,10 @@ fn session(
     if target.setup.verifier.roots.is_none() {
         return Ok(ssl);
     }
-    let (verifier, name) = (Arc::clone(&target.setup.verifier), target.name.clone());
-    let (verified, index) = (Arc::clone(verified), X509StoreContext::ssl_idx()?);
+    let verifier = Arc::clone(&target.setup.verifier);
+    let name = target.name.clone();
+    let verified = Arc::clone(verified);
+    let index = X509StoreContext::ssl_idx()?;
     // OpenSSL's own result is ignored: it has no trusted roots. The callback runs before the client
     // certificate is sent, several times per handshake, and again for every renegotiation.
     ssl.set_verify_callback(SslVerifyMode::PEER, move |_, store| {

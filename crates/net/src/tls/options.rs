@@ -63,7 +63,8 @@ pub fn tls_fields(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Tls {
 
 /// Reads the paths of the client certificate and its key.
 fn client(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<(Box<str>, Box<str>)>> {
-    let (has_cert, has_key) = (fields.has("cert_file"), fields.has("key_file"));
+    let has_cert = fields.has("cert_file");
+    let has_key = fields.has("key_file");
     let cert = fields.text(decoder, "cert_file", Check::File("ca", check_ca_file));
     let key = fields.text(decoder, "key_file", Check::File("key", check_key_file));
     if has_cert != has_key {

@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn servers_that_are_no_longer_checked_are_dropped() {
-        let (mut servers, start) = (Servers::default(), Instant::now());
+        let mut servers = Servers::default();
+        let start = Instant::now();
         for minute in 0..600 {
             let name = ServerName::try_from("pod.test").unwrap();
             let key = (name, SocketAddr::from(([127, 0, 0, 1], minute)));

@@ -67,7 +67,8 @@ fn fill(
 ) -> Result<String, String> {
     let total = variables["items"].as_array().map_or(0, Vec::len);
     let whole = pieces(source, &variables)?;
-    let (mut shown, mut current) = (total, whole.clone());
+    let mut shown = total;
+    let mut current = whole.clone();
     loop {
         let others = match current == whole {
             true => String::new(),
@@ -94,7 +95,9 @@ fn widest(least: usize, text: impl Fn(usize) -> Option<String>) -> Option<String
     if let Some(whole) = text(TEXT_MAX) {
         return Some(whole);
     }
-    let (mut best, mut low, mut high) = (text(least)?, least, TEXT_MAX);
+    let mut best = text(least)?;
+    let mut low = least;
+    let mut high = TEXT_MAX;
     while low + 1 < high {
         let middle = low.midpoint(high);
         match text(middle) {

@@ -63,7 +63,8 @@ impl SinkKind for Alertmanager {
     /// Posts to all instances at once, because they do not share alerts. An instance that missed an
     /// alert gets the next repeat. Recoveries are not repeated, so they are tracked per instance.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
-        let (message, origin) = (delivery.message, delivery.origin);
+        let message = delivery.message;
+        let origin = delivery.origin;
         let alerts = message
             .items
             .iter()
@@ -74,8 +75,10 @@ impl SinkKind for Alertmanager {
             if message.reached.contains(&instance) {
                 continue;
             }
-            let (request, secrets) = (endpoint.json(&alerts), endpoint.secrets());
-            let (client, sink) = (Arc::clone(delivery.client), Arc::clone(&message.sink));
+            let request = endpoint.json(&alerts);
+            let secrets = endpoint.secrets();
+            let client = Arc::clone(delivery.client);
+            let sink = Arc::clone(&message.sink);
             requests.spawn(async move {
                 let wrong_url = |r: &Response| matches!(r.status, 404 | 410).then_some(BAD_SINK);
                 let answer = endpoint::send(&client, &request, &secrets, wrong_url).await;
@@ -91,7 +94,8 @@ impl SinkKind for Alertmanager {
                 (instance, answer)
             });
         }
-        let (mut reached, mut failures) = (message.reached.clone(), Vec::new());
+        let mut reached = message.reached.clone();
+        let mut failures = Vec::new();
         let mut wait = Duration::MAX;
         while let Ok(Some(result)) = tokio::time::timeout(wait, requests.join_next()).await {
             match result {

@@ -21,7 +21,8 @@ impl SinkKind for Alive {
 
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
         let (endpoint, (every, method)) = Endpoint::parse(parser, node, None, |keys| {
-            let (decoder, fields) = (&mut *keys.decoder, &mut *keys.fields);
+            let decoder = &mut *keys.decoder;
+            let fields = &mut *keys.fields;
             let every = fields.read(decoder, "every", Decoder::duration);
             let method = fields.read(decoder, "method", |d, k, n| d.choice(k, n, &METHODS));
             Ok((every.unwrap_or(DEFAULT_INTERVAL), method))

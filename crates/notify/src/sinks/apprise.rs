@@ -65,7 +65,8 @@ impl SinkKind for Apprise {
     /// and the retries for a broken service would repeat the message on all others.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let content = Content::of(&delivery, FORMAT);
-        let (mut reached, mut requests) = (delivery.message.reached.clone(), JoinSet::new());
+        let mut reached = delivery.message.reached.clone();
+        let mut requests = JoinSet::new();
         for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {
             let request = self.request(&content, self.urls.get(number as usize - 1));
             let client = Arc::clone(delivery.client);
@@ -159,7 +160,8 @@ fn read(keys: &mut Keys<'_, '_, '_>) -> Result<(Option<String>, Vec<Secret>), &'
     let urls = urls.map_or_else(Vec::new, |node| read_urls(keys.decoder, node));
     keys.endpoint.redacted.extend(urls.iter().cloned());
     let mut segments = keys.endpoint.url.path().trim_end_matches('/').rsplit('/');
-    let (last, parent) = (segments.next(), segments.next());
+    let last = segments.next();
+    let parent = segments.next();
     let has_key = parent == Some("notify");
     if !has_key && last != Some("notify") {
         keys.endpoint.append_path("/notify");
@@ -184,7 +186,8 @@ fn tag(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<String> 
 /// As in Apprise, one string may hold several URLs, and a URL may contain commas and spaces.
 fn read_urls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<Secret> {
     let start = Regex::new(r"(?:^|[\s,]+)([A-Za-z0-9]+://)").expect("the regex is valid");
-    let (at, mut urls) = (node.at, Vec::new());
+    let at = node.at;
+    let mut urls = Vec::new();
     for item in decoder.one_or_more("urls", node).unwrap_or_default() {
         let Some(text) = decoder.expanded("urls", &item) else {
             continue;

@@ -31,7 +31,8 @@ impl SinkKind for Exec {
     const NAME: &'static str = "exec";
 
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
-        let (decoder, at) = (&mut *parser.decoder, node.at);
+        let decoder = &mut *parser.decoder;
+        let at = node.at;
         if parser.route.is_some() {
             decoder.error(parser.at, "'exec' does not support 'proxy' or 'tls'");
         }

@@ -65,7 +65,8 @@ impl SinkKind for Mail {
     const FORMAT: Option<Format> = Some(FORMAT);
 
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
-        let (decoder, at) = (&mut *parser.decoder, node.at);
+        let decoder = &mut *parser.decoder;
+        let at = node.at;
         let route = parser.route.take().unwrap_or_default();
         if route.proxy != Proxy::FromEnvironment {
             decoder.error(parser.at, "'mail' does not support 'proxy'");
@@ -142,7 +143,8 @@ impl SinkKind for Mail {
 
     /// Sends a message to the recipients that do not have it yet.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
-        let (message, client) = (delivery.message, delivery.client);
+        let message = delivery.message;
+        let client = delivery.client;
         let mail = match self.compose(&delivery, &Content::of(&delivery, FORMAT)) {
             Ok(mail) => mail.formatted(),
             Err(error) => return Answer::Rejected(error.to_string().into()),
@@ -167,7 +169,8 @@ impl Mail {
         delivery: &Delivery<'_>,
         content: &Content<'_>,
     ) -> Result<lettre::Message, lettre::error::Error> {
-        let (items, now) = (content.items, content.now);
+        let items = content.items;
+        let now = content.now;
         let domain = self.from.email.domain();
         let key = items.first().map_or(0, |item| item.group);
         let id = match delivery.bulletin {
@@ -264,7 +267,9 @@ impl Mail {
         connection
             .command(commands::Mail::new(Some(self.from.email.clone()), options))
             .await?;
-        let (mut reached, mut failures, mut retries) = (message.reached.clone(), Vec::new(), false);
+        let mut reached = message.reached.clone();
+        let mut failures = Vec::new();
+        let mut retries = false;
         for Mailbox { email, .. } in &self.to {
             let recipient = hash64(email.to_string().as_bytes());
             if reached.contains(&recipient) {
@@ -377,8 +382,10 @@ mod tests {
     /// An SMTP session that refuses `bad@` and defers `full@`. Returns the lines that it received.
     /// With `disconnects`, it closes the connection after the body.
     fn session(stream: impl Read + Write, greeting: &str, disconnects: bool) -> String {
-        let (mut stream, mut transcript) = (BufReader::new(stream), String::new());
-        let (mut reply, mut is_text) = (greeting.to_owned(), false);
+        let mut stream = BufReader::new(stream);
+        let mut transcript = String::new();
+        let mut reply = greeting.to_owned();
+        let mut is_text = false;
         loop {
             let mut line = String::new();
             let sent = stream.get_mut().write_all(reply.as_bytes());

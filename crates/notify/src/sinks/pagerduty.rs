@@ -37,7 +37,8 @@ impl Service for PagerDuty {
     /// A recovery that leaves part of its incident open is not sent. The sink is keyed, so
     /// all items belong to one incident.
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
-        let (items, first) = (content.items, content.items.first()?);
+        let items = content.items;
+        let first = content.items.first()?;
         let (action, severity) = match content.urgency {
             Urgency::Outage => ("trigger", "critical"),
             Urgency::Warning => ("trigger", "warning"),

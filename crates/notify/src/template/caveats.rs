@@ -68,7 +68,8 @@ fn lacks_name(field: &str) -> bool {
 /// Whether a plus of the template is unlikely to stand for the space between two words.
 fn has_plus_sign(source: &str, value: &str) -> bool {
     value.match_indices(protected('+')).any(|(at, plus)| {
-        let (before, after) = (&value[..at], &value[at + plus.len()..]);
+        let before = &value[..at];
+        let after = &value[at + plus.len()..];
         let starts_value = before.is_empty() || before.ends_with(['=', ':'].map(protected));
         // Elsewhere, a digit of the data may follow the plus of `join('+')`.
         let digit = after.chars().next().filter(char::is_ascii_digit);

@@ -140,8 +140,10 @@ impl Sandbox {
 
     /// Runs a failed program again to find the undefined name, which MiniJinja does not report.
     fn last_undefined(&self, code: &Instructions<'_>, context: &Value) -> Option<String> {
-        let (mut environment, last) = (self.environment.clone(), Arc::new(Mutex::new(None)));
-        let (found, budget) = (Arc::clone(&last), Arc::clone(&self.budget));
+        let mut environment = self.environment.clone();
+        let last = Arc::new(Mutex::new(None));
+        let found = Arc::clone(&last);
+        let budget = Arc::clone(&self.budget);
         environment.add_filter("$named", move |value: &Value, name: &str| {
             if value.is_undefined() {
                 *found.lock().unwrap_or_else(PoisonError::into_inner) = Some(name.to_owned());
@@ -161,7 +163,8 @@ impl Sandbox {
         code: &Instructions<'_>,
         context: &Value,
     ) -> Result<(Value, String), Error> {
-        let (mut text, blocks) = (String::new(), BTreeMap::new());
+        let mut text = String::new();
+        let blocks = BTreeMap::new();
         let (value, _) = Vm::new(environment).eval(
             code,
             context.clone(),
@@ -178,8 +181,12 @@ impl Sandbox {
             return Err(exceeded("the template is longer than 256 KiB"));
         }
         self.budget.charge(source.len() * 32)?;
-        let (mut prepared, mut copied) = (String::new(), 0);
-        let (mut tag, mut tokens, mut joins, mut branches) = (0, 0, 0, 0);
+        let mut prepared = String::new();
+        let mut copied = 0;
+        let mut tag = 0;
+        let mut tokens = 0;
+        let mut joins = 0;
+        let mut branches = 0;
         let mut starts_argument = false;
         let whitespace = WhitespaceConfig::default();
         for token in machinery::tokenize(source, is_expression, SyntaxConfig, whitespace) {
@@ -226,7 +233,8 @@ fn metered<'s>(
     use Instruction as I;
     let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
     let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
-    let (mut all, mut moved) = (Vec::new(), Vec::new());
+    let mut all = Vec::new();
+    let mut moved = Vec::new();
     for (at, instruction) in (0..).map_while(|at| Some((at, code.get(at)?))) {
         if names_values
             && let Some(name) = name_before(code, at, 8)
@@ -290,7 +298,8 @@ fn metered<'s>(
 
 /// The last `depth` parts of the name, such as `items[0].name`, that the instructions before `end` look up.
 fn name_before(code: &Instructions<'_>, end: u32, depth: u8) -> Option<String> {
-    let (at, depth) = (end.checked_sub(1)?, depth.checked_sub(1)?);
+    let at = end.checked_sub(1)?;
+    let depth = depth.checked_sub(1)?;
     let parent = |end| name_before(code, end, depth).unwrap_or_default();
     match (code.get(at.saturating_sub(1))?, code.get(at)?) {
         (_, Instruction::Lookup(name)) => Some((*name).to_owned()),

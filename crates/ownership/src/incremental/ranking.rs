@@ -97,7 +97,8 @@ impl Ownership {
     }
 
     fn update(&mut self, index: usize, pass: &Pass) {
-        let (target, newcomers) = (self.targets[index], &pass.newcomers[..]);
+        let target = self.targets[index];
+        let newcomers = &pass.newcomers[..];
         let has_any = |of: &[u16]| target.three.iter().any(|at| of.binary_search(at).is_ok());
         let has_worse = has_any(&pass.worse);
         if !target.is_live || newcomers.is_empty() && !has_worse {

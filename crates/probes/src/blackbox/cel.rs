@@ -217,7 +217,8 @@ pub(super) async fn check(
     });
     let trace = Trace::start();
     let run = probing.run(&options, &trace);
-    let (until, memory) = (run.until, body.len().saturating_mul(32).min(MEMORY_MAX));
+    let until = run.until;
+    let memory = body.len().saturating_mul(32).min(MEMORY_MAX);
     let work = move |limit: Instant| on_large_stack(|| evaluate(&rules, &body, limit.min(until)))?;
     run.evaluate(memory, work)
         .await

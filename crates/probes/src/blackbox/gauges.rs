@@ -88,7 +88,8 @@ impl Gauges {
     }
 
     pub(crate) fn log(&self, line: impl Into<String>) {
-        let (line, mut log) = (line.into(), self.log.borrow_mut());
+        let line = line.into();
+        let mut log = self.log.borrow_mut();
         log.truncate(LOG_LINES_MAX - 1);
         log.push(line[..line.floor_char_boundary(LOG_LINE_MAX)].to_owned());
     }

@@ -36,7 +36,8 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     gauges.set("probe_grpc_status_code", UNAVAILABLE);
     let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::Grpc);
     let options = probing.options(endpoint, module.uses_tls.then(secure).transpose()?);
-    let (trace, start) = (Trace::start(), Instant::now());
+    let trace = Trace::start();
+    let start = Instant::now();
     let run = probing.run(&options, &trace);
     let request = request(probing, module, &target);
     let response = async {
@@ -97,7 +98,8 @@ const fn code_for_http(status: u16) -> f64 {
 
 fn set_serving(probing: &Probing<'_>, serving: Option<&str>) {
     for status in SERVING_STATUSES {
-        let (labels, value) = ([("serving_status", status)], serving == Some(status));
+        let labels = [("serving_status", status)];
+        let value = serving == Some(status);
         probing
             .gauges
             .label("probe_grpc_healthcheck_response", &labels, f64::from(value));

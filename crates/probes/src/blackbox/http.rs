@@ -142,7 +142,9 @@ impl Client for Prober<'_> {
         url: &Url,
         endpoint: &Endpoint,
     ) -> Result<Response, Failure> {
-        let (probing, module, gauges) = (self.probing, self.module, &self.probing.gauges);
+        let probing = self.probing;
+        let module = self.module;
+        let gauges = &self.probing.gauges;
         let request = &self.adapt(request, url);
         let is_tls = url.scheme() == "https";
         let alpn = match module.no_http2 {

@@ -22,10 +22,8 @@ pub(super) async fn run(probing: &Probing<'_>, module: &IcmpModule) -> Result<bo
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
-    let (options, trace) = (
-        probing.options_from(module.source, endpoint, None),
-        Trace::start(),
-    );
+    let options = probing.options_from(module.source, endpoint, None);
+    let trace = Trace::start();
     let ping = PingOptions {
         payload: module.payload,
         ttl: module.ttl,

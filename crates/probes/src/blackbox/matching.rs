@@ -35,7 +35,8 @@ impl<'a> Subject<'a> {
         let Some(groups) = regex.captures(self.text.as_bytes()) else {
             return template.to_vec();
         };
-        let (mut out, mut rest) = (Vec::new(), template);
+        let mut out = Vec::new();
+        let mut rest = template;
         while let Some((&byte, after)) = rest.split_first() {
             rest = after;
             if byte != b'$' {

@@ -355,9 +355,13 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
         }
         Some(node.into_owned())
     };
-    let (http, tcp, dns) = (section("http"), section("tcp"), section("dns"));
-    let (icmp, grpc) = (section("icmp"), section("grpc"));
-    let (unix, websocket) = (section("unix"), section("websocket"));
+    let http = section("http");
+    let tcp = section("tcp");
+    let dns = section("dns");
+    let icmp = section("icmp");
+    let grpc = section("grpc");
+    let unix = section("unix");
+    let websocket = section("websocket");
     module.finish();
     let mut http = parser.read("http", http, http::http);
     unsupported.append(&mut http.unsupported);

@@ -24,7 +24,8 @@ pub(super) async fn fetch(probing: &Probing<'_>, oauth: &OAuth2) -> Result<Strin
     if let Some(proxy) = &oauth.proxy {
         proxy.secrets(&mut probing.gauges.secrets.borrow_mut());
     }
-    let (mut options, trace) = (probing.options(endpoint, secure), Trace::start());
+    let mut options = probing.options(endpoint, secure);
+    let trace = Trace::start();
     options.proxy = proxy;
     let run = probing.run(&options, &trace);
     let issued = grant.fetch(&run, &secret, Style::default()).await;

@@ -43,7 +43,8 @@ pub(super) fn exporter_with(names: Resolver, module: &str, target: &str) -> Stri
 /// Asserts that both front ends have the `expected` result.
 #[track_caller]
 fn agree(native: Probe, module: &str, target: &str, expected: bool) {
-    let (outcome, output) = (run_probe(native, TIMEOUT), exporter(module, target));
+    let outcome = run_probe(native, TIMEOUT);
+    let output = exporter(module, target);
     let passed = outcome.result == CheckResult::Passed;
     let results = (passed, output.contains("\nprobe_success 1"));
     assert_eq!(results, (expected, expected), "{outcome:?}\n{output}");

@@ -82,7 +82,8 @@ impl Probing<'_> {
     pub(crate) fn certified(&self, socket: &Socket, trace: &Trace, tls: &TlsModule) {
         let Socket::Tls(stream) = socket else { return };
         let gauges = &self.gauges;
-        let (version, cipher) = (stream.version().to_string(), stream.cipher());
+        let version = stream.version().to_string();
+        let cipher = stream.cipher();
         gauges.label("probe_tls_version_info", &[("version", &version)], 1.0);
         gauges.label("probe_tls_cipher_info", &[("cipher", &cipher)], 1.0);
         let certificates = stream.peer_certificates();

@@ -70,7 +70,8 @@ pub(crate) fn zone_line(record: &Record) -> String {
         true => format!("CLASS{}", u16::from(record.dns_class)),
         false => record.dns_class.to_string(),
     };
-    let (owner, data) = (name(record.name.iter()), present(&record.data, Style::Go));
+    let owner = name(record.name.iter());
+    let data = present(&record.data, Style::Go);
     format!("{owner}\t{}\t{class}\t{kind}\t{data}", record.ttl)
 }
 
@@ -200,7 +201,8 @@ impl<'a> Formatter<'a> {
 
     /// One window of a type bitmap (RFC 4034, section 4.1.2).
     fn type_window(&mut self) -> Option<String> {
-        let ([window], bitmap) = (self.array()?, self.counted()?);
+        let [window] = self.array()?;
+        let bitmap = self.counted()?;
         let is_set = |bit: &u8| {
             let byte = bitmap.get(usize::from(bit / 8));
             byte.is_some_and(|byte| byte & (0x80 >> (bit % 8)) != 0)
@@ -211,8 +213,10 @@ impl<'a> Formatter<'a> {
     }
 
     fn parameter(&mut self) -> Option<String> {
-        let (key, length) = (self.short()?, self.short()?);
-        let (rest, style) = (self.take(length.into())?, self.style);
+        let key = self.short()?;
+        let length = self.short()?;
+        let rest = self.take(length.into())?;
+        let style = self.style;
         let mut value = Self { rest, style };
         let text = match key {
             0 => value.repeat(",", |it| it.short().map(parameter_name))?,

@@ -57,7 +57,8 @@ async fn servers(run: &Run<'_>) -> Result<Vec<SocketAddr>, ProbeError> {
         Host::Ip(ip) => vec![SocketAddr::new(*ip, endpoint.port)],
         Host::Name(name) => {
             run.enter(Phase::Resolve);
-            let (names, family) = (run.names(), run.options.family);
+            let names = run.names();
+            let family = run.options.family;
             names.resolve(name, family, run.until).await?.list.to_vec()
         }
     };
@@ -128,7 +129,8 @@ pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Mess
 
 impl PreparedDns {
     async fn evaluate(&self, run: &Run<'_>, response: &Message) -> Result<(), ProbeError> {
-        let (name, kind) = (self.question.name(), self.question.query_type());
+        let name = self.question.name();
+        let kind = self.question.query_type();
         let code = response.metadata.response_code;
         let wanted = |found: &RecordType| kind == RecordType::ANY || *found == kind;
         let found = response.answers.iter();

@@ -268,8 +268,10 @@ impl<'a> Client<'a> {
         let pause = lock(&server).backoff.check(self.now());
         pause.map_err(Failure::Deferred)?;
         // The server's address, timings and certificate are not those of the target.
-        let (trace, limit) = (Trace::start(), self.run.timeout.max(REQUEST_TIMEOUT));
-        let (options, shared) = (self.run.options, self.run.shared);
+        let trace = Trace::start();
+        let limit = self.run.timeout.max(REQUEST_TIMEOUT);
+        let options = self.run.options;
+        let shared = self.run.shared;
         let run = Run::new(options, shared, &trace, Instant::now(), limit);
         let attempts = std::pin::pin!(async {
             loop {

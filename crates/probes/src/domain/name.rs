@@ -23,7 +23,8 @@ impl Name {
         let invalid = "expected a domain name such as example.org, without a scheme, port or path";
         let ascii = to_ascii(text).ok_or(invalid)?;
         let listed = psl::suffix(ascii.as_bytes()).ok_or(invalid)?;
-        let (mut suffix, is_public) = (listed.as_bytes().len(), listed.is_known());
+        let mut suffix = listed.as_bytes().len();
+        let is_public = listed.is_known();
         let mut is_private = listed.typ() == Some(psl::Type::Private);
         if is_private && suffix == ascii.len() {
             // A private suffix, such as `uk.com`, has an owner who may check it.

@@ -43,7 +43,8 @@ mod tests {
     #[test]
     fn a_value_in_use_stays_and_the_others_are_dropped() {
         let map = Recent::<u32, u8, 4>::default();
-        let (used, unused) = (map.get(0), map.get(1));
+        let used = map.get(0);
+        let unused = map.get(1);
         for key in 2..100 {
             map.get(key);
             assert!(Arc::ptr_eq(&used, &map.get(0)));

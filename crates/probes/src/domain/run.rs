@@ -33,7 +33,8 @@ pub(super) fn prepare(
     preparer: &mut Preparer<'_>,
 ) -> Option<(ConnectOptions, PreparedDomain)> {
     let name = Name::parse(&preparer.expanded(&domain.name)?);
-    let (name, request) = (preparer.value(name)?, &domain.request);
+    let name = preparer.value(name)?;
+    let request = &domain.request;
     let (mut options, _) = preparer.http(request)?;
     // Servers log a connection that ends with a reset as an error.
     options.close = Close::Fin;
@@ -80,7 +81,8 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         None => ("", &domain.url),
     };
     let name = domain.name.registered(zone);
-    let (mut url, path) = (server.clone(), server.path().trim_end_matches('/'));
+    let mut url = server.clone();
+    let path = server.path().trim_end_matches('/');
     url.set_path(&format!("{path}/domain/{name}"));
     let private = domain
         .name
@@ -111,7 +113,8 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         run.trace.note(&note.to_string());
     }
     if let Some(error) = refresh_error {
-        let (at, why) = (rfc3339(received.wall), error.description());
+        let at = rfc3339(received.wall);
+        let why = error.description();
         run.trace.note(&format!("as of {at} ({why})"));
     }
     let Registration::Present(record) = &received.document else {

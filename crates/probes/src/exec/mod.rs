@@ -110,7 +110,8 @@ impl ProbeKind for Exec {
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut command, mut fail_on_warning) = (Vec::new(), false);
+        let mut command = Vec::new();
+        let mut fail_on_warning = false;
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => command.push(field.rest_text()?.into()),

@@ -105,8 +105,10 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
             unable(&format!("cannot run '{program}': {error}"))
         })?;
     let group = Group(child.id(), programs);
-    let (out, err) = (child.stdout.take(), child.stderr.take());
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
+    let out = child.stdout.take();
+    let err = child.stderr.take();
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
     let status = {
         let output = async { tokio::join!(capture(out, &mut stdout), capture(err, &mut stderr)) };
         tokio::pin!(output);

@@ -20,7 +20,8 @@ pub enum Auth {
 /// Reads the value of `auth`.
 pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let mut fields = decoder.fields("'auth'", node)?;
-    let (basic_node, bearer_node) = (fields.take("basic"), fields.take("bearer"));
+    let basic_node = fields.take("basic");
+    let bearer_node = fields.take("bearer");
     let at = fields.at;
     fields.finish(decoder, &[]);
     match (basic_node, bearer_node) {
@@ -118,7 +119,8 @@ pub(crate) fn put_auth(w: &mut Writer, auth: &Auth) {
 }
 
 pub(crate) fn get_auth(mut r: Reader<'_>) -> Result<Auth, DecodeError> {
-    let (kind, user) = (r.number()?, r.text()?);
+    let kind = r.number()?;
+    let user = r.text()?;
     let source = get_source(&mut r)?;
     match kind {
         0 => Ok(Auth::Basic(user.into(), source)),

@@ -47,7 +47,8 @@ pub(super) fn encode(w: &mut Writer, http: &Http) {
 
 pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
     let mut http = Http::get("");
-    let (mut headers, mut files) = (Vec::new(), Vec::new());
+    let mut headers = Vec::new();
+    let mut files = Vec::new();
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => http.url = field.rest_text()?.into(),
@@ -118,8 +119,11 @@ fn put_expect(w: &mut Writer, expect: &Expect) {
 }
 
 fn get_expect(mut r: Reader<'_>) -> Result<Expect, DecodeError> {
-    let (mut status, mut body, mut headers) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut cert_valid_for, mut latency) = (None, None);
+    let mut status = Vec::new();
+    let mut body = Vec::new();
+    let mut headers = Vec::new();
+    let mut cert_valid_for = None;
+    let mut latency = None;
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => status.push((field.small("status")?, field.small("status")?)),

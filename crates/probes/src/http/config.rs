@@ -54,7 +54,8 @@ pub(crate) fn request(
     let auth = fields
         .take("auth")
         .map(|n| (n.at, auth_or_oauth2(decoder, n)));
-    let (mut keep_alive, mut traceparent) = (None, None);
+    let mut keep_alive = None;
+    let mut traceparent = None;
     if !is_step {
         keep_alive = fields.read(decoder, "keep_alive", Decoder::boolean);
         traceparent = fields.read_at(decoder, "traceparent", Decoder::boolean);

@@ -116,7 +116,8 @@ impl Conditions {
         let tree = self.json().next().map_or(0, |_| {
             json::budget(response.max_body()).min(size.saturating_mul(128))
         });
-        let (conditions, response) = (Arc::clone(self), Arc::clone(response));
+        let conditions = Arc::clone(self);
+        let response = Arc::clone(response);
         let check = move |deadline| conditions.evaluate(&response, deadline);
         run.evaluate(size.saturating_mul(2).saturating_add(tree), check)
             .await?

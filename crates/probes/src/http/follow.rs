@@ -70,7 +70,8 @@ impl Session {
         self.jar.store_all(&url, &response);
         let result = match check.is_final(&response).await {
             Ok(false) => {
-                let (jar, limit) = (&mut self.jar, http.redirects);
+                let jar = &mut self.jar;
+                let limit = http.redirects;
                 let last = redirect::follow(&mut check, jar, request, url, response, limit);
                 last.await.map(drop)
             }
@@ -142,7 +143,8 @@ impl Client for Check<'_> {
 
     /// True if the check passes with this response; an error if it fails.
     async fn is_final(&mut self, response: &Arc<Response>) -> Result<bool, ProbeError> {
-        let (expected, status) = (self.http.status.ranges(), response.status());
+        let expected = self.http.status.ranges();
+        let status = response.status();
         self.run.trace.record_status(status);
         let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
         let is_last = self.http.redirects == 0

@@ -139,7 +139,8 @@ impl OAuth2 {
 
     pub(super) fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
         let mut this = Self::default();
-        let (mut scopes, mut params) = (Vec::new(), Vec::new());
+        let mut scopes = Vec::new();
+        let mut params = Vec::new();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => this.token_url = field.rest_text()?.into(),

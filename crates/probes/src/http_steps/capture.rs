@@ -77,7 +77,8 @@ impl Extractor {
         }
         let (reason, found) = match &self.source {
             Source::Json(path) => {
-                let (text, budget) = (response.text()?, json::budget(response.max_body()));
+                let text = response.text()?;
+                let budget = json::budget(response.max_body());
                 let document = json::parse_under(&text, &[&path.prefix], budget)?;
                 let mut values = path.select(&document, deadline)?.into_iter();
                 let found = values.find_map(|value| match value {
@@ -125,7 +126,8 @@ impl Extractor {
             Some(regex) => regex.first_group(bytes)?,
             None => 0..bytes.len(),
         };
-        let (before, part) = (&bytes[..range.start], &bytes[range]);
+        let before = &bytes[..range.start];
+        let part = &bytes[range];
         match part.len() {
             0 => None,
             ..=VALUE_MAX if self.regex.is_some() => Some(decoded(before, part.to_vec(), is_markup)),
@@ -148,7 +150,8 @@ pub(super) async fn extract_all(
     let work = move |deadline| {
         let extract = |extractor: &Extractor| {
             extractor.extract(&response, deadline).map_err(|error| {
-                let (name, detail) = (&extractor.name, error.detail.unwrap_or_default());
+                let name = &extractor.name;
+                let detail = error.detail.unwrap_or_default();
                 ProbeError {
                     result: error.result,
                     detail: Some(format!("cannot capture '{name}': {detail}").into()),

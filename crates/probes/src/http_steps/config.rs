@@ -39,7 +39,8 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<HttpSte
         return decoder.fail(at, "'http_steps' requires at least one step");
     }
     decoder.at_most(at, "http_steps", items.len(), "steps", STEPS_MAX)?;
-    let (mut steps, mut captured) = (Vec::<Step>::new(), Vec::new());
+    let mut steps = Vec::<Step>::new();
+    let mut captured = Vec::new();
     for node in items {
         let at = node.at;
         check_placeholders(decoder, &node, &mut Vec::new(), &captured);

@@ -85,7 +85,8 @@ impl ProbeKind for HttpSteps {
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut steps, mut traceparent) = (Vec::new(), false);
+        let mut steps = Vec::new();
+        let mut traceparent = false;
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => steps.push(Step::decode(field)?),
@@ -131,7 +132,9 @@ impl Step {
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
-        let (mut name, mut http, mut captures) = ("", None, Vec::new());
+        let mut name = "";
+        let mut http = None;
+        let mut captures = Vec::new();
         while let Some((tag, field)) = r.field()? {
             match tag {
                 1 => name = field.rest_text()?,

@@ -206,7 +206,9 @@ impl Filler<'_> {
     }
 
     fn fill(&mut self, template: &str, encoding: Encoding) -> Result<String, ProbeError> {
-        let (mut text, mut is_quoted, mut is_escaped) = (String::new(), false, false);
+        let mut text = String::new();
+        let mut is_quoted = false;
+        let mut is_escaped = false;
         let mut pieces = template.split(self.marker);
         while let Some(literal) = pieces.next() {
             text.push_str(literal);

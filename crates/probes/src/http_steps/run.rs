@@ -52,7 +52,8 @@ pub(super) fn prepare(
 }
 
 pub(super) async fn run(run: &Run<'_>, steps: &[PreparedStep]) -> Result<(), ProbeError> {
-    let (mut session, mut values) = (Session::default(), Values::new());
+    let mut session = Session::default();
+    let mut values = Values::new();
     for step in steps {
         run.trace.remarks().step = Some(Arc::clone(&step.name));
         excerpt::forget(run);

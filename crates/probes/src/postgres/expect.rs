@@ -78,7 +78,8 @@ impl Expect<Pattern> {
         run: &Run<'_>,
         response: &[SimpleQueryMessage],
     ) -> Result<(), ProbeError> {
-        let (mut count, mut first) = (0_u64, None);
+        let mut count = 0_u64;
+        let mut first = None;
         for message in response {
             match message {
                 SimpleQueryMessage::RowDescription(_) => (count, first) = (0, None),

@@ -115,7 +115,8 @@ impl AsyncRead for Stream<'_> {
         let this = self.get_mut();
         let before = buffer.filled().len();
         task::ready!(delegate!(this.poll_read(cx, buffer)))?;
-        let (bytes, is_first) = (&buffer.filled()[before..], this.read == 0);
+        let bytes = &buffer.filled()[before..];
+        let is_first = this.read == 0;
         this.read += bytes.len();
         let error = match bytes {
             [] => closed(),

@@ -173,10 +173,8 @@ fn fall(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<(u16, u
 
 /// The error for a timeout that exceeds the interval.
 pub(crate) fn over_interval(timeout: Duration, interval: Duration) -> String {
-    let (timeout, interval) = (
-        quantity::duration_text(timeout),
-        quantity::duration_text(interval),
-    );
+    let timeout = quantity::duration_text(timeout);
+    let interval = quantity::duration_text(interval);
     format!(
         "timeout {timeout} is longer than interval {interval}; shorten the timeout or lengthen the interval"
     )

@@ -314,7 +314,8 @@ impl Lint<'_> {
 
     /// Only a redirect or a 201 or 202 has a `Location`.
     fn location(&mut self, http: &Http, needs_location: bool) {
-        let (status, is_read) = (&http.expect.status, matches!(&*http.method, "GET" | "HEAD"));
+        let status = &http.expect.status;
+        let is_read = matches!(&*http.method, "GET" | "HEAD");
         let is_only_ok = !status.is_empty() && status.iter().all(|it| *it == (200, 200));
         self.rule(
             needs_location && (is_only_ok || status.is_empty() && is_read),

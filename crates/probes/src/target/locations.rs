@@ -47,7 +47,8 @@ fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locatio
 
 fn each(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Locations> {
     let mut fields = decoder.fields("'from'", node)?;
-    let (at, each) = (fields.at, fields.take("each"));
+    let at = fields.at;
+    let each = fields.take("each");
     let rules = DownIf::ALL.map(|rule| (rule.name(), rule));
     let down_if = fields.read_at(decoder, "down_if", |r, k, n| r.choice(k, n, &rules));
     fields.finish(decoder, &[]);
@@ -87,7 +88,8 @@ fn keyword(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Stri
 }
 
 fn zones(decoder: &mut Decoder<'_>, key: &str, node: Node<'_>) -> Option<Zones> {
-    let (at, before) = (node.at, decoder.errors.count());
+    let at = node.at;
+    let before = decoder.errors.count();
     let items = decoder.one_or_more(key, node)?;
     decoder.at_most(at, key, items.len(), "zones", Locations::ZONES_MAX)?;
     let mut names: Vec<Arc<str>> = Vec::new();
@@ -102,7 +104,8 @@ fn zones(decoder: &mut Decoder<'_>, key: &str, node: Node<'_>) -> Option<Zones> 
 
 fn check_zone(name: &str, earlier: &[Arc<str>]) -> Result<(), String> {
     check_node_name(name)?;
-    let (bytes, limit) = (name.len(), model::ZONE_MAX);
+    let bytes = name.len();
+    let limit = model::ZONE_MAX;
     if bytes > limit {
         return Err(format!(
             "the zone has {bytes} bytes (limit: {limit}); shorten it"

@@ -76,7 +76,8 @@ async fn expect(
     responder: &Cell<Option<SocketAddr>>,
 ) -> Result<(), ProbeError> {
     let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
-    let (mut other, mut buffer) = (None, vec![0; 64 << 10]);
+    let mut other = None;
+    let mut buffer = vec![0; 64 << 10];
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
             for bytes in sent {

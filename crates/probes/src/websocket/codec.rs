@@ -13,7 +13,8 @@ pub(super) fn encode(w: &mut Writer, probe: &WebSocket) {
 }
 
 pub(super) fn decode(mut r: Reader<'_>) -> Result<WebSocket, DecodeError> {
-    let (mut handshake, mut steps) = (None, Vec::new());
+    let mut handshake = None;
+    let mut steps = Vec::new();
     while let Some((tag, field)) = r.field()? {
         match tag {
             1 => handshake = Some(Http::decode(field)?),

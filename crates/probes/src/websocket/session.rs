@@ -46,7 +46,8 @@ impl Session {
         let secure = run.options.secure.as_deref();
         let mut socket = connect(run, &run.options.endpoint, secure, true).await?;
         run.enter(Phase::Processing);
-        let (key, mut request) = (generate_key(), request.clone());
+        let key = generate_key();
+        let mut request = request.clone();
         request.remove("Connection");
         let upgrade = [
             ("Connection", "Upgrade"),

@@ -16,7 +16,8 @@ use crate::{Failure, open, out};
 const MAX_BYTES: u64 = 1 << 30;
 
 pub(crate) async fn backup(arguments: &BackupFile, json: bool) -> Result<ExitCode, Failure> {
-    let (registry, file) = (open(&arguments.connection)?, &arguments.file);
+    let registry = open(&arguments.connection)?;
+    let file = &arguments.file;
     let backup = match &arguments.group {
         Some(name) => Group::new(registry, name).backup().await,
         None => Backup::take(registry).await,
@@ -122,7 +123,8 @@ fn read(file: &Path) -> io::Result<String> {
         true => Box::new(io::stdin()),
         false => Box::new(File::open(file)?),
     };
-    let (mut reader, mut bytes) = (reader.take(MAX_BYTES), Vec::new());
+    let mut reader = reader.take(MAX_BYTES);
+    let mut bytes = Vec::new();
     reader.read_to_end(&mut bytes)?;
     if reader.limit() == 0 {
         return Err(io::Error::other(

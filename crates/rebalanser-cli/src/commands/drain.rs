@@ -42,7 +42,8 @@ pub(crate) enum Progress {
 }
 
 pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure> {
-    let (group, member) = (group(&drain.location)?, drain.member.as_str());
+    let group = group(&drain.location)?;
+    let member = drain.member.as_str();
     let view = group.view().await.map_err(explain)?;
     // A name stays drained while its member is down for maintenance.
     if !view.cards.contains_key(member) && !view.drained.contains(member) {

@@ -70,8 +70,10 @@ async fn add(
     weight: Option<u32>,
 ) -> Result<Done, Failure> {
     let listed = names::read(resources, |_| false)?;
-    let (group, given) = (group(location)?, listed.len());
-    let (mut plain, mut weighted) = (Vec::new(), Vec::new());
+    let group = group(location)?;
+    let given = listed.len();
+    let mut plain = Vec::new();
+    let mut weighted = Vec::new();
     for (name, stated) in &listed {
         match stated.or(weight) {
             Some(weight) => weighted.push((name, weight)),
@@ -114,7 +116,8 @@ async fn remove(location: &Location, resources: &[String]) -> Result<Done, Failu
     // The library takes any text for a name, also one that `names` would clean or refuse.
     let listed = names::read(resources, |name| known.contains(name))?;
     let removed = group.remove(listed.iter().map(|(name, _)| name)).await;
-    let (removed, given) = (changed(&group, removed).await?, listed.len());
+    let removed = changed(&group, removed).await?;
+    let given = listed.len();
     let text = format!("removed {removed} of {given}");
     Ok((text, json!({ "removed": removed, "given": given })))
 }

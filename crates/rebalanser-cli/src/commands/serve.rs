@@ -187,10 +187,8 @@ impl Source for Report {
                 .value(free);
         }
         let voters = || it.servers.iter().filter(|server| server.is_voter);
-        let (all, reachable) = (
-            voters().count(),
-            voters().filter(|it| it.is_reachable).count(),
-        );
+        let all = voters().count();
+        let reachable = voters().filter(|it| it.is_reachable).count();
         #[rustfmt::skip]
         let values = [
             ("is_leader", u64::from(it.is_leader), "Whether this server is the leader."),
@@ -261,7 +259,8 @@ mod tests {
             let data = folder.path().join(listen);
             Serve { data, ..serve }
         };
-        let (serve, monitor) = (arguments(&first), Monitor::start(Some(&http)).unwrap());
+        let serve = arguments(&first);
+        let monitor = Monitor::start(Some(&http)).unwrap();
         let server = start(&serve, &monitor).await.unwrap();
         let checks = async {
             until(&http, "/readyz", &format!("waiting for {second}")).await;

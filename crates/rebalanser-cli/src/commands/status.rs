@@ -288,7 +288,8 @@ impl Resource {
     }
 
     fn warning(&self) -> Option<String> {
-        let (name, restarts) = (&self.name, self.restarts);
+        let name = &self.name;
+        let restarts = self.restarts;
         if !self.failing_on.is_empty() {
             let members = out::list(&self.failing_on);
             return Some(format!(

@@ -88,7 +88,8 @@ impl Supervisor {
 
     /// Passes deadlines and the stop request on to the command's guard, and records how the command ended.
     async fn follow(&self, mut child: Guarded, work: &Work) {
-        let (resource, token) = (work.resource(), work.token());
+        let resource = work.resource();
+        let token = work.token();
         let mut is_stopping = false;
         let code = loop {
             child.set_deadline(work.ends_by()).await;
@@ -128,7 +129,8 @@ impl Supervisor {
 }
 
 fn log_exit(work: &Work, is_stopping: bool, code: Option<u8>, counters: &Counters) {
-    let (resource, token) = (work.resource(), work.token());
+    let resource = work.resource();
+    let token = work.token();
     match (is_stopping, code) {
         (_, None) => {}
         (true, Some(KILLED)) => {

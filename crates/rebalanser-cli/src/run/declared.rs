@@ -72,7 +72,8 @@ impl ResourceFile {
             if !self.has_settled(content.unwrap_or_else(|error| Err(error.to_string()))) {
                 continue;
             }
-            let (list, file) = (self.parse(), self.path.display());
+            let list = self.parse();
+            let file = self.path.display();
             observer.set_list_invalid(list.is_err());
             match list {
                 Ok(list) => {

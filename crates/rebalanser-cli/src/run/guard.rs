@@ -136,7 +136,8 @@ fn relay(child: &mut Child, [mut from_run, mut to_run]: [UnixStream; 2], control
 /// Copies the command's input, and reports to `run` how much of it has left the pipe.
 fn feed(from_run: &mut UnixStream, mut input: ChildStdin, mut control: UnixStream) {
     let mut buffer = [0; 8192];
-    let (mut written, mut reported) = (0, 0);
+    let mut written = 0;
+    let mut reported = 0;
     loop {
         // The kernel does not notify a writer when its pipe becomes empty.
         let _ = from_run.set_read_timeout((reported < written).then_some(UNREAD_INTERVAL));
@@ -167,7 +168,9 @@ fn copy(mut from: impl Read, mut to: impl Write) {
 
 /// Returns the command's exit code once none of its processes is left.
 fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
-    let (mut code, mut killed, mut stopping) = (None, false, false);
+    let mut code = None;
+    let mut killed = false;
+    let mut stopping = false;
     let mut terminated = vec![child];
     loop {
         let timeout = if killed || code.is_some() {

@@ -196,7 +196,8 @@ impl Guarded {
             target: "rebalanser::guarded", event = "guard_died",
             pid, "the process that supervises a command exited unexpectedly; killing the command"
         );
-        let (mark, group) = (self.mark, self.command);
+        let mark = self.mark;
+        let group = self.command;
         if let Some(group) = group {
             let _ = kill_process_group(group, Signal::KILL);
         }

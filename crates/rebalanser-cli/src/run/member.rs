@@ -226,7 +226,8 @@ fn variables(
     stop_timeout: Duration,
     stop_budget: Duration,
 ) -> Vec<(OsString, OsString)> {
-    let (url, pass_login) = (&run.location.registry, run.pass_registry_login);
+    let url = &run.location.registry;
+    let pass_login = run.pass_registry_login;
     let mut variables = environment::overrides(std::env::vars_os(), url, pass_login);
     variables.push(("REBALANSER_GROUP".into(), (&run.location.group).into()));
     variables.push(("REBALANSER_MEMBER".into(), member.into()));

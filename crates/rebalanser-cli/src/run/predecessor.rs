@@ -46,7 +46,8 @@ pub(crate) fn own() -> Option<String> {
     // Kernels before 5.6 have no time namespaces.
     let time = fs::read_link("/proc/self/ns/time").unwrap_or_else(|_| "-".into());
     let scope = format!("{} {} {}", boot.trim(), pids.display(), getuid().as_raw());
-    let (pid, start_time) = (getpid().as_raw_pid(), Process::read(getpid())?.start_time);
+    let pid = getpid().as_raw_pid();
+    let start_time = Process::read(getpid())?.start_time;
     let extension = format!("{} {}", time.display(), *RUN_ID);
     Some(format!("{scope} {extension} {pid} {start_time}"))
 }
@@ -71,7 +72,8 @@ impl Identity {
 
     /// The identity in `text`, if this process can observe that one.
     fn local(text: &str) -> Option<Self> {
-        let (theirs, ours) = (Self::parse(text)?, Self::parse(&own()?)?);
+        let theirs = Self::parse(text)?;
+        let ours = Self::parse(&own()?)?;
         let same_clock = match (&theirs.extension, &ours.extension) {
             (Some((theirs, _)), Some((ours, _))) => theirs == ours,
             _ => true,
@@ -177,7 +179,8 @@ impl Predecessor {
 
     async fn await_exit(&self, identity: Identity) {
         loop {
-            let (identity, this) = (identity.clone(), self.clone());
+            let identity = identity.clone();
+            let this = self.clone();
             let check =
                 move || identity.has_exited() && identity.clean_up(&this.group_name, &this.name);
             if spawn_blocking(check).await.unwrap_or(false) {

@@ -41,7 +41,8 @@ impl Mark {
         #[cfg(target_os = "linux")]
         {
             use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-            let (current, maximum) = (Some(self.0), getrlimit(Resource::Locks).maximum);
+            let current = Some(self.0);
+            let maximum = getrlimit(Resource::Locks).maximum;
             let _ = setrlimit(Resource::Locks, Rlimit { current, maximum });
         }
     }

@@ -44,7 +44,8 @@ impl Link {
                     continue;
                 }
                 if let Ok(server) = TcpStream::connect(server).await {
-                    let (client, server) = (client.into_split(), server.into_split());
+                    let client = client.into_split();
+                    let server = server.into_split();
                     tokio::spawn(pass(client.0, server.1, modes.subscribe(), true));
                     tokio::spawn(pass(server.0, client.1, modes.subscribe(), false));
                 }

@@ -35,7 +35,8 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
         })
         .collect();
     let mut state = BTreeMap::new();
-    let (mut last, mut puts) = (start, 0);
+    let mut last = start;
+    let mut puts = 0;
     while puts < WRITERS * EACH * 3 {
         let events = batch(&mut watch).await;
         assert!(

@@ -121,7 +121,8 @@ pub(super) async fn a_read_returns_all_keys_with_its_prefix_in_order(subject: Ar
 
 pub(super) async fn writers_that_compare_lose_nothing(subject: Arc<Subject>) {
     const EACH: usize = 20;
-    let (one, two) = (&*subject.registry, &*subject.other);
+    let one = &*subject.registry;
+    let two = &*subject.other;
     tokio::join!(
         count(one, EACH),
         count(two, EACH),

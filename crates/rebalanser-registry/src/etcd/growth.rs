@@ -57,7 +57,8 @@ impl History {
             self.has_seen_compaction = sample.compacted > self.first.compacted;
             self.first = sample;
         }
-        let (length, observed) = (sample.length(), sample.at - self.first.at);
+        let length = sample.length();
+        let observed = sample.at - self.first.at;
         if length < MIN_HISTORY || observed >= MAX_AGE {
             return length >= MIN_HISTORY;
         }
@@ -168,10 +169,8 @@ async fn fullness(
         Ok(quota @ 1..) => Some(quota),
         _ => *link.connection.quota.get_or_init(metrics).await,
     };
-    let (size, bytes) = (
-        status.db_size().unsigned_abs(),
-        quota.unwrap_or(DEFAULT_QUOTA),
-    );
+    let size = status.db_size().unsigned_abs();
+    let bytes = quota.unwrap_or(DEFAULT_QUOTA);
     let whose = if quota.is_some() {
         "its"
     } else {

@@ -86,7 +86,8 @@ impl Log {
             if matches!(request, Request::Remove(_)) && route.contact.status().is_none() {
                 return Err(too_old().into());
             }
-            let (mut is_sent, target) = (false, &route.target);
+            let mut is_sent = false;
+            let target = &route.target;
             let attempt = timeout_at(deadline, self.attempt(&route, request, &mut is_sent)).await;
             let timed_out = |_| Err(io::Error::other("the request timed out"));
             let (error, leader) = match attempt.unwrap_or_else(timed_out) {

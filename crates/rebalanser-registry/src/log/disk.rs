@@ -103,7 +103,8 @@ impl Disk {
     /// Applies the edits atomically, with one fsync.
     pub(super) fn commit(&self, edits: Vec<Edit>) -> Result<(), Failure> {
         self.write(|write| {
-            let (mut log, mut about) = (write.open_table(LOG)?, write.open_table(ABOUT)?);
+            let mut log = write.open_table(LOG)?;
+            let mut about = write.open_table(ABOUT)?;
             for edit in edits {
                 match edit {
                     Edit::Append(entry) => {

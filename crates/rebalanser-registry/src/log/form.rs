@@ -87,7 +87,8 @@ impl Formation {
 
     /// One attempt to be a member under the current address. The error describes what this server waits for.
     async fn step(&mut self) -> Result<(), String> {
-        let (views, membership) = (self.node.links.views(), self.node.membership());
+        let views = self.node.links.views();
+        let membership = self.node.membership();
         if contains(&membership, self.node.id) && membership.nodes().count() > 1 {
             // It has rejoined. A stale claim would stop it if it ever became the only voter.
             lock(&self.node.state).claimants.clear();
@@ -123,7 +124,8 @@ impl Formation {
         views: &Views,
         candidates: impl Iterator<Item = &'a String>,
     ) -> Result<String, String> {
-        let (mut pending, mut provisional) = (None, None);
+        let mut pending = None;
+        let mut provisional = None;
         for address in candidates {
             let found = views
                 .contacts()

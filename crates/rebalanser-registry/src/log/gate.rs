@@ -145,7 +145,8 @@ impl Gate {
 
     /// A removed server is not notified, so it compares its membership with that of the leader.
     fn removal(&self, membership: &Membership) -> Option<String> {
-        let (node, views) = (&self.node, self.node.links.views());
+        let node = &self.node;
+        let views = self.node.links.views();
         let is_ours = |id, log: Option<u128>| {
             contains(membership, id) || (log.is_some() && log == node.log())
         };

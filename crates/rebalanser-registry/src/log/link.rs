@@ -315,7 +315,8 @@ impl Worker {
         mut greeting: Greeting,
         looked_up: &watch::Sender<Option<u128>>,
     ) -> io::Error {
-        let (mut looked_up, mut sent) = (looked_up.subscribe(), Instant::now());
+        let mut looked_up = looked_up.subscribe();
+        let mut sent = Instant::now();
         if greeting.status.is_none() {
             // A new client must not choose a log before it knows the identity of each.
             let _ = timeout(LATE, looked_up.changed()).await;

@@ -79,7 +79,8 @@ impl Machine {
 
 impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<Snapshot<Types>, StorageError<u64>> {
-        let (state, meta) = (self.state.clone(), self.meta.clone());
+        let state = self.state.clone();
+        let meta = self.meta.clone();
         let failed = |error| StorageIOError::write_snapshot(None, error);
         let encoded = aside(move || {
             let snapshot = (meta, postcard::to_stdvec(&state)?);

@@ -104,7 +104,8 @@ impl Member {
             );
         }
         let (node, peers) = open(&settings.folder, settings.join, tls).await?;
-        let (node, file) = (Arc::new(node), settings.folder.join(FILE));
+        let node = Arc::new(node);
+        let file = settings.folder.join(FILE);
         let formation = Formation::new(node.clone(), address, &settings.listen);
         let mut timers = Timers::new(node.clone());
         // The first tick publishes the greeting, which the first connection needs.
@@ -240,7 +241,9 @@ async fn open(
         ..Caller::default()
     };
     let links = Arc::new(Links::new(tls.clone(), Some(caller)));
-    let (replica, store, applied) = (machine.replica(), machine.store(), machine.applied());
+    let replica = machine.replica();
+    let store = machine.store();
+    let applied = machine.applied();
     let peers = Peers::new(links.clone(), store.clone());
     let started = async {
         let config = Arc::new(timers::config());

@@ -68,7 +68,8 @@ fn report_unreachable(node: &Node) {
     if down.is_empty() || lock(&node.state).refusal.is_some() || !node.may_warn("unreachable") {
         return;
     }
-    let (membership, views) = (node.membership(), node.links.views());
+    let membership = node.membership();
+    let views = node.links.views();
     for address in down.iter().map(|id| address(&membership, *id)) {
         let error = match views.at(&address).next() {
             Some(view) if view.contact().is_none() => view.error(),

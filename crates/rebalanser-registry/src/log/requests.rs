@@ -133,7 +133,8 @@ impl Node {
         op: Op,
         may_forward: bool,
     ) -> io::Result<Response> {
-        let (is_write, mut has_started) = (matches!(op, Op::Write { .. }), false);
+        let is_write = matches!(op, Op::Write { .. });
+        let mut has_started = false;
         let disconnected = async {
             if client.fill_buf().await.is_ok_and(|next| !next.is_empty()) {
                 std::future::pending::<()>().await;
@@ -217,7 +218,8 @@ impl Node {
         }
         let (barrier, _) = self.raft.get_read_log_id().await.ok()?;
         // No server has applied an entry that is not on the leader's disk, so the read need not wait for one.
-        let (barrier, mut applied) = (self.store.limit(barrier), self.applied.clone());
+        let barrier = self.store.limit(barrier);
+        let mut applied = self.applied.clone();
         applied.wait_for(|it| *it >= barrier).await.ok()?;
         Some(self.replica.apply(op))
     }

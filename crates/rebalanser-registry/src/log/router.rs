@@ -76,7 +76,8 @@ impl Router {
             }
         };
         let _ = timeout(FIRST_CONTACT, connected).await;
-        let (state, views) = (lock(&self.state), self.links.views());
+        let state = lock(&self.state);
+        let views = self.links.views();
         let mut warnings = state.pinning.warnings();
         let mut seen = BTreeSet::new();
         for (target, contact) in state.admitted(&views) {
@@ -190,7 +191,8 @@ impl Router {
 
     /// Passes the current views to the pinning rule, and returns them if the rule allows requests.
     fn verify(&self) -> Result<(Views, std::sync::MutexGuard<'_, State>), Refusal> {
-        let (mut state, now) = (lock(&self.state), Instant::now());
+        let mut state = lock(&self.state);
+        let now = Instant::now();
         let addresses = [&self.addresses[..], state.learned.as_slice()].concat();
         self.links.maintain(&addresses);
         let views = self.links.views();

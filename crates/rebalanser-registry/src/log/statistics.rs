@@ -133,11 +133,13 @@ pub(super) fn servers(status: &Status) -> Vec<Server> {
 
 impl Statistics {
     pub(super) fn of(node: &Node, file: &Path) -> Self {
-        let (status, counters) = (node.status(), &node.counters);
+        let status = node.status();
+        let counters = &node.counters;
         let metrics = node.raft.metrics().borrow().clone();
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let end = metrics.last_log_index.map_or(0, |index| index + 1);
-        let (queue, fsyncs) = (node.queue.counts(), node.disk.fsyncs().histogram.clone());
+        let queue = node.queue.counts();
+        let fsyncs = node.disk.fsyncs().histogram.clone();
         let disk_free_bytes = lock(&node.state).free_bytes;
         Self {
             identity: status.log.map(Identity),

@@ -92,7 +92,8 @@ impl Timers {
         {
             node.adopt(log).await;
         }
-        let (membership, leader) = (node.membership(), node.leader());
+        let membership = node.membership();
+        let leader = node.leader();
         if leader.is_some() && std::mem::replace(&mut self.last_leader, leader) != leader {
             count(&node.counters.leader_changes);
         }
@@ -110,7 +111,8 @@ impl Timers {
     }
 
     fn heartbeat(&mut self, membership: &Membership) {
-        let (node, now) = (&self.node, Instant::now());
+        let node = &self.node;
+        let now = Instant::now();
         // A leader that was removed or has no quorum stays silent, so that its followers may vote for another.
         let may_lead =
             contains(membership, node.id) && is_quorum(membership, |id| node.is_reachable(id));
@@ -141,7 +143,8 @@ impl Timers {
     /// Starts an election only if a quorum would grant its vote (pre-vote), so that a server that was partitioned or
     /// removed cannot depose a working leader.
     async fn campaign(&mut self, membership: &Membership, last_entry: Option<LogId<u64>>) {
-        let (node, now) = (&self.node, Instant::now());
+        let node = &self.node;
+        let now = Instant::now();
         if now < self.next_election || !voters(membership).contains(&node.id) {
             return;
         }
@@ -237,7 +240,8 @@ impl Timers {
 
     /// Empty unless every address of the join list responds.
     fn named(&self) -> Vec<u64> {
-        let (node, views) = (&self.node, self.node.links.views());
+        let node = &self.node;
+        let views = self.node.links.views();
         let id = |address: &String| {
             let contact = views.at(address).find_map(|view| view.contact())?;
             (!differ(contact.log, node.log())).then_some(contact.greeting.id)

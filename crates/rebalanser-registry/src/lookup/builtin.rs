@@ -204,7 +204,8 @@ fn over_udp(server: SocketAddr, request: &Message, timeout: Duration) -> io::Res
     };
     socket.connect(server)?;
     socket.send(&request.to_vec().map_err(io::Error::other)?)?;
-    let (end, mut buffer) = (Instant::now() + timeout, [0; 4_096]);
+    let end = Instant::now() + timeout;
+    let mut buffer = [0; 4_096];
     loop {
         // A timeout of zero is an error, which ends the loop.
         socket.set_read_timeout(Some(end.saturating_duration_since(Instant::now())))?;

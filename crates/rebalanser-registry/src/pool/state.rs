@@ -112,7 +112,8 @@ impl<C> State<C> {
     /// Drops the current connection if it must not be used, and takes a spare one if one is needed.
     fn choose(&mut self) {
         self.verdict = self.pinning.verdict(self.now.into_std());
-        let (is_ready, pinned) = (self.verdict == Verdict::Ready, self.pinning.pinned());
+        let is_ready = self.verdict == Verdict::Ready;
+        let pinned = self.pinning.pinned();
         let is_open = self.is_open;
         let is_usable =
             |link: &Link<C>| is_ready && link.identity == pinned && is_open(&link.connection);
@@ -145,7 +146,9 @@ impl<C> State<C> {
 
     /// The tasks to start now. Each must end in [`Self::probed`] or [`Self::finish`].
     pub(super) fn due(&mut self) -> Vec<Task<C>> {
-        let (now, is_searching, mut tasks) = (self.now, self.is_searching(), Vec::new());
+        let now = self.now;
+        let is_searching = self.is_searching();
+        let mut tasks = Vec::new();
         if let Some(current) = &mut self.current
             && current.checking.is_none()
             && current.is_overdue(current.waiting, now)

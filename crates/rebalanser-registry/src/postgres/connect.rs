@@ -178,7 +178,8 @@ fn certificate_hash(der: &[u8]) -> Option<Vec<u8>> {
 pub(super) async fn announced_process(client: &Client) -> Option<i32> {
     // The library reveals it only in a cancel request, so write one to memory.
     let (sink, mut request) = tokio::io::duplex(1024);
-    let (token, sink) = (client.cancel_token(), Stream::new(sink, None));
+    let token = client.cancel_token();
+    let sink = Stream::new(sink, None);
     token.cancel_query_raw(sink, Negotiated).await.ok()?;
     let _length_and_code = request.read_u64().await.ok()?;
     request.read_i32().await.ok()

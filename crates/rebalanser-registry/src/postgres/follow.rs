@@ -22,7 +22,8 @@ const HEAD_BYTES: usize = 511;
 pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> Watch {
     let mut identity = servers.identity();
     feed::fed(after, |feed| async move {
-        let (head, mut pause) = (head(&prefix), BUSY_POLL);
+        let head = head(&prefix);
+        let mut pause = BUSY_POLL;
         let mut verified_until = Instant::now();
         loop {
             let mut wakeups = servers.wakeups.subscribe();
@@ -98,7 +99,8 @@ impl Write {
         let fields = fields.strip_suffix(&format!(" @{}", position.identity))?;
         let mut fields = fields.split(' ');
         let mut revision = || fields.next()?.parse().ok().map(Revision);
-        let (previous, revision) = (revision()?, revision()?);
+        let previous = revision()?;
+        let revision = revision()?;
         let event = |field: &str| {
             let mut parts = field.split(':').map(unhex);
             let key = String::from_utf8(parts.next()??).ok()?.into();

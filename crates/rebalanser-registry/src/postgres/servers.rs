@@ -88,7 +88,8 @@ impl Servers {
 
     pub(super) fn caller(&self, keys: &[&str]) -> Caller {
         let state = self.state();
-        let (known, ttl) = (state.survey.known, state.leases.ttl(keys));
+        let known = state.survey.known;
+        let ttl = state.leases.ttl(keys);
         Caller { known, ttl }
     }
 
@@ -201,7 +202,8 @@ impl Servers {
         began: Instant,
         until: Instant,
     ) -> Option<Result<(Target, Arc<Session>), Refusal>> {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         if state.survey.is_searching() || state.listed.is_none_or(|at| now >= at + LOOKUP_INTERVAL)
         {
             let sockets = self.settings.sockets.iter().cloned();

@@ -222,7 +222,8 @@ impl Session {
         let permit = permit.map_err(|_| unsent("earlier requests have not finished"))?;
         let permit = permit.ok().filter(|_| self.is_open());
         let permit = permit.ok_or_else(|| unsent("the connection is closed"))?;
-        let (session, statement) = (self.clone(), statement(self.clone()));
+        let session = self.clone();
+        let statement = statement(self.clone());
         let task = tokio::spawn(async move {
             let result = timeout(REQUEST_TIMEOUT, statement).await;
             if result.is_err() {

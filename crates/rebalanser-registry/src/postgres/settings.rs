@@ -179,10 +179,8 @@ impl Parameters {
                 return Err(format!("hostaddr is {text:?}; expected an IP address"));
             }
             let name = item("host").or(address).unwrap_or(DEFAULT_HOST);
-            let (host, port) = (
-                address.unwrap_or(name),
-                item("port").unwrap_or(DEFAULT_PORT),
-            );
+            let host = address.unwrap_or(name);
+            let port = item("port").unwrap_or(DEFAULT_PORT);
             let server = match host {
                 _ if is_socket(host) => format!("{host}/.s.PGSQL.{port}"),
                 _ if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{port}"),

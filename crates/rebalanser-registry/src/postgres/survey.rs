@@ -417,7 +417,8 @@ mod tests {
 
     /// Each step is an address, the result of its probe, and the addresses that are then admitted.
     fn check<const N: usize>(steps: [(&str, Report, &str); N]) -> Survey {
-        let (mut survey, mut now) = (Survey::default(), Instant::now());
+        let mut survey = Survey::default();
+        let mut now = Instant::now();
         survey.set_targets(steps.iter().map(|step| target(step.0)).collect());
         for (step, (name, report, expected)) in steps.into_iter().enumerate() {
             now += Duration::from_millis(1);
@@ -499,7 +500,8 @@ mod tests {
 
     /// The seconds at which a client connects to a server that is unusable for a minute.
     fn attempts(report: fn() -> Report, random: f64) -> Vec<f64> {
-        let (mut survey, start) = (Survey::default(), Instant::now());
+        let mut survey = Survey::default();
+        let start = Instant::now();
         survey.set_targets(vec![Target {
             server: "db:5432".into(),
             address: None,

@@ -102,7 +102,8 @@ impl Connector {
         let nodes = join_all(NODES.map(|node| session.make(node)));
         let readable = CreateMode::Persistent.with_acls(Acls::anyone_read());
         let created = session.client.create(IDENTITY, &random, &readable);
-        let (identity, config) = (session.client.get_data(IDENTITY), outer.client.get_config());
+        let identity = session.client.get_data(IDENTITY);
+        let config = outer.client.get_config();
         // On a shared ensemble a user may write only below the chroot. If that is missing, `nodes` reports it.
         ancestors.await;
         nodes.await.into_iter().collect::<Result<(), _>>()?;

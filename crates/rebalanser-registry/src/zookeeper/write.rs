@@ -77,7 +77,9 @@ pub(super) async fn write(
 fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Result<(), Refusal> {
     // Each operation carries the full path, a header, and possibly an ACL.
     let size = |node: String| session.client.path().len() + node.len() + 64;
-    let (mut bytes, mut folders, mut written) = (0, BTreeSet::new(), BTreeSet::new());
+    let mut bytes = 0;
+    let mut folders = BTreeSet::new();
+    let mut written = BTreeSet::new();
     for change in changes {
         let key = change.key();
         folders.insert(names::split(key).0);
@@ -218,7 +220,8 @@ async fn commit(
     let mut done: BTreeMap<&str, Vec<Event>> = BTreeMap::new();
     let mut shrunk = BTreeSet::new();
     for change in changes {
-        let (key, node) = (change.key(), names::node(change.key()));
+        let key = change.key();
+        let node = names::node(change.key());
         let (folder, _) = names::split(key);
         // Readers fill in the revision, which is not known yet.
         let revision = Revision(0);

@@ -48,7 +48,8 @@ impl Backup {
         registry: impl Registry,
         min_token: Option<u64>,
     ) -> Result<Vec<Restored>, Error> {
-        let (registry, mut all) = (Arc::new(registry), Vec::new());
+        let registry = Arc::new(registry);
+        let mut all = Vec::new();
         for (name, saved) in &self.0.groups {
             let floor = self.floor(saved, min_token)?;
             let restored = Group::new(registry.clone(), name)
@@ -60,7 +61,8 @@ impl Backup {
     }
 
     fn floor(&self, saved: &Saved, min_token: Option<u64>) -> Result<u64, Refusal> {
-        let (now, taken) = (micros(wall_clock()), self.0.time_micros);
+        let now = micros(wall_clock());
+        let taken = self.0.time_micros;
         if taken > now + micros(MARGIN) && min_token.is_none() {
             return Err(Refusal::Invalid(format!(
                 "the backup's time is {} s ahead of this machine's clock, so its age is unknown; \
@@ -96,7 +98,8 @@ impl Saved {
 
     fn skipped_drains(&self, view: &View) -> Option<String> {
         let mut skipped = self.drained.difference(&view.drained);
-        let (first, count) = (skipped.next()?, 1 + skipped.count());
+        let first = skipped.next()?;
+        let count = 1 + skipped.count();
         Some(format!(
             "skipped {count} of the backup's drains, starting with {first}, because the group is \
              already in use; run `rebalanser drain` for those that are still needed"

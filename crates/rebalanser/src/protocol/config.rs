@@ -318,7 +318,8 @@ impl Config {
             return Err(ConfigError::ShortTtl(self.ttl));
         }
         if self.stop_budget > self.ttl / 2 {
-            let (budget, ttl) = (self.stop_budget, self.ttl);
+            let budget = self.stop_budget;
+            let ttl = self.ttl;
             return Err(ConfigError::NoTimeToWork { budget, ttl });
         }
         if self.share == 0 {

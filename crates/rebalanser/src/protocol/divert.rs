@@ -27,7 +27,8 @@ pub(crate) fn plan_around(
     // A step balances the nominal owners, but cannot make the moves that failures or limits forbid, so the
     // next step may try others. Accepting only improvements ends at a plan that the next call keeps.
     let placing = Placing::new(candidates, weights, released);
-    let (mut best, mut lowest) = (current.clone(), placing.cost(current));
+    let mut best = current.clone();
+    let mut lowest = placing.cost(current);
     loop {
         let next = step(placing.clone(), balance, candidates, &best);
         let cost = placing.cost(&next);
@@ -59,7 +60,8 @@ fn step(
     candidates: &[Candidate],
     current: &Assignments,
 ) -> Assignments {
-    let (weights, released) = (placing.weights, placing.released);
+    let weights = placing.weights;
+    let released = placing.released;
     let mut nominal = current.clone();
     for &name in released.keys() {
         if let Some(first) = placing.first_to_release(name) {

@@ -364,7 +364,8 @@ impl Member {
     }
 
     fn begin_session(&mut self, after: Duration) {
-        let (name, config) = (self.name.clone(), self.config.clone());
+        let name = self.name.clone();
+        let config = self.config.clone();
         self.sequencer = WriteSequencer::new(
             &self.keys,
             self.session,

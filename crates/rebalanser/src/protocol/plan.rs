@@ -279,7 +279,8 @@ impl<'a> Planner<'a> {
     /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
     fn level(&mut self) -> bool {
         let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
-        let (mut shares, mut load) = (total(&self.share), total(&self.load));
+        let mut shares = total(&self.share);
+        let mut load = total(&self.load);
         let mut candidates = self.by_pressure();
         // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
         // resource. They are left out, and the other candidates are balanced among themselves.
@@ -417,7 +418,8 @@ mod tests {
 
     #[test]
     fn an_even_plan_does_not_change() {
-        let (candidates, weights) = (candidates(7), weights(100, |_| 1));
+        let candidates = candidates(7);
+        let weights = weights(100, |_| 1);
         let first = plan(&candidates, &weights, &Assignments::new());
         assert_eq!(plan(&candidates, &weights, &first), first);
     }
@@ -460,7 +462,8 @@ mod tests {
 
     #[test]
     fn one_giant_resource_does_not_prevent_balancing_the_other_members() {
-        let (candidates, mut weights) = (candidates(3), weights(70, |_| 1));
+        let candidates = candidates(3);
+        let mut weights = weights(70, |_| 1);
         weights.insert("giant".into(), 1_000);
         let to = |name: &Name| usize::from(**name != *"giant");
         let current = weights
@@ -472,7 +475,8 @@ mod tests {
 
     #[test]
     fn adopt_assigns_unowned_resources_and_moves_no_others() {
-        let (candidates, weights) = (candidates(3), weights(9, |_| 1));
+        let candidates = candidates(3);
+        let weights = weights(9, |_| 1);
         let first = plan(&candidates[..2], &weights, &Assignments::new());
         let after = adopt(&candidates[1..], &weights, &first);
         let kept = |(name, to): (&Name, &Name)| **to == *"m0001" && after[name] != *to;

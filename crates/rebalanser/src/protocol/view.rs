@@ -254,12 +254,14 @@ impl View {
         };
         match id {
             RecordId::Member(name) => with(entry, |stored: Versioned<StoredMemberRecord>| {
-                let (value, revision) = (stored.value.record, stored.revision);
+                let value = stored.value.record;
+                let revision = stored.revision;
                 self.put_member(name, Versioned { value, revision }, stored.value.traits)
             }),
             RecordId::Target(name) => with(entry, |record| self.put_target(name, record)),
             RecordId::Lock(name) => with(entry, |stored: Versioned<StoredLock>| {
-                let (value, revision) = (stored.value.lock, stored.revision);
+                let value = stored.value.lock;
+                let revision = stored.revision;
                 self.put_lock(name, Versioned { value, revision }, stored.value.started)
             }),
             RecordId::Lost(name) => with(entry, |record| {
@@ -304,7 +306,8 @@ impl View {
                 replace(&mut self.round, record, ReplanTrigger::Nothing)
             }),
             RecordId::Settings => {
-                let (value, revision) = (GroupSettings::read(&entry.value), entry.revision);
+                let value = GroupSettings::read(&entry.value);
+                let revision = entry.revision;
                 replace(
                     &mut self.charter,
                     Versioned { value, revision },

@@ -82,7 +82,8 @@ pub(super) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'st
 
 /// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
 pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
-    let (view, items) = (handle.view.load(), handle.items.load());
+    let view = handle.view.load();
+    let items = handle.items.load();
     let are_declared = view.cluster_view().is_none_or(|cluster| {
         let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
         others.all(|it| DECLARATIONS.has(&items, &it.name))
@@ -93,7 +94,8 @@ pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
 /// it. The next call repeats a write that fails.
 pub(super) async fn reconcile(handle: &NodeHandle) {
-    let (items, name) = (handle.items.load_full(), &*handle.identity.name);
+    let items = handle.items.load_full();
+    let name = &*handle.identity.name;
     let settings = handle.settings.load_full();
     let configured = settings.has_credentials();
     let allows = settings.allows_generated_token();

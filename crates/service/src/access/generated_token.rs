@@ -41,7 +41,8 @@ fn is_missing(handle: &NodeHandle) -> bool {
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
 fn load_or_create(data_dir: &Path) -> Secret {
-    let (path, fresh) = (data_dir.join(TOKEN_FILE), fresh_secret());
+    let path = data_dir.join(TOKEN_FILE);
+    let fresh = fresh_secret();
     let result = match read(&path) {
         Ok(token) => return token,
         Err(error) if error.kind() == ErrorKind::NotFound => write(data_dir, &fresh),

@@ -61,7 +61,8 @@ impl Kind {
 pub fn issue(handle: &NodeHandle, token: &Token, kind: Kind, origin: Option<&str>) -> SignInLink {
     let expiry = (handle.clock.wall().0 + kind.lifetime_ms()) / 1_000;
     let claim = format!("{expiry}.{}", URL_SAFE_NO_PAD.encode(random::<12>()));
-    let (base, path) = (base_url(handle, origin), kind.name());
+    let base = base_url(handle, origin);
+    let path = kind.name();
     let name = encode_segment(&token.name);
     let tag = sign(token, path, &claim);
     SignInLink {
@@ -147,7 +148,8 @@ impl Link {
 
     fn reject_used(&self, handle: &NodeHandle) -> Result<(), Error> {
         let used = || Error::new(ErrorKind::Expired, "this link has already been used");
-        let (items, now) = (handle.items.load(), handle.clock.wall());
+        let items = handle.items.load();
+        let now = handle.clock.wall();
         // A double-click discards the first response with its session, and may reach another node.
         let record = USED_LINKS.item(&items, &self.nonce);
         let record = record.filter(|it| {
@@ -160,10 +162,12 @@ impl Link {
     /// Uses the link up, and returns the token of the new session.
     pub async fn redeem(self, service: &Service) -> Result<Token, Error> {
         let token = for_browsers(&service.handle, self.token.clone()).await;
-        let (handle, _lock) = (&service.handle, service.editing.lock().await);
+        let handle = &service.handle;
+        let _lock = service.editing.lock().await;
         self.reject_used(handle)?;
         delete_expired(handle).await;
-        let (items, name) = (handle.items.load_full(), &token.name);
+        let items = handle.items.load_full();
+        let name = &token.name;
         if USED_LINKS
             .items(&items)
             .filter(|it| it.1.by == *name)
@@ -193,14 +197,16 @@ fn form() -> String {
 /// The deletions run concurrently, because each waits for another node. The next use repeats those
 /// that fail.
 async fn delete_expired(handle: &Arc<NodeHandle>) {
-    let (items, now) = (handle.items.load_full(), handle.clock.wall());
+    let items = handle.items.load_full();
+    let now = handle.clock.wall();
     let mut deletions = JoinSet::new();
     for (nonce, item) in USED_LINKS.items(&items) {
         if USED_LINKS
             .read(item)
             .is_none_or(|it| it.expiry < now.0 - SKEW_MS)
         {
-            let (handle, nonce) = (Arc::clone(handle), Arc::clone(nonce));
+            let handle = Arc::clone(handle);
+            let nonce = Arc::clone(nonce);
             deletions.spawn(async move { drop(USED_LINKS.delete(&handle, &nonce).await) });
         }
     }

@@ -35,7 +35,8 @@ impl Tokens {
     /// The credentials that are valid now.
     pub fn of(handle: &NodeHandle) -> Self {
         let settings = handle.settings.load_full();
-        let (generated, items) = (handle.generated_token.get(), handle.items.load_full());
+        let generated = handle.generated_token.get();
+        let items = handle.items.load_full();
         let exists = generated.is_some() || TOKENS.has(&items, OWNER);
         let is_allowed = exists && why_disabled(handle, &items).is_none();
         let has_owner = is_allowed && !are_configured(handle, &items);

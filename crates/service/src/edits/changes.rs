@@ -47,7 +47,8 @@ pub async fn find(
     query: &Parameters,
     limit: usize,
 ) -> Result<ChangeLog, Error> {
-    let (handle, caller) = (Arc::clone(&service.handle), caller.clone());
+    let handle = Arc::clone(&service.handle);
+    let caller = caller.clone();
     let search = query
         .get("search")
         .unwrap_or_default()
@@ -56,7 +57,9 @@ pub async fn find(
     let after = query.get("after").map(String::from);
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let found = tokio::task::spawn_blocking(move || {
-        let (_permit, items, view) = (permit, handle.items.load_full(), handle.view.load_full());
+        let _permit = permit;
+        let items = handle.items.load_full();
+        let view = handle.view.load_full();
         let is_wanted = |entry: &LoggedChange| {
             let names = entry.changes.iter().filter_map(|it| it.name.as_deref());
             let names = names.flat_map(|name| [name, view.title_of(name)]);

@@ -96,10 +96,8 @@ fn warnings(text: &str) -> Vec<String> {
 impl Export<'_> {
     /// The sections of this node that affect its checks and its readers.
     fn settings(&mut self) -> Vec<String> {
-        let (own, running) = (
-            self.handle.settings.load(),
-            self.handle.applied.running.load(),
-        );
+        let own = self.handle.settings.load();
+        let running = self.handle.applied.running.load();
         let read = match self.handle.are_reads_closed() {
             true => Some("tokens"),
             false => own.is_read_open.then_some("open"),
@@ -168,7 +166,8 @@ impl Export<'_> {
 
     /// The items of a section, by name. As on the node, one from a file overrides one from the API.
     fn items(&mut self, section: &'static str) -> Vec<Value> {
-        let (running, stored) = (self.handle.applied.running.load(), self.handle.items.load());
+        let running = self.handle.applied.running.load();
+        let stored = self.handle.items.load();
         let mut all = std::collections::BTreeMap::new();
         for (name, item) in stored.section(section) {
             let mut real = item.settings.clone();
@@ -227,7 +226,8 @@ impl Export<'_> {
 
     /// The section `targets`. Its items are written one at a time, because there can be a million.
     fn targets(&mut self, view: &View) -> String {
-        let (mut text, has_file) = (String::new(), self.handle.applied.running.load().has_file);
+        let mut text = String::new();
+        let has_file = self.handle.applied.running.load().has_file;
         for row in view.rows(None) {
             let definition = row.definition();
             // A node without a file checks its own address, which is no part of the setup.
@@ -238,10 +238,8 @@ impl Export<'_> {
             if row.shadowed() {
                 self.note_overridden("targets", row.name());
             }
-            let (shown, real) = (
-                target_to_json(&definition),
-                target_with_secrets(&definition),
-            );
+            let shown = target_to_json(&definition);
+            let real = target_with_secrets(&definition);
             let mut target = self.secrets.item("targets", row.name(), &shown, real);
             if view.pauses().of(row).any(|(_, it)| it.until.is_none()) {
                 target["paused"] = true.into();

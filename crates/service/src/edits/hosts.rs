@@ -15,7 +15,8 @@ pub const LOOKUPS_MAX: Duration = Duration::from_secs(4);
 
 /// The position of each definition with a restricted address, and the reason.
 pub async fn restricted(guard: &Guard, all: &[Definition]) -> Vec<(usize, String)> {
-    let (deadline, mut found) = (Instant::now() + LOOKUPS_MAX, Vec::new());
+    let deadline = Instant::now() + LOOKUPS_MAX;
+    let mut found = Vec::new();
     for (at, definition) in all.iter().enumerate() {
         for (_, host) in hosts(definition) {
             let verdict = match host {

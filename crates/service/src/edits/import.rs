@@ -62,7 +62,8 @@ pub async fn import(
     let service = Arc::clone(service);
     // The task goes on if the client disconnects, which would otherwise leave targets without their sinks.
     let task = tokio::spawn(async move {
-        let (_turn, handle) = (turn, Arc::clone(&service.handle));
+        let _turn = turn;
+        let handle = Arc::clone(&service.handle);
         let planner = author.clone();
         let plan = spawn_blocking(move || Plan::of(&handle, &planner, request.items)).await;
         let mut plan = plan.expect("the parsers do not panic");
@@ -91,7 +92,8 @@ impl Plan {
             let names = section.list(handle).into_iter().map(|it| it.name);
             (section.key, (section, HashSet::<String>::from_iter(names)))
         });
-        let (sections, mut plan) = (HashMap::from(sections), Self::default());
+        let sections = HashMap::from(sections);
+        let mut plan = Self::default();
         for item in items {
             let settings = Value::from(item.settings.0);
             let mut outcome = ImportOutcome {
@@ -186,7 +188,9 @@ impl Plan {
     async fn check_addresses(&mut self, handle: &Arc<NodeHandle>) {
         let mut checks = JoinSet::new();
         for (at, _, settings) in self.others.iter().filter(|it| it.1.key == ALERTS) {
-            let (at, handle, node) = (*at, Arc::clone(handle), node_of(settings));
+            let at = *at;
+            let handle = Arc::clone(handle);
+            let node = node_of(settings);
             let name = self.outcomes[at].name.clone();
             checks.spawn(async move {
                 let why = match sinks::parse(&handle, &name, node).await {
@@ -251,7 +255,8 @@ fn is_scheduled(handle: &NodeHandle, new: &MaintenanceWindow) -> bool {
         (window.name, window.text, window.by) = Default::default();
         window
     };
-    let (new, items) = (effect(new), handle.items.load());
+    let new = effect(new);
+    let items = handle.items.load();
     let stored = items.section(WINDOWS.key);
     stored
         .filter_map(|(_, item)| windows::window_of(item))

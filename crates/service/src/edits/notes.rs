@@ -17,7 +17,8 @@ impl Editor {
     pub async fn set_note(&self, incident: &Incident, text: &str) -> Result<(), Error> {
         let handle = self.handle();
         let by = self.by();
-        let (items, text) = (handle.items.load_full(), text.trim());
+        let items = handle.items.load_full();
+        let text = text.trim();
         if text.chars().count() > CHARACTERS_MAX {
             let limit = thousands(CHARACTERS_MAX);
             let detail = format!("the note is too long (limit: {limit} characters); shorten it");

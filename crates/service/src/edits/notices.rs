@@ -130,7 +130,8 @@ fn services_error(
             "'services' has {count} names (limit: {SERVICES_MAX})"
         ));
     }
-    let (view, mut unknown) = (handle.view.load(), names.clone());
+    let view = handle.view.load();
+    let mut unknown = names.clone();
     let all = handle.pages();
     let items = handle.items.load();
     let is_shown = |page: &str| notice.map_or(pages.contains(&page), |it| is_on(&items, page, it));
@@ -184,7 +185,8 @@ pub async fn post(
     if find(handle, &id).is_ok_and(|it| it.update(update.id).is_some()) {
         return Ok(id);
     }
-    let (state, by) = (update.progress.name(), Arc::clone(&update.by));
+    let state = update.progress.name();
+    let by = Arc::clone(&update.by);
     let change = Change::Post(Arc::clone(&id), Box::new(update));
     let request = |reply| NodeRequest::ChangeNotice(change, reply);
     match handle.call(request).await? {
@@ -223,7 +225,8 @@ pub async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error
 
 async fn log(handle: &NodeHandle, [old, new]: [Option<&Notice>; 2], by: &str) {
     let values = |it: &Notice| {
-        let (state, text) = (it.latest().progress.name(), &*it.latest().text);
+        let state = it.latest().progress.name();
+        let text = &*it.latest().text;
         serde_json::json!({ "title": it.title(), "state": state, "text": text, "services": strings(it.services()) })
     };
     if let Some(shown) = new.or(old) {

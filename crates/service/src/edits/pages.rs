@@ -39,7 +39,8 @@ pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> 
     // Unlike the pages in effect, the items already include a write that has just completed.
     let items = NAMED_PAGES.list(handle).into_iter();
     let mut others = items.map(|it| StatusPage::unavailable(&it.name, &it.settings.into()));
-    let (url, default) = (handle.url(), handle.status_page.load());
+    let url = handle.url();
+    let default = handle.status_page.load();
     let error = match page.name {
         None => others
             .find_map(|it| it.displacement(None, page))
@@ -78,7 +79,8 @@ pub fn check_sinks(handle: &NodeHandle, page: &StatusPage) -> Vec<Result<Option<
 
 /// The page that would hide the web UI at the address `url`.
 pub(super) fn displaced_by(handle: &NodeHandle, url: &str) -> Option<String> {
-    let (items, default) = (NAMED_PAGES.list(handle).into_iter(), StatusPage::default());
+    let items = NAMED_PAGES.list(handle).into_iter();
+    let default = StatusPage::default();
     let named = items.map(|it| Arc::new(StatusPage::unavailable(&it.name, &it.settings.into())));
     let mut pages = named.chain([handle.status_page.load_full()]);
     let found = pages.find(|it| it.displacement(Some(url), &default).is_some());
@@ -100,7 +102,8 @@ pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<St
             warnings.push(format!("the status page '{name}' no longer exists"));
             continue;
         };
-        let (mut page, mut settings) = (StatusPage::clone(page), item.settings.clone());
+        let mut page = StatusPage::clone(page);
+        let mut settings = item.settings.clone();
         let own = places.iter().filter(|it| (&it.section, &it.page) == key);
         page.targets
             .extend(own.map(|it| (it.target.as_str().into(), it.name.as_deref().map(Arc::from))));

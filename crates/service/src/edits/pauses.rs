@@ -63,13 +63,15 @@ pub async fn pause(
     let request = |reply| NodeRequest::Pause(selectors.clone(), pause, reply);
     let answer = handle.call(request).await?;
     let Answer::Replaced(version) = answer.map_err(|why| Error::conflict(why.join("; ")))? else {
-        let (all, by_label) = (Pauses::MAX, Pauses::BY_LABEL_MAX);
+        let all = Pauses::MAX;
+        let by_label = Pauses::BY_LABEL_MAX;
         return Err(Error::new(
             ErrorKind::Full,
             format!("too many pauses (limit: {all}, of which {by_label} by label); resume some"),
         ));
     };
-    let (targets, until) = (describe(&selectors), until.map(rfc3339));
+    let targets = describe(&selectors);
+    let until = until.map(rfc3339);
     tracing::info!(
         target: "roundsman_agent::web::api::pauses", event = "targets_paused",
         targets,
@@ -126,7 +128,8 @@ pub async fn resume(
 
 /// Removes the pause of a deleted target, which a new target of that name would inherit.
 pub(super) async fn forget(handle: &NodeHandle, name: &str) {
-    let (view, selector) = (handle.view.load_full(), Selector::Name(name.into()));
+    let view = handle.view.load_full();
+    let selector = Selector::Name(name.into());
     if view.get(name).is_none() && view.pauses().iter().any(|(of, _)| *of == selector) {
         // After an error the pause stays listed, and `resume` still removes it.
         let _ = handle

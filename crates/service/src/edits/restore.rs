@@ -60,7 +60,8 @@ pub fn deletions(handle: &NodeHandle, id: &str) -> Vec<LoggedChange> {
 
 /// What Undo offers to `by`: the [`deletions`] of their latest one, if that is recent.
 pub fn offered(handle: &NodeHandle, by: &str) -> Vec<LoggedChange> {
-    let (items, since) = (handle.items.load(), handle.clock.wall().0 - OFFERED_FOR);
+    let items = handle.items.load();
+    let since = handle.clock.wall().0 - OFFERED_FOR;
     let recent =
         items.changes(|it| it.item.at.0 >= since && it.is_deletion() && *it.item.by == *by);
     recent
@@ -92,7 +93,8 @@ pub async fn all(
     entries: &[LoggedChange],
 ) -> (Vec<Error>, Vec<String>) {
     let handle = editor.handle();
-    let (mut errors, mut targets) = (Vec::new(), Vec::new());
+    let mut errors = Vec::new();
+    let mut targets = Vec::new();
     for entry in entries {
         let (section, name, _) = subject(entry);
         let done = match (version(handle, caller, entry), Section::named(section)) {
@@ -111,11 +113,9 @@ pub async fn all(
         let mut tasks = JoinSet::new();
         for (at, (name, version)) in batch.iter().enumerate() {
             let editor = editor.clone();
-            let (name, settings, pause) = (
-                Arc::clone(name),
-                version.settings.to_string(),
-                version.pause.clone(),
-            );
+            let name = Arc::clone(name);
+            let settings = version.settings.to_string();
+            let pause = version.pause.clone();
             tasks.spawn(async move { (at, target(&editor, &name, &settings, pause).await) });
         }
         let mut results = tasks.join_all().await;
@@ -134,8 +134,9 @@ pub async fn all(
 }
 
 fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Result<Value, Error> {
-    let (items, role, (section, name, is_deletion)) =
-        (handle.items.load(), writer(entry), subject(entry));
+    let items = handle.items.load();
+    let role = writer(entry);
+    let (section, name, is_deletion) = subject(entry);
     let is_known = entry.restorable && (section == TARGETS || Section::named(section).is_some());
     let version = items.version(&entry.id).filter(|_| is_known);
     let Some(mut version) = version.and_then(|it| serde_json::from_str::<Value>(it).ok()) else {

@@ -36,7 +36,8 @@ pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
 
 /// Validates new settings. Returns them without the keys that have their default.
 pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
-    let (before, mut after) = (stored(handle), Map::new());
+    let before = stored(handle);
+    let mut after = Map::new();
     let invalid = |message| Error::refused(vec![message]);
     for (key, value) in settings.as_object().into_iter().flatten() {
         let value = match (key.as_str(), value.as_str()) {

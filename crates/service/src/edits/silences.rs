@@ -298,7 +298,8 @@ pub fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Error> {
 
 /// Ends a silence now. It stays readable for a few days.
 pub async fn expire(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error> {
-    let (silence, now) = (find(handle, id)?, handle.clock.wall());
+    let silence = find(handle, id)?;
+    let now = handle.clock.wall();
     let ended = Silence {
         until: silence.until.min(now),
         updated: now,

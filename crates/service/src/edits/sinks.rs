@@ -67,11 +67,13 @@ pub async fn trial(service: &Service, sink: SinkConfig) -> Result<(), Error> {
             let detail = format!("too many tests are running (limit: {limit}); try again");
             Error::new(ErrorKind::Busy, detail)
         })?;
-    let (name, origin) = (Arc::clone(&sink.sink.name), service.handle.origin());
+    let name = Arc::clone(&sink.sink.name);
+    let origin = service.handle.origin();
     let guard = service.handle.sink_guard();
     // A template blocks while it is rendered. The thread keeps the permit even if the client disconnects.
     let answer = spawn_blocking(move || {
-        let (_permit, runtime) = (permit, tokio::runtime::Handle::current());
+        let _permit = permit;
+        let runtime = tokio::runtime::Handle::current();
         let client = Arc::new(HttpClient::new().restricted(Some(guard)));
         let timeout = sink.sink.deadline.min(TIMEOUT_MAX);
         let send = |message: &Message| {

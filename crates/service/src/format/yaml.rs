@@ -16,7 +16,8 @@ fn lines(value: &Value) -> Vec<String> {
     let mut fields = Vec::from_iter(value.as_object().into_iter().flatten());
     fields.sort_by_key(|(key, _)| *key != "name");
     for (key, inner) in fields {
-        let (key, nested) = (string(key), lines(inner));
+        let key = string(key);
+        let nested = lines(inner);
         out.push(match nested.is_empty() {
             true => format!("{key}: {}", scalar(inner)),
             false => format!("{key}:"),

@@ -79,7 +79,8 @@ impl Submission {
     /// If this submission has taken effect, the path that it led to. That is empty if it led to none. Waits while
     /// the submission is claimed.
     pub async fn recorded(self, handle: &NodeHandle) -> Option<String> {
-        let (claim, record) = (self.claim_name(), self.name());
+        let claim = self.claim_name();
+        let record = self.name();
         let has = |name: &str| SUBMITTED_FORMS.has(&handle.items.load(), name);
         let outcome = async {
             while has(&claim) && !has(&record) {
@@ -93,7 +94,8 @@ impl Submission {
     /// Records that this submission has taken effect. A failure only weakens the protection.
     pub async fn record(self, handle: &Arc<NodeHandle>, next: &str, by: &str) {
         delete_oldest(handle);
-        let (handle, by) = (Arc::clone(handle), by.to_owned());
+        let handle = Arc::clone(handle);
+        let by = by.to_owned();
         let record = SubmittedForm {
             next: Some(next.to_owned()),
         };
@@ -110,14 +112,16 @@ impl Submission {
 
 /// Makes room for a record. The next submission repeats the deletions that fail.
 fn delete_oldest(handle: &Arc<NodeHandle>) {
-    let (items, now) = (handle.items.load_full(), handle.clock.wall());
+    let items = handle.items.load_full();
+    let now = handle.clock.wall();
     let mut all = Vec::from_iter(SUBMITTED_FORMS.items(&items));
     all.sort_by_key(|(_, item)| item.at);
     let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - FORM_AGE_MAX_MS);
     let excess = all.len().saturating_sub(SUBMITTED_FORMS.limit - 1);
     // A few at a time, so that they cannot fill the driver's queue.
     for (name, _) in all.into_iter().take(expired.max(excess).min(8)) {
-        let (handle, name) = (Arc::clone(handle), Arc::clone(name));
+        let handle = Arc::clone(handle);
+        let name = Arc::clone(name);
         tokio::spawn(async move { drop(SUBMITTED_FORMS.delete(&handle, &name).await) });
     }
 }

@@ -57,7 +57,8 @@ impl<'a> Conversion<'a> {
             until: now.0,
         };
         // A process records some more after it has last noted that it runs.
-        let (is_empty, until) = (span.is_empty(), span.until + SLACK);
+        let is_empty = span.is_empty();
+        let until = span.until + SLACK;
         let span = Span { until, ..span };
         let needed = span.within(kept).within(range);
         if is_empty || needed.is_empty() {
@@ -83,8 +84,9 @@ impl<'a> Conversion<'a> {
         rows: &[&Row],
         mut take: impl FnMut(Record),
     ) -> Result<(Vec<Arc<str>>, bool), Error> {
-        let (latest, mut silent, mut is_lacking) =
-            (self.handle.view.load_full(), Vec::new(), false);
+        let latest = self.handle.view.load_full();
+        let mut silent = Vec::new();
+        let mut is_lacking = false;
         for rows in rows.chunks(BATCH) {
             // The latest view knows the nodes that have started since, but not a target that was deleted.
             let is_current =
@@ -175,7 +177,8 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
         .history
         .with_ledger(|it| it.status())
         .map_err(unreadable)?;
-    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let view = handle.view.load_full();
+    let now = handle.clock.wall();
     let ended = status.older.iter().filter(|(span, _)| span.until <= now.0);
     let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
     if !status.is_first
@@ -189,10 +192,8 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
         let stored = handle.history.with_ledger(|it| it.add_converted(records));
         stored.map_err(unreadable)
     };
-    let (rows, deadline) = (
-        Vec::from_iter(view.rows(None)),
-        handle.clock.now() + WAIT_FOR_ABSENT,
-    );
+    let rows = Vec::from_iter(view.rows(None));
+    let deadline = handle.clock.now() + WAIT_FOR_ABSENT;
     for span in Spans::from_iter(spans).parts() {
         if let Some(mut conversion) = Conversion::new((handle, &view), span, span)? {
             for rows in rows.chunks(BATCH) {
@@ -220,7 +221,8 @@ fn by_month(
     rows: &[&Row],
     deadline: Time,
 ) -> Result<Option<BTreeMap<Month, Vec<Record>>>, Error> {
-    let (handle, end) = (conversion.handle, conversion.plan.range.until);
+    let handle = conversion.handle;
+    let end = conversion.plan.range.until;
     let is_first = || handle.history.with_ledger(|it| it.status().is_first);
     while handle.is_ready() && is_first().map_err(unreadable)? {
         let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
@@ -235,7 +237,8 @@ fn by_month(
             }
         })?;
         // After a full stop, the replicas of some targets may not have started yet.
-        let (view, totals) = (handle.view.load_full(), handle.history.totals());
+        let view = handle.view.load_full();
+        let totals = handle.history.totals();
         let is_doubtful = !silent.is_empty()
             || is_lacking && view.cluster_view().is_some()
             || totals.incoming > 0

@@ -162,7 +162,8 @@ impl<'a> Draft<'a> {
     pub(crate) fn finish(mut self, common: Caveats, silent: &BTreeSet<Arc<str>>) -> Report {
         self.keep_longest();
         self.listed.sort_by_key(Listed::order);
-        let (request, mut reasons) = (self.request, BTreeMap::new());
+        let request = self.request;
+        let mut reasons = BTreeMap::new();
         let mut row = |name: Option<Arc<str>>, (mut sum, title): Sum| {
             common.iter().for_each(|it| sum.caveats.mark(it, true));
             // A paused target is a row without data, but does not make its group incomplete.
@@ -182,7 +183,8 @@ impl<'a> Draft<'a> {
             }
         };
         let rows = self.rows.into_iter().map(|(name, sum)| row(name, sum));
-        let (rows, total) = (rows.collect(), row(None, (self.total, None)));
+        let rows = rows.collect();
+        let total = row(None, (self.total, None));
         let count = self.total.with.incidents;
         Report {
             from: request.dates.0.to_string(),
@@ -207,7 +209,8 @@ impl Listed<'_> {
     }
 
     fn describe(&self, request: &Request) -> ReportIncident {
-        let (outage, cause) = (&self.outage, self.incident.map(Incident::cause));
+        let outage = &self.outage;
+        let cause = self.incident.map(Incident::cause);
         let error = cause.map_or_else(
             || NO_CAUSE.to_owned(),
             |cause| {
@@ -271,8 +274,10 @@ const fn text(caveat: Caveat) -> (&'static str, &'static str) {
 
 /// The uptime and the allowed downtime are both rounded down, so each agrees with the verdict.
 fn figures(sum: Figures, objective: Option<u32>) -> ReportFigures {
-    let (observed, down) = (sum.observed.unsigned_abs(), sum.down.unsigned_abs());
-    let (whole, million) = (u128::from(observed), u128::from(MILLION));
+    let observed = sum.observed.unsigned_abs();
+    let down = sum.down.unsigned_abs();
+    let whole = u128::from(observed);
+    let million = u128::from(MILLION);
     let objective = objective.filter(|_| observed > 0);
     let allowed = objective.map(|it| (whole * u128::from(MILLION - it) / million) as u64);
     ReportFigures {

@@ -30,7 +30,8 @@ pub(super) struct OverviewCache(Mutex<Option<(Arc<Overview>, Time)>>);
 impl OverviewCache {
     pub(crate) fn get(&self, handle: &NodeHandle, freshness: Freshness) -> Arc<Overview> {
         let mut cached = self.0.lock().expect("the lock is not poisoned");
-        let (view, now) = (handle.view.load_full(), handle.clock.now());
+        let view = handle.view.load_full();
+        let now = handle.clock.now();
         if let Some((last, at)) = cached.as_ref()
             && freshness.allows(&last.view, &view, now.since(*at))
         {
@@ -81,8 +82,10 @@ mod tests {
     fn the_targets_visited_per_page_do_not_grow_with_the_fleet() {
         for targets in [5_000, 30_000] {
             let view = View::of(Version::default(), (0..targets).map(row).collect());
-            let (counted, mut counted_at) = (Arc::new(view.clone()), Time::ZERO);
-            let (newer_view, mut visited) = (Arc::new(view), 0);
+            let counted = Arc::new(view.clone());
+            let mut counted_at = Time::ZERO;
+            let newer_view = Arc::new(view);
+            let mut visited = 0;
             // A thousand pages, 20 ms apart.
             for now in (0..1_000).map(|page| Time(page * 20_000)) {
                 if !Freshness::Recent.allows(&counted, &newer_view, now.since(counted_at)) {

@@ -63,7 +63,8 @@ impl Calendar {
     /// A target's time on each day. `outages` are its starts and ends.
     pub fn days(&self, history: &TargetHistory, outages: &[(Wall, Wall)], now: Wall) -> Vec<Day> {
         let mut days = vec![Day::default(); self.0.len()];
-        let (today, is_utc) = (Ring::Days.period_at(now), self.is_utc());
+        let today = Ring::Days.period_at(now);
+        let is_utc = self.is_utc();
         for (key, cell) in history.range((Ring::Days, 0)..=(Ring::Days, today)) {
             let hours = history.range((Ring::Hours, key.1 * 24)..(Ring::Hours, (key.1 + 1) * 24));
             let has_hours = !is_utc
@@ -92,10 +93,8 @@ impl Calendar {
                 days[position].down_ms += down_ms;
             }
         };
-        let (middle, down_ms) = (
-            Wall(from.0 + (until.0 - from.0) / 2),
-            u64::from(cell.down_ms),
-        );
+        let middle = Wall(from.0 + (until.0 - from.0) / 2);
+        let down_ms = u64::from(cell.down_ms);
         add(middle, cell.up_ms.into(), 0);
         if down_ms == 0 {
             return;
@@ -108,7 +107,8 @@ impl Calendar {
                 .map(|it| it.1.min(until).0 - it.0.max(from).0);
             lengths.map(|it| it.max(0).unsigned_abs()).sum()
         };
-        let (before, after) = (overlap(from, midnight), overlap(midnight, until));
+        let before = overlap(from, midnight);
+        let after = overlap(midnight, until);
         match (down_ms * before).checked_div(before + after) {
             Some(early) => {
                 add(from, 0, early);
@@ -129,7 +129,8 @@ mod tests {
     fn downtime_belongs_to_the_local_day_on_which_it_happened() {
         // Day 100 + n begins at 05:00 UTC, as in New York.
         let days = (100..130).map(|day| (Date::ZERO, Wall((day * 24 + 5) * HOUR)));
-        let (calendar, now) = (Calendar(days.collect()), Wall((129 * 24 + 9) * HOUR));
+        let calendar = Calendar(days.collect());
+        let now = Wall((129 * 24 + 9) * HOUR);
         let down = |down_ms| Cell {
             down_ms,
             ..Cell::default()

@@ -18,7 +18,8 @@ pub fn local(page: &StatusPage, at: Wall) -> Zoned {
 pub fn text(page: &StatusPage, at: Wall) -> String {
     let at = local(page, at);
     let [hour, minute] = [at.hour(), at.minute()].map(|it| format!("{it:02}"));
-    let (date, zone) = (date(page, at.date()), at.strftime("%Z").to_string());
+    let date = date(page, at.date());
+    let zone = at.strftime("%Z").to_string();
     let values = [
         ("date", &*date),
         ("hour", &*hour),

@@ -21,7 +21,8 @@ const INDENTS_MAX: usize = 4;
 
 /// The text without markup, for mail and chat. A link's URL follows its label.
 pub fn plain(text: &str) -> String {
-    let (mut out, mut link) = (String::new(), None);
+    let mut out = String::new();
+    let mut link = None;
     // The next number of each open list, if it is numbered.
     let mut lists: Vec<Option<u64>> = Vec::new();
     let indent = |depth: usize| "  ".repeat(depth.min(INDENTS_MAX));
@@ -76,7 +77,8 @@ pub fn plain(text: &str) -> String {
 pub fn parse(text: &str) -> Vec<Event<'static>> {
     let source = mask(text);
     let mut parser = Parser::new(&source).into_offset_iter();
-    let (mut events, mut pending) = (Vec::new(), String::new());
+    let mut events = Vec::new();
+    let mut pending = String::new();
     // For each open emphasis, its delimiter if that is part of a word, as in `2*4*8` or `https://a/__init__.py`.
     let mut delimiters = Vec::new();
     let mut numbers = Vec::new();

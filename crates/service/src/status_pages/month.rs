@@ -87,7 +87,8 @@ impl Months {
         let targets: usize = services.values().map(|service| service.rows.len()).sum();
         let is_current =
             |(at, _): &(Time, Month)| now.since(*at) < MAX_AGE_PER_TARGET * targets as u32;
-        let (mut old, mut due) = (std::mem::take(&mut self.rows), Vec::new());
+        let mut old = std::mem::take(&mut self.rows);
+        let mut due = Vec::new();
         for service in services.values() {
             let key = fingerprint(service);
             match old.remove(&key).filter(is_current) {
@@ -96,8 +97,10 @@ impl Months {
             }
         }
         // A service can span several batches.
-        let (mut merged, mut count) = (Vec::new(), 0);
-        let (slices, mut coverage) = (self.calendar.slices(wall), Coverage::default());
+        let mut merged = Vec::new();
+        let mut count = 0;
+        let slices = self.calendar.slices(wall);
+        let mut coverage = Coverage::default();
         for batch in due.chunks(BATCH) {
             if handle.clock.now().since(now) > TIMEOUT {
                 return;
@@ -149,7 +152,9 @@ fn merge(merged: &mut Vec<Day>, days: &[Day]) {
 }
 
 async fn outages(handle: &NodeHandle, view: &Arc<View>, calendar: &Calendar) -> Outages {
-    let (journal, view, now) = (handle.journal(), Arc::clone(view), handle.clock.wall());
+    let journal = handle.journal();
+    let view = Arc::clone(view);
+    let now = handle.clock.wall();
     let selection = Selection {
         kind: Some(IncidentKind::Outage),
         // The first UTC day begins up to a day before the calendar.

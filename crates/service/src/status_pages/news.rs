@@ -39,7 +39,8 @@ pub fn announcements(
     (quiet, services): (&Quiet, &Services<'_>),
     now: Wall,
 ) -> Vec<Announcement> {
-    let (items, windows) = (handle.items.load(), handle.applied.windows.load());
+    let items = handle.items.load();
+    let windows = handle.applied.windows.load();
     let next = Period::next(quiet, now).filter(Period::is_announced);
     let next = Vec::from_iter(next);
     let is_public = |period: &&Period<'_>| {
@@ -57,7 +58,8 @@ pub fn announcements(
         .into_iter()
         .enumerate()
     {
-        let (span, is_shown) = ((key.0, key.1), at < PERIODS_SHOWN);
+        let span = (key.0, key.1);
+        let is_shown = at < PERIODS_SHOWN;
         let own = next.iter().filter(|it| (it.from, it.until) == span);
         let own = Vec::from_iter(own.filter(is_public).copied());
         let Some(first) = own.first() else { continue };
@@ -126,8 +128,10 @@ pub(super) struct PageNews {
 
 impl PageNews {
     pub(crate) fn of(handle: &NodeHandle, page: &Arc<StatusPage>) -> Self {
-        let (view, items) = (handle.view.load_full(), handle.items.load_full());
-        let (now, quiet) = (handle.clock.wall(), Arc::clone(&handle.board.load().quiet));
+        let view = handle.view.load_full();
+        let items = handle.items.load_full();
+        let now = handle.clock.wall();
+        let quiet = Arc::clone(&handle.board.load().quiet);
         let is_recent = |it: &&Arc<Update>| now.0 - it.at.0 <= AGE_MAX_MS;
         let mut own = view
             .notices
@@ -142,7 +146,8 @@ impl PageNews {
         let renamed = services::renamed(&services).into_iter();
         let renamed =
             BTreeMap::from_iter(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
-        let (place, is_service) = ((&**page, &*items), |it: &str| services.contains_key(it));
+        let place = (&**page, &*items);
+        let is_service = |it: &str| services.contains_key(it);
         let mut posted = BTreeMap::new();
         for shown in notice::of_page(&view.notices, place, &renamed, is_service) {
             for update in shown.notice.updates().iter().filter(is_recent) {
@@ -184,8 +189,10 @@ impl PageNews {
 
     /// The message for `news`, which must come from [`Self::snapshot`].
     pub(crate) fn bulletin(&self, (id, subscriber): (u64, &str), news: News) -> Bulletin {
-        let (page, strings) = (&*self.page, &self.page.strings);
-        let (mut link, mut is_resolved) = ("", false);
+        let page = &*self.page;
+        let strings = &self.page.strings;
+        let mut link = "";
+        let mut is_resolved = false;
         let (word, topic, paragraphs) = match news {
             News::Post(post) => {
                 let Posted {
@@ -209,10 +216,8 @@ impl PageNews {
                 let word =
                     replaced.map_or(Text::MaintenanceScheduled, |_| Text::MaintenanceChanged);
                 let own = self.announcements.iter().filter(|it| it.planned == planned);
-                let (times, rest) = (
-                    period(page, planned.span),
-                    own.flat_map(|it| it.paragraphs.clone()),
-                );
+                let times = period(page, planned.span);
+                let rest = own.flat_map(|it| it.paragraphs.clone());
                 (
                     word,
                     times.clone(),
@@ -239,7 +244,8 @@ impl PageNews {
 
 /// A window that this node cannot read would look cancelled.
 fn reads_all_windows(handle: &NodeHandle) -> bool {
-    let (of_files, of_api) = (handle.applied.items.load(), handle.items.load());
+    let of_files = handle.applied.items.load();
+    let of_api = handle.items.load();
     let is_skipped =
         (of_files.iter()).any(|(key, it)| *key.0 == *MAINTENANCE && it.error.is_some());
     !is_skipped && (of_api.section(MAINTENANCE)).all(|it| matches!(it.1.resolved, Some(Ok(_))))

@@ -164,7 +164,8 @@ pub type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
 
 /// Sorts the services into groups. The config's order applies, then names, whatever their states.
 pub fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
-    let (mut ranks, mut listed) = (BTreeMap::new(), BTreeMap::new());
+    let mut ranks = BTreeMap::new();
+    let mut listed = BTreeMap::new();
     let renamed = renamed(services);
     for (group, names) in &config.groups {
         ranks.insert(&**group, ranks.len());

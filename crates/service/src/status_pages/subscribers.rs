@@ -99,7 +99,8 @@ impl Driver {
 
     /// Shows each subscription the present state, and returns what is to be sent.
     fn look(&mut self) -> Vec<Delivery> {
-        let (handle, mut due) = (Arc::clone(&self.handle), Vec::new());
+        let handle = Arc::clone(&self.handle);
+        let mut due = Vec::new();
         let is_informed = handle.is_ready() && !handle.is_syncing();
         let all = handle.applied.subscriptions.load_full();
         let Some(all) = all.filter(|_| is_informed) else {
@@ -133,7 +134,8 @@ impl Driver {
 
     /// Deletes the records of subscriptions that have ended, so that a later one starts without a backlog.
     fn remove_ended(&mut self, all: &Subscriptions) {
-        let (handle, pages) = (&self.handle, self.handle.pages());
+        let handle = &self.handle;
+        let pages = self.handle.pages();
         let has_ended = |it: &Subscriber| {
             // This node does not know the sinks of a page that it cannot read.
             let mut unreadable = pages.iter().filter(|it| it.access == Access::Unavailable);
@@ -179,7 +181,8 @@ fn drain(
 }
 
 fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Snapshot {
-    let (view, sinks) = (handle.view.load(), handle.applied.sinks.load());
+    let view = handle.view.load();
+    let sinks = handle.applied.sinks.load();
     let able = handle.applied.get(ALERTS, &subscriber.sink);
     let members = view.members().iter().filter(|it| {
         matches!(it.state, "alive" | "suspect")

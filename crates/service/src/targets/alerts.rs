@@ -183,7 +183,8 @@ fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<S
     let view = handle.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
     let is_in_cycle = |parent: &health::Row| {
-        let (mut seen, mut next) = (BTreeSet::new(), vec![parent]);
+        let mut seen = BTreeSet::new();
+        let mut next = vec![parent];
         while let Some(one) = next.pop() {
             if *one.name() == *row.definition.name || seen.len() > ANCESTORS_MAX {
                 return true;

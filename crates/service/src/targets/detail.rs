@@ -70,7 +70,8 @@ pub fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
             earlier.number + 1 == first.number && earlier.to == first.from && earlier.at <= first.at
         });
         if continues {
-            let (transition, detail) = (*earlier, event.detail.clone());
+            let transition = *earlier;
+            let detail = event.detail.clone();
             changes.insert(0, Change { transition, detail });
         }
     }
@@ -233,7 +234,8 @@ impl TargetDetails {
 
     /// The explanation as the API returns it.
     pub fn checks(&self, handle: &NodeHandle) -> Checks {
-        let (rule, counters) = (self.row.definition.rule, self.counters.as_ref());
+        let rule = self.row.definition.rule;
+        let counters = self.counters.as_ref();
         let next_due = counters.and_then(|c| c.next_due);
         let order = order(handle, &self.row);
         let accused = self.accusations.iter().map(|it| api::Accusation {
@@ -300,7 +302,8 @@ impl TargetDetails {
 
     /// Explains the state in one sentence. `since` is the time of the last change.
     pub fn why_since(&self, since: &str) -> String {
-        let (status, rule) = (&self.row.status, self.row.definition.rule);
+        let status = &self.row.status;
+        let rule = self.row.definition.rule;
         let mut why = match status.state {
             Condition::Paused => {
                 return format!("paused since {since} {}", self.paused_by);
@@ -460,7 +463,8 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
 /// "02:14:03 UTC", with the day before it unless it was today.
 fn moment(at: Wall, is_today: bool) -> String {
     let text = rfc3339(at);
-    let (day, time) = (&text[..10], &text[11..19]);
+    let day = &text[..10];
+    let time = &text[11..19];
     if is_today {
         format!("{time} UTC")
     } else {

@@ -114,7 +114,8 @@ impl Inventory {
 }
 
 fn terms(view: &View) -> Arc<[String]> {
-    let (mut tags, mut labels) = (BTreeSet::new(), BTreeMap::<_, BTreeSet<_>>::new());
+    let mut tags = BTreeSet::new();
+    let mut labels = BTreeMap::<_, BTreeSet<_>>::new();
     for row in view.all_rows().step_by(view.len().div_ceil(SAMPLE_MAX) | 1) {
         tags.insert(row.probe_tag());
         for (key, value) in row.labels() {

@@ -14,7 +14,8 @@ pub fn nearest<'v>(view: &'v View, typed: &str) -> Option<&'v str> {
     if length > LENGTH_MAX {
         return None;
     }
-    let (lower, limit) = (typed.to_lowercase(), (length / 3).min(3));
+    let lower = typed.to_lowercase();
+    let limit = (length / 3).min(3);
     let edits = match view.len() > COMPARED_MAX {
         true => edits(typed),
         false => Vec::new(),
@@ -34,7 +35,8 @@ fn edits(text: &str) -> Vec<String> {
     for at in (0..=text.len()).filter(|at| text.is_char_boundary(*at)) {
         let (start, end) = text.split_at(at);
         let mut rest = end.chars();
-        let (first, tail) = (rest.next(), rest.as_str());
+        let first = rest.next();
+        let tail = rest.as_str();
         all.push(format!("{start}{tail}"));
         if let Some((first, second)) = first.zip(rest.next()) {
             all.push(format!("{start}{second}{first}{}", rest.as_str()));

@@ -57,7 +57,8 @@ impl Term {
 impl Search {
     /// Splits `text` into terms, which match only what `audience` may read.
     pub fn parse(text: &str, audience: Audience) -> Self {
-        let (text, mut is_quoted) = (text.to_lowercase(), false);
+        let text = text.to_lowercase();
+        let mut is_quoted = false;
         let words = text.split(|letter: char| {
             is_quoted ^= letter == '"';
             letter.is_whitespace() && !is_quoted
@@ -84,7 +85,8 @@ impl Search {
 
     /// Like [`Self::matches`], for a target of the past. `title` is its present title.
     pub(crate) fn matches_profile(&self, profile: &Profile, title: &str) -> bool {
-        let (former, group) = (profile.title.as_deref(), profile.group.as_deref());
+        let former = profile.title.as_deref();
+        let group = profile.group.as_deref();
         let texts = [Some(&*profile.name), Some(title), former, group];
         self.terms.iter().all(|term| match term {
             Term::Text(text) => {

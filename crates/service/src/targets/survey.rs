@@ -56,7 +56,8 @@ impl SurveyCache {
 
 impl Survey {
     fn take(handle: &NodeHandle, filters: Vec<Box<[Matcher]>>) -> Self {
-        let (started, view) = (Instant::now(), handle.view.load_full());
+        let started = Instant::now();
+        let view = handle.view.load_full();
         let mut counts = Vec::from_iter(filters.into_iter().map(|it| (it, 0)));
         let is_complete = counts.is_empty()
             || view.rows(None).all(|row| {

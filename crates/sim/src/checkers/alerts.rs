@@ -39,7 +39,8 @@ impl Truth<'_> {
     /// Fills the holes that short restarts of the node leave in `spans`. A hole is filled only if `spans`
     /// covers the times just before and just after the restart.
     fn across_restarts(&self, node: usize, spans: &Spans) -> Spans {
-        let (losses, boots) = (self.data_losses(), &self.record.nodes[node].boots);
+        let losses = self.data_losses();
+        let boots = &self.record.nodes[node].boots;
         let restarts = boots.windows(2).map(|it| (it[0].until, it[1].from));
         let bridges = restarts
             .filter(|it| it.1.since(it.0) <= RESTART_MAX && !losses.meets(it.0, it.1))
@@ -113,7 +114,8 @@ impl Truth<'_> {
         };
         let times_out = |target, node, at| {
             let faults = [Action::Drop, Action::Hang];
-            let (env, it) = (self.env, self.env.original(target));
+            let env = self.env;
+            let it = self.env.original(target);
             let is_cut = env.path_to_target(node, target, at) == Path::SourceOffline;
             env.meets(&faults, target, node, at).is_some()
                 || is_cut && !it.is_job() && !it.plugin && !it.proxy
@@ -200,7 +202,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     // alert may end just before the API stops listing the target.
     let edits = Spans::after(super::states::edits(truth), SECOND);
     for (target, edition) in truth.editions().filter(|_| !sinks.is_empty()) {
-        let (name, verdicts) = (truth.name(target), truth.verdicts(target, edition));
+        let name = truth.name(target);
+        let verdicts = truth.verdicts(target, edition);
         let can_pass = truth.when(Some((Subject::Target, target)), |moment, at| {
             let mut nodes = moment
                 .running()
@@ -226,7 +229,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
             });
             let recoveries = Spans::after(recoveries.map(|it| it.0.at), SECOND / 1_000);
             let unsent = |due: Spans| due - &covered;
-            let (mut missing, mut reported) = (Vec::new(), None);
+            let mut missing = Vec::new();
+            let mut reported = None;
             for (node, _) in truth.nodes() {
                 let listed = truth.lists(node, target, edition);
                 // If a new config file is rolled out by restarts, the exact time of a target's removal is
@@ -241,8 +245,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let down = ((sees(Verdict::Down) | &can_pass.complement()) - &zone) | &seen;
                 missing.push((node, unsent(bounds.past_b(&(down.clone() & &listed)))));
                 let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
-                let (lasting, resumed) =
-                    (lasting.held(RESTART_MAX) - &zone, sends.held(SECOND * 30));
+                let lasting = lasting.held(RESTART_MAX) - &zone;
+                let resumed = sends.held(SECOND * 30);
                 // When a target fails from only some zones, the other zones may be about to fail too. The
                 // manual therefore allows one more interval for the `TargetDownFromSomeZones` warning.
                 let partial = (sees(Verdict::Partial) & &sends).held(edition.interval);
@@ -264,7 +268,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 }
             }
             if let Some((invariant, at, node, what, bound)) = reported {
-                let (sink, sender) = (&settings.name, truth.node_name(node));
+                let sink = &settings.name;
+                let sender = truth.node_name(node);
                 let message = format!(
                     "{name} has had {what} for {bound:?}, but {sink} has no alert, although {sender} reaches it"
                 );
@@ -310,7 +315,8 @@ fn honest_switch(
         (missing.iter()).any(|(node, times)| times.contains(at) && joined(*node).contains(at))
     };
     if let Some(&(at, _)) = truth.record.alive_calls.iter().find(is_dishonest) {
-        let (sink, name) = (truth.sink_name(sink), truth.name(target));
+        let sink = truth.sink_name(sink);
+        let name = truth.name(target);
         let message =
             format!("the dead man's switch was called while {sink} had no alert about {name}");
         violations.add(Invariant::HonestSwitch, at, (None, Some(target)), message);
@@ -325,7 +331,8 @@ fn failed_runs_are_notified(
     covered: &Spans,
     violations: &mut Violations,
 ) {
-    let (settings, limit) = (truth.env.original(job), truth.limit(job));
+    let settings = truth.env.original(job);
+    let limit = truth.limit(job);
     if !settings.is_job() || !truth.env.scenario.sinks[sink].after.is_zero() {
         return;
     }

@@ -232,7 +232,8 @@ fn writes_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
-    let (writes, env) = (&truth.record.writes, truth.env);
+    let writes = &truth.record.writes;
+    let env = truth.env;
     let step = |write: &Write| &env.effects[write.effect].step;
     let always = rolled_out(truth, &Spans::since(Time::ZERO));
     for write in writes
@@ -252,7 +253,8 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it| step(it).edition)
             .collect();
         for (node, _) in truth.nodes() {
-            let (name, about) = (truth.name(write.target), (Some(node), Some(write.target)));
+            let name = truth.name(write.target);
+            let about = (Some(node), Some(write.target));
             let problem = match (write.reads.get(&node), write.acknowledged) {
                 (Some(&(at, Some(edition))), _) if older.contains(&edition) => {
                     Some((at, format!("returned edition {edition}")))

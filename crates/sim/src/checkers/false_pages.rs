@@ -53,8 +53,11 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
         let is_false = !may_be_sent.contains(request.at);
         if is_false || warning.is_none() && is_stale(truth, request, alert) {
             let kind = if is_false { "false" } else { "stale" };
-            let (sender, sink) = (truth.node_name(request.node), truth.sink_name(request.sink));
-            let (alertname, name, reason) = (alert.alertname, &alert.name, &alert.reason);
+            let sender = truth.node_name(request.node);
+            let sink = truth.sink_name(request.sink);
+            let alertname = alert.alertname;
+            let name = &alert.name;
+            let reason = &alert.reason;
             let message =
                 format!("{sender} sent {sink} a {kind} {alertname} about {name} ({reason})");
             let about = (Some(request.node), target);

@@ -46,7 +46,8 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
                     (present.clone() & &can_notify(truth, node, sink)).held(LIMIT + settings.after);
                 let missing = due - &open(&incidents, sink, alertname, is_named);
                 violations.forbid(Invariant::NoSilence, &missing, (Some(node), None), |_| {
-                    let (sink, name) = (&settings.name, truth.node_name(node));
+                    let sink = &settings.name;
+                    let name = truth.node_name(node);
                     format!("{sink} has no {alertname} about {name}")
                 });
             }
@@ -75,7 +76,8 @@ fn follows_fault(
     possible: &Spans,
     violations: &mut Violations,
 ) {
-    let (about, (first, alert)) = ((Some(node), None), incident.alerts[0]);
+    let about = (Some(node), None);
+    let (first, alert) = incident.alerts[0];
     let what = format!("{} about {}", incident.alertname, incident.name);
     let sink = truth.sink_name(incident.sink);
     let works = truth.runs[node].clone() - possible;
@@ -83,7 +85,8 @@ fn follows_fault(
     let removals = truth.retirements(node);
     let since = began(truth, alert, first.at).unwrap_or_default();
     for (request, alert) in &incident.alerts {
-        let (at, sender) = (request.at, truth.node_name(request.node));
+        let at = request.at;
+        let sender = truth.node_name(request.node);
         let is_outdated = || knows(request.node).held(LIMIT).contains(at);
         if alert.end.is_none() && (!possible.meets(Time::ZERO, at) || is_outdated()) {
             let message = format!("{sender} sent {sink} a false {what}");

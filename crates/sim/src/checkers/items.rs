@@ -44,12 +44,11 @@ fn converges(truth: &Truth<'_>, item: usize, violations: &mut Violations) {
     let (calm, spread) = calm(truth);
     let versions = truth.nodes().flat_map(|it| it.1.items[item].changes());
     let differs = |&(_, version): &(Time, Option<usize>)| {
-        let (mut with, mut without) = (Spans::default(), Spans::default());
+        let mut with = Spans::default();
+        let mut without = Spans::default();
         for (node, record) in truth.nodes() {
-            let (runs, shown) = (
-                current(record) & &truth.runs[node],
-                shows(record, item, version),
-            );
+            let runs = current(record) & &truth.runs[node];
+            let shown = shows(record, item, version);
             with = with | &(runs.clone() & &shown);
             without = without | &(runs - &shown);
         }

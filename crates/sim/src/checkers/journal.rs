@@ -58,13 +58,16 @@ fn replacement(truth: &Truth<'_>, (node, outage): (usize, Event)) -> Option<(usi
 }
 
 pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations) {
-    let (end, (calm, spread)) = (truth.env.end(), calm(truth));
+    let end = truth.env.end();
+    let (calm, spread) = calm(truth);
     let has_read = |&node: &usize| truth.record.nodes[node].incidents.last().is_some();
     let readers = Vec::from_iter(truth.moment(end).running().filter(has_read));
     if calm.held(spread + SECOND * 5).contains(end) {
         agree(truth, &readers, violations);
     }
-    let (all, exact, delay) = (transitions(truth), exact(truth), SECOND * 10 + spread);
+    let all = transitions(truth);
+    let exact = exact(truth);
+    let delay = SECOND * 10 + spread;
     let exiting = exiting(truth);
     for &reader in &readers {
         let copies = |(node, _)| (truth.connected(node, reader) & &calm).held(delay);
@@ -79,7 +82,8 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
             let outages = runs.iter().enumerate().filter(|it| is_outage(&it.1[0].1));
             let mut problems = outages.filter_map(|(nth, &outage)| {
                 let after = runs.get(nth + 1).copied().unwrap_or_default();
-                let (from, until) = (outage[0].1.at, after.first().map_or(end, |it| it.1.at));
+                let from = outage[0].1.at;
+                let until = after.first().map_or(end, |it| it.1.at);
                 // A transition that is saved just before an exit is not published.
                 let before = runs[..nth].last().and_then(|it| it.last());
                 let numbers = before.into_iter().chain(outage).chain(after.first());
@@ -93,7 +97,9 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
                 Some((from, problem?))
             });
             if let Some((at, problem)) = problems.next() {
-                let (node, name, at) = (truth.node_name(reader), truth.name(target), seconds(at));
+                let node = truth.node_name(reader);
+                let name = truth.name(target);
+                let at = seconds(at);
                 let message = format!("{node} lists {problem} for the outage of {name} at {at}");
                 let about = (Some(reader), Some(target));
                 violations.add(Invariant::CompleteIncidents, end, about, message);
@@ -135,7 +141,8 @@ fn mismatch<'a>(
     let Some(found) = outage.clone().map(find).collect::<Option<Vec<_>>>() else {
         return Some("no incident with the reason");
     };
-    let (after, incident) = (after?, *found.first()?);
+    let after = after?;
+    let incident = *found.first()?;
     // During a handover, two nodes may make the same transition.
     let ends = after
         .iter()
@@ -183,7 +190,8 @@ fn ends_with(incident: &StoredIncident, last: Option<&Event>) -> bool {
 
 /// Checks that no difference between the incidents of `readers` lasts from the first read to the second.
 fn agree(truth: &Truth<'_>, readers: &[usize], violations: &mut Violations) {
-    let (end, nodes) = (truth.env.end(), &truth.record.nodes);
+    let end = truth.env.end();
+    let nodes = &truth.record.nodes;
     let all = readers.iter().filter_map(|&it| nodes[it].incidents.last());
     for target in BTreeSet::from_iter(all.flat_map(BTreeMap::keys).copied()) {
         let differs = |pair: &&[usize]| {
@@ -208,7 +216,8 @@ fn agree(truth: &Truth<'_>, readers: &[usize], violations: &mut Violations) {
 }
 
 pub(super) fn honest_incidents(truth: &Truth<'_>, violations: &mut Violations) {
-    let (end, all) = (truth.env.end(), transitions(truth));
+    let end = truth.env.end();
+    let all = transitions(truth);
     let mut received = BTreeMap::<_, Vec<Time>>::new();
     for (request, alert) in truth.alerts() {
         if let Some(target) = truth.target_of(alert.alertname, &alert.name) {

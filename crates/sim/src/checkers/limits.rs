@@ -145,8 +145,10 @@ impl Truth<'_> {
     /// Whether `node` takes the loss of its path to `target`, which is in effect at `at`, for an outage,
     /// because it knows no second host that would fall silent.
     pub(crate) fn lacks_witness(&self, target: usize, node: usize, at: Time) -> bool {
-        let (env, site) = (self.env, self.env.nodes[node].1);
-        let (original, route) = (env.original(target), env.route_to_target(node, target));
+        let env = self.env;
+        let site = self.env.nodes[node].1;
+        let original = env.original(target);
+        let route = env.route_to_target(node, target);
         let offline = self.spans(Action::Offline, site);
         let cut = route
             .fault()
@@ -179,10 +181,8 @@ impl Truth<'_> {
             };
             let hosts = self.other_hosts(node, Route::Ipv4, target).into_iter();
             let known = hosts.filter(|it| original.is_job() && it.iter().any(is_known));
-            let (known, resets) = (
-                known.count(),
-                env.sites[site].resets && offline.contains(at),
-            );
+            let known = known.count();
+            let resets = env.sites[site].resets && offline.contains(at);
             match servers(Route::Ipv4) {
                 0 => known < 2 || resets,
                 _ => is_new && original.plugin || known == 0 && resets,

@@ -75,7 +75,8 @@ const fn transports(from: Access, to: Access) -> &'static [&'static str] {
 /// Checks that messages between nodes arrive, and take the best route. Nodes choose routes only when they
 /// have traffic, so the scenario needs an [`Action::Ping`] step that lasts to the end.
 pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
-    let (env, end) = (truth.env, truth.env.end());
+    let env = truth.env;
+    let end = truth.env.end();
     let Some(ping) = env.effects.iter().find(|it| it.step.action == Action::Ping) else {
         return;
     };
@@ -141,9 +142,12 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -> Option<String> {
-    let (env, end, record) = (truth.env, truth.env.end(), &truth.record.nodes[from]);
+    let env = truth.env;
+    let end = truth.env.end();
+    let record = &truth.record.nodes[from];
     let is_older = |node| truth.is_older(node, end);
-    let (source, destination) = (env.nodes[from].1, env.nodes[to].1);
+    let source = env.nodes[from].1;
+    let destination = env.nodes[to].1;
     let allowed = match source == destination {
         true => &["udp"],
         false => transports(env.access(source, end), env.access(destination, end)),

@@ -56,7 +56,8 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
     for incident in incidents.iter().filter(|it| it.alertname != FLAPPING) {
         let target = truth.target_of(incident.alertname, incident.name);
-        let (sink, (first, alert)) = (truth.sink_name(incident.sink), incident.alerts[0]);
+        let sink = truth.sink_name(incident.sink);
+        let (first, alert) = incident.alerts[0];
         let what = format!("{} about {}", incident.alertname, incident.name);
         let about: About = (Some(first.node), target);
         let began = began(truth, alert, first.at).unwrap_or_default();
@@ -87,12 +88,12 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
 }
 
 fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut Violations) {
-    let (target, first) = (
-        truth.target_of(incident.alertname, incident.name),
-        incident.alerts[0].0,
-    );
+    let target = truth.target_of(incident.alertname, incident.name);
+    let first = incident.alerts[0].0;
     let (t, b) = target.map_or((LIMIT, LIMIT), |it| (truth.limit(it), truth.bound(it)));
-    let (bounds, mut missing, mut late) = (truth.bounds(t, b), Spans::default(), Spans::default());
+    let bounds = truth.bounds(t, b);
+    let mut missing = Spans::default();
+    let mut late = Spans::default();
     let postponed = truth.postponed(incident);
     for span in incident.open().iter() {
         // A node beyond a partition may open the incident again, which the other side cannot know.
@@ -111,8 +112,10 @@ fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut
         None => (Invariant::TimelyAlert, late),
     };
     violations.forbid(invariant, &times, (Some(first.node), target), |_| {
-        let (sink, at) = (truth.sink_name(incident.sink), seconds(first.at));
-        let (alertname, name) = (incident.alertname, incident.name);
+        let sink = truth.sink_name(incident.sink);
+        let at = seconds(first.at);
+        let alertname = incident.alertname;
+        let name = incident.name;
         format!("{sink} has had no recovery of the {alertname} about {name} from {at}")
     });
 }
@@ -271,7 +274,8 @@ fn is_elsewhere(truth: &Truth<'_>, target: usize, pass: &Probe) -> bool {
 /// Returns, for each node, the times when it can resolve an incident: the target, node or zone is healthy or
 /// removed, and the sink is reachable.
 fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notification) -> Vec<Spans> {
-    let (opened, sender) = (opening.at, opening.node);
+    let opened = opening.at;
+    let sender = opening.node;
     let target = truth.target_of(incident.alertname, incident.name);
     if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
         return Vec::new();
@@ -315,7 +319,8 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
 /// Returns the times when a fault of `node`, or of its path to `sender`, may make `sender` repeat a notification.
 /// They include the moments at which `node` starts or exits, but not the time in between.
 fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans {
-    let (env, boots) = (truth.env, &truth.record.nodes[node].boots);
+    let env = truth.env;
+    let boots = &truth.record.nodes[node].boots;
     let edges = boots.iter().flat_map(|it| [it.from, it.until]);
     let of_site = env.effects_on(Subject::Site, env.nodes[node].1);
     let faults = env.effects_on(Subject::Node, node).chain(of_site);
@@ -330,7 +335,8 @@ fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans {
 }
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
-    let (mut last, mut opened) = (BTreeMap::new(), BTreeMap::new());
+    let mut last = BTreeMap::new();
+    let mut opened = BTreeMap::new();
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
         let (first, senders) = opened
             .entry(&alert.key)

@@ -109,7 +109,8 @@ fn silences<'a>(truth: &'a Truth<'_>) -> impl Iterator<Item = (usize, Spans, Spa
 
 pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
     for (node, record) in truth.nodes() {
-        let (name, about) = (truth.node_name(node), (Some(node), None));
+        let name = truth.node_name(node);
+        let about = (Some(node), None);
         for (index, known, _) in silences(truth) {
             let listed = record.silences.when(|listed| listed.contains(&index));
             // A node that joins needs time to receive the silence.

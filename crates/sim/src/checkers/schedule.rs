@@ -54,7 +54,8 @@ impl Truth<'_> {
 }
 
 pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
-    let (unsettled, [usual, ..]) = (truth.unsettled(), truth.detection_times());
+    let unsettled = truth.unsettled();
+    let [usual, ..] = truth.detection_times();
     let blind =
         truth.during(|it| matches!(it, Action::Offline)) | &truth.rough.recently(SECOND * 10);
     for (target, edition) in truth
@@ -175,7 +176,8 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         .editions()
         .filter(|it| !it.1.is_job() && truth.env.editions(it.0).count() == 1)
     {
-        let (name, interval) = (truth.name(target), edition.interval);
+        let name = truth.name(target);
+        let interval = edition.interval;
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
         // Only a node that saw an outage may end the outage. While all such nodes are absent, each other node
         // yields the target but keeps retrying it. Those extra checks are allowed, so exclude these periods
@@ -263,7 +265,9 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
             // A new owner may repeat a check that was due shortly before it took over. Repeating an older
             // check that the previous owner has already made is a violation.
             let is_needless = |pair: &&[&Probe]| {
-                let (made, again, late) = (pair[0].at, pair[1].at, offset(pair[1]));
+                let made = pair[0].at;
+                let again = pair[1].at;
+                let late = offset(pair[1]);
                 first != Time::ZERO
                     && made >= first
                     && (takeover..interval.saturating_sub(JITTER)).contains(&late)

@@ -67,7 +67,8 @@ impl Truth<'_> {
     /// Returns the starts of the processes that can date `heartbeat` only by a timestamp which looks too old.
     /// A node learns the true age by seeing the heartbeat arrive, and needs 2 s to store it by its own clock.
     fn misdated(&self, heartbeat: &Probe) -> Vec<Time> {
-        let (at, receiver) = (heartbeat.at, usize::from(heartbeat.node));
+        let at = heartbeat.at;
+        let receiver = usize::from(heartbeat.node);
         let mut starts = Vec::new();
         for (node, record) in self.nodes() {
             let ahead = self.spans(Action::Ahead, node);
@@ -146,7 +147,8 @@ impl Truth<'_> {
         let events = self
             .nodes()
             .flat_map(|(node, it)| it.events.iter().map(move |event| (node, *event)));
-        let (mut events, mut seen) = (Vec::from_iter(events), BTreeSet::new());
+        let mut events = Vec::from_iter(events);
+        let mut seen = BTreeSet::new();
         events.sort_by_key(|it| it.1.at);
         events.retain(|(_, it)| seen.insert((it.target, it.number, it.stamp)));
         events
@@ -214,7 +216,8 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
-        let (name, about) = (truth.name(target), (Some(node), Some(target)));
+        let name = truth.name(target);
+        let about = (Some(node), Some(target));
         let down = truth.downtime(target);
         // According to the manual, both sides of a partition may count up to a minute of the same downtime.
         let split = truth.failing(target) & &(truth.any_runs() - &truth.united);
@@ -294,7 +297,8 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
             ))
         });
         if let Some((at, node)) = wrong.min() {
-            let (name, on) = (truth.name(target), truth.node_name(node));
+            let name = truth.name(target);
+            let on = truth.node_name(node);
             let message = format!("{name} passes, but is stale on {on}");
             let about = (Some(node), Some(target));
             violations.add(Invariant::NoFalseStale, at, about, message);
@@ -493,7 +497,8 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         } else {
             members.len().clamp(1, usize::from(confirm) + 1)
         };
-        let (name, about) = (truth.name(target), (Some(node), Some(target)));
+        let name = truth.name(target);
+        let about = (Some(node), Some(target));
         if failed * 2 <= voters {
             let message = format!(
                 "{name} was marked down by {}, but only {failed} of {voters} voters saw it fail",
@@ -547,7 +552,8 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         let transit = (CLOCK_ERROR + hop) * if truth.runs.len() > 2 { 2 } else { 1 };
         let slack =
             transit + truth.transfer_time() + stalls.length(age.checked - SECOND * 5, age.at);
-        let (claimed, passes) = (age.checked - slack, &passes[age.target]);
+        let claimed = age.checked - slack;
+        let passes = &passes[age.target];
         let next_pass = passes
             .get(passes.partition_point(|at| *at < claimed))
             .copied()
@@ -573,7 +579,8 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
             None => continue,
         };
         if reported.insert(age.target) {
-            let (name, checked) = (truth.name(age.target), seconds(age.checked));
+            let name = truth.name(age.target);
+            let checked = seconds(age.checked);
             let message = format!(
                 "{name} is reported by {} as current as of {checked}, but {problem}",
                 truth.node_name(node)

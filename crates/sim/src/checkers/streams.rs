@@ -84,7 +84,8 @@ fn follows_thresholds(
         (edition.rise, Response::Good, State::Up),
     ] {
         let streaks = probes.windows(count.into()).filter(|streak| {
-            let (first, last) = (&streak[0], &streak[streak.len() - 1]);
+            let first = &streak[0];
+            let last = &streak[streak.len() - 1];
             is_only_edition
                 && streak
                     .iter()
@@ -126,7 +127,8 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             let is_next = event.number == number + 1 || is_restarted && event.number > number;
             if !is_next && !truth.removals_of(event.target).meets(Time::ZERO, event.at) {
                 let name = truth.name(event.target);
-                let (next, then) = (event.number, seconds(then));
+                let next = event.number;
+                let then = seconds(then);
                 let message =
                     format!("transition {next} of {name} follows transition {number} of {then}");
                 violate(event.at, Some(event.target), message);

@@ -145,7 +145,8 @@ impl<'a> Truth<'a> {
     /// Groups the running nodes into sides. The nodes of one side can exchange messages, directly or through
     /// other nodes.
     fn snapshot(&self, at: Time) -> Moment {
-        let (env, nodes) = (self.env, 0..self.runs.len());
+        let env = self.env;
+        let nodes = 0..self.runs.len();
         let is_peer = |node: usize| {
             self.record.nodes[node]
                 .boot(at)

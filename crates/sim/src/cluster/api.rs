@@ -126,7 +126,8 @@ impl Cluster {
     }
 
     pub(super) fn poll_api(&mut self, node: usize) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let record = &mut self.record.nodes[node];
         record.sent_bytes.set(now, record.sent.total());
         let Some(api) = self
@@ -156,7 +157,8 @@ impl Cluster {
 
     pub(super) fn read_view(&mut self, node: usize) {
         self.serve_readers(node);
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let Some(api) = self.api(node) else {
             return;
         };
@@ -189,9 +191,11 @@ impl Cluster {
     }
 
     fn sample_ages(&mut self, node: usize) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let api = self.api(node).expect("it has just been read");
-        let (view, process) = (api.process.node.view(), api.process);
+        let view = api.process.node.view();
+        let process = api.process;
         let count = (AGES / env.nodes.len()).max(4);
         let rows: Vec<&Row> = view
             .rows(process.polls.ages_after.as_deref())
@@ -239,7 +243,8 @@ impl Cluster {
     }
 
     pub(super) fn read_event(&mut self, node: usize, event: &health::Event) {
-        let (transition, (name, zone)) = (event.transition, split_zone(&event.target));
+        let transition = event.transition;
+        let (name, zone) = split_zone(&event.target);
         self.log(Some(node), Some(name), || {
             let from = transition.from.name();
             let to = transition.to.name();
@@ -279,7 +284,8 @@ impl Cluster {
     }
 
     pub(super) fn read_alert_status(&mut self, node: usize, alert_status: Arc<AlertStatus>) {
-        let (record, sinks) = (&mut self.record.nodes[node], &self.env.scenario.sinks);
+        let record = &mut self.record.nodes[node];
+        let sinks = &self.env.scenario.sinks;
         let failing = alert_status.sinks.iter().filter(|it| it.failure.is_some());
         let failing = failing.filter_map(|it| sinks.iter().position(|sink| *sink.name == *it.name));
         record.failing_sinks.set(self.now, failing.collect());

@@ -107,7 +107,8 @@ pub(super) fn sink<'a>(sink: &'a Sink, excluded: impl Iterator<Item = &'a str>) 
 impl Cluster {
     /// Reads the config file that is on a node's disk now.
     pub(super) fn read_file(&mut self, node: usize) -> File {
-        let (env, file) = (&self.env, self.env.file(node, self.now));
+        let env = &self.env;
+        let file = self.env.file(node, self.now);
         let parse = || {
             let define = |(target, edition)| {
                 let entry = env.edition(target, edition).expect("it is in the file");

@@ -113,8 +113,10 @@ impl Cluster {
     }
 
     fn make_up_for_stall(&mut self, node: usize) {
-        let (now, process) = (self.now, self.process(node));
-        let (local, mut outputs) = (process.clock.local(now), Vec::new());
+        let now = self.now;
+        let process = self.process(node);
+        let local = process.clock.local(now);
+        let mut outputs = Vec::new();
         let mut at = process.node.deadline().unwrap_or(local);
         while local.since(at) > Duration::from_secs(1) {
             process.node.handle(at, Input::Tick);

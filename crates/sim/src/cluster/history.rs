@@ -41,7 +41,8 @@ impl Pages for HistoryFile {
     }
 
     fn write(&mut self, at: u64, new: &[u8]) -> Result<(), Broken> {
-        let (mut bytes, end) = (self.bytes(), at as usize + new.len());
+        let mut bytes = self.bytes();
+        let end = at as usize + new.len();
         if bytes.len() < end {
             bytes.resize(end, 0);
         }
@@ -83,7 +84,9 @@ impl Uptimes {
 impl Cluster {
     fn feed_history(&mut self, node: usize, input: Input) {
         let input = self.distort_history(input);
-        let (now, wall, process) = (self.now, self.wall(node), self.process(node));
+        let now = self.now;
+        let wall = self.wall(node);
+        let process = self.process(node);
         let Some(uptimes) = &mut process.uptimes else {
             return;
         };
@@ -113,7 +116,8 @@ impl Cluster {
             .boots
             .last()
             .is_some_and(|it| !it.is_standalone);
-        let (wall, process) = (self.wall(node), self.process(node));
+        let wall = self.wall(node);
+        let process = self.process(node);
         let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
         let mut check = |slot: Slot, result: CheckResult| {
             let took = Duration::from_millis(20);
@@ -143,7 +147,8 @@ impl Cluster {
         if self.process(node).uptimes.is_none() {
             return;
         }
-        let (wall, process) = (self.wall(node), self.process(node));
+        let wall = self.wall(node);
+        let process = self.process(node);
         let recorder = &mut process.uptimes.as_mut().expect("checked above").recorder;
         recorder.follow_owners(&process.node, wall, |_| false);
         if is_due || recorder.is_due(usize::MAX) {
@@ -158,7 +163,8 @@ impl Cluster {
     }
 
     pub(super) fn tick_history(&mut self, node: usize) {
-        let (now, process) = (self.now, self.process(node));
+        let now = self.now;
+        let process = self.process(node);
         let due = process.uptimes.as_ref().and_then(Uptimes::deadline);
         if due.is_some_and(|due| due <= process.clock.local(now)) {
             self.feed_history(node, Input::Tick);
@@ -172,7 +178,8 @@ impl Cluster {
 
     /// Requests the uptime of every target over the last hour.
     pub(super) fn read_uptime(&mut self, node: usize) {
-        let (now, wall) = (self.now, self.wall(node));
+        let now = self.now;
+        let wall = self.wall(node);
         let process = self.machines[node]
             .process
             .as_mut()
@@ -183,7 +190,8 @@ impl Cluster {
             return;
         };
         let (ring, first) = Ring::for_the_last(Duration::from_hours(1), wall);
-        let (slice, replicas) = ((ring, first, ring.period_at(wall)), Replicas::new(view));
+        let slice = (ring, first, ring.period_at(wall));
+        let replicas = Replicas::new(view);
         uptimes.read = Some(slice);
         let question = |row: &Row| {
             let peers = replicas.of(row).filter(|peer| *peer != me).cloned();
@@ -207,7 +215,8 @@ impl Cluster {
         histories: Vec<TargetHistory>,
         silent: &[Arc<str>],
     ) {
-        let (wall, name) = (self.wall(node), Arc::clone(&self.env.targets[target].name));
+        let wall = self.wall(node);
+        let name = Arc::clone(&self.env.targets[target].name);
         let process = &*self.process(node);
         let view = process.node.view();
         let slice = process.uptimes.as_ref().and_then(|it| it.read);

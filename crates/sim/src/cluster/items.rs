@@ -99,7 +99,8 @@ impl Cluster {
 
     /// The plan for the sinks of the file and the items of the process, unless the node has it already.
     pub(super) fn changed_plan(&mut self, node: usize) -> Option<Arc<Plan>> {
-        let (env, process) = (&self.env, self.machines[node].process.as_mut()?);
+        let env = &self.env;
+        let process = self.machines[node].process.as_mut()?;
         let mut plan = Plan::default();
         for (index, sink) in env.scenario.sinks.iter().enumerate() {
             match env.item_of(index).map(|item| process.items.get(&item)) {

@@ -18,7 +18,8 @@ fn stored(env: &Environment, incident: &Incident) -> StoredIncident {
         let sink = env.scenario.sinks.iter().position(|it| it.name == name);
         sink.expect("only the scenario defines sinks")
     };
-    let (reasons, notifications) = (incident.observations.iter(), incident.notifications.iter());
+    let reasons = incident.observations.iter();
+    let notifications = incident.notifications.iter();
     StoredIncident {
         zone: incident.zone.clone(),
         began: incident.began.0,
@@ -44,7 +45,8 @@ impl Cluster {
         let incidents = process.journal.incidents(process.node.view(), &all);
         let mut others = Vec::new();
         for incident in incidents.iter().rev() {
-            let (name, stored) = (&*incident.target, stored(&self.env, incident));
+            let name = &*incident.target;
+            let stored = stored(&self.env, incident);
             self.log(Some(node), Some(name), || {
                 format!("lists {} for {name}: {stored:?}", incident.kind.name())
             });

@@ -114,7 +114,8 @@ impl Cluster {
             self.network.relocate(node, other.filter(is_free));
         }
         let config = self.node_config(node);
-        let (is_standalone, seed) = (config.cluster.is_alone, config.cluster.seed);
+        let is_standalone = config.cluster.is_alone;
+        let seed = config.cluster.seed;
         let is_older = config.cluster.wire < Locations::WIRE;
         self.record.nodes[node].reroutes.clear();
         self.record.nodes[node].boots.push(Boot {
@@ -129,7 +130,8 @@ impl Cluster {
             started: self.now,
             rate: (1_000_000 + self.machines[node].drift) as u128,
         };
-        let (name, address) = (Arc::clone(&config.cluster.name), config.cluster.address);
+        let name = Arc::clone(&config.cluster.name);
+        let address = config.cluster.address;
         let mut process = Process::new(Node::new(config).expect("a valid config"), name, clock);
         process.router = (!is_standalone && !is_older).then(|| Router::new(address, seed));
         let file = &self.machines[node].history_file;
@@ -148,7 +150,9 @@ impl Cluster {
     }
 
     fn node_config(&mut self, node: usize) -> Config {
-        let (seed, env, now) = (self.rng.word(), &self.env, self.now);
+        let seed = self.rng.word();
+        let env = &self.env;
+        let now = self.now;
         let settings = &env.nodes[node].0;
         let peers = env.nodes_named(&settings.join).into_iter();
         let peers = peers.filter(|&peer| peer != node);
@@ -259,8 +263,10 @@ impl Cluster {
     /// Submits a batch of writes to the disk. The disk writes the records of one batch at a time. Each batch
     /// then waits for its commit, and these waits may overlap.
     pub(super) fn commit(&mut self, node: usize, batch: Batch, writes: Vec<health::Write>) {
-        let (now, declared) = (self.now, &self.env.nodes[node].0);
-        let (shortest, longest) = (declared.shortest_commit(), declared.longest_commit());
+        let now = self.now;
+        let declared = &self.env.nodes[node].0;
+        let shortest = declared.shortest_commit();
+        let longest = declared.longest_commit();
         let slow = self.env.active(Action::SlowDisk, node, now);
         let slowness: Duration = slow.map(|it| it.step.delay).sum();
         let commit = shortest + self.up_to(longest - shortest) + slowness;

@@ -219,13 +219,16 @@ impl Network {
 
     /// The delay of one packet, or `None` if it is lost.
     fn hop(&mut self, now: Time, (from, to): (usize, usize)) -> Option<Duration> {
-        let (env, source, destination) = (Rc::clone(&self.env), self.site(from), self.site(to));
+        let env = Rc::clone(&self.env);
+        let source = self.site(from);
+        let destination = self.site(to);
         let mut loss = self.share(Action::Lose, now, (from, to));
         let mut delay = Duration::from_micros(200 + self.rng.below(1_800));
         if let (true, Path::Open(a, b)) =
             (source != destination, env.path(source, destination, now))
         {
-            let (source, destination) = (&env.sites[source], &env.sites[destination]);
+            let source = &env.sites[source];
+            let destination = &env.sites[destination];
             loss += a.max(b) + source.loss + destination.loss;
             delay += source.delay + destination.delay;
         }
@@ -249,7 +252,8 @@ impl Network {
         legs: u32,
         timeout: Duration,
     ) -> Option<Time> {
-        let (mut at, (from, to)) = (now, link);
+        let mut at = now;
+        let (from, to) = link;
         let rtt = (self.env.sites[self.site(from)].delay + self.env.sites[self.site(to)].delay) * 2;
         for leg in 0..legs {
             let link = if leg % 2 == 0 { (from, to) } else { (to, from) };
@@ -273,14 +277,16 @@ impl Network {
     /// Queues `len` bytes on each link of the path, and returns the resulting delay. Returns `None` if the
     /// slowest link needs longer than [`FRAME_TIMEOUT`] for them.
     fn serialize(&mut self, now: Time, (from, to): (usize, usize), len: usize) -> Option<Duration> {
-        let (source, destination) = (self.site(from), self.site(to));
+        let source = self.site(from);
+        let destination = self.site(to);
         let uplink = |site: usize| self.env.sites[site].kbits * u64::from(source != destination);
         let pipes = [
             (Pipe::OutOfNode(from), LAN_KBITS * u64::from(len > PACKET)),
             (Pipe::OutOfSite(source), uplink(source)),
             (Pipe::IntoSite(destination), uplink(destination)),
         ];
-        let (mut wait, mut is_timely) = (Duration::ZERO, true);
+        let mut wait = Duration::ZERO;
+        let mut is_timely = true;
         for (pipe, kbits) in pipes.into_iter().filter(|it| it.1 > 0) {
             let own = Duration::from_micros((len + OVERHEAD) as u64 * 8_000 / kbits);
             let busy_until = self.busy_until.entry(pipe).or_default();
@@ -318,7 +324,8 @@ impl Network {
         let Some(to) = self.locate(now, from, to) else {
             return;
         };
-        let (link, is_local) = ((from, to), self.site(from) == self.site(to));
+        let link = (from, to);
+        let is_local = self.site(from) == self.site(to);
         let is_new =
             self.flows.insert(link, now).is_none() && !self.flows.contains_key(&(to, from));
         if !is_local && !self.passes_routers(now, link, bytes.len()) {

@@ -71,8 +71,10 @@ impl Cluster {
     }
 
     fn affect(&mut self, node: usize, index: usize) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
-        let (effect, action) = (&env.effects[index], env.effects[index].step.action);
+        let now = self.now;
+        let env = Rc::clone(&self.env);
+        let effect = &env.effects[index];
+        let action = env.effects[index].step.action;
         if action.stops_process() || action == Action::Blackout {
             self.agenda.push(
                 effect.until.max(now + Duration::from_millis(1)),
@@ -158,8 +160,10 @@ impl Cluster {
     }
 
     fn request(&mut self, node: usize, effect: usize, target: usize) -> Option<Input> {
-        let (env, from) = (Rc::clone(&self.env), self.wall(node));
-        let (step, name) = (&env.effects[effect].step, &env.targets[target].name);
+        let env = Rc::clone(&self.env);
+        let from = self.wall(node);
+        let step = &env.effects[effect].step;
+        let name = &env.targets[target].name;
         let until = Wall(from.0 + env.effects[effect].until.since(self.now).as_millis() as i64);
         let request = Request(self.record.writes.len() as u64);
         let input = match step.action {

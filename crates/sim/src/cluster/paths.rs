@@ -96,7 +96,8 @@ impl Cluster {
     }
 
     pub(super) fn transit(&mut self, node: usize, target: usize, result: CheckResult) -> Transit {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let it = env.original(target);
         if it.plugin || it.domain {
             return Transit::default();
@@ -130,8 +131,10 @@ impl Cluster {
 
     /// Simulates one connection with which a node tests a path. A sink's address is its name.
     pub(super) fn test_connection(&mut self, node: usize, dial: Box<Dial>) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
-        let (name, site) = (Arc::clone(&dial.server.address), env.nodes[node].1);
+        let now = self.now;
+        let env = Rc::clone(&self.env);
+        let name = Arc::clone(&dial.server.address);
+        let site = env.nodes[node].1;
         let sink = env.scenario.sinks.iter().position(|it| *it.name == *name);
         let is_proxied = dial.server.proxy.is_some();
         let is_cut = is_proxied && env.is(Action::NoProxy, site, now)

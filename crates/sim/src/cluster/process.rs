@@ -193,13 +193,16 @@ impl Cluster {
 
     /// Passes an input to the node as soon as its event loop is idle.
     pub(super) fn submit(&mut self, node: usize, input: Input) {
-        let (now, process) = (self.now, self.process(node));
+        let now = self.now;
+        let process = self.process(node);
         if process.turn.is_none() && process.busy_until <= now {
             return self.feed(node, input);
         }
         match &input {
             Input::Received(from, way, bytes) if is_urgent(bytes) => {
-                let (from, way, busy_for) = (*from, *way, now.since(process.busy_since));
+                let from = *from;
+                let way = *way;
+                let busy_for = now.since(process.busy_since);
                 let response = process.responder.and_then(|it| it.respond(busy_for, bytes));
                 process.queue.insert(process.urgent, input);
                 process.urgent += 1;
@@ -229,7 +232,8 @@ impl Cluster {
         let Some(input) = input.and_then(|input| self.distort_input(node, input)) else {
             return;
         };
-        let (now, mut work) = (self.now, cost::of_input(&input));
+        let now = self.now;
+        let mut work = cost::of_input(&input);
         let process = self.process(node);
         (process.busy_since, process.responder) = (now, process.node.responder());
         let outputs = process.handle(now, input);
@@ -267,7 +271,8 @@ impl Cluster {
 
     /// Shuts the process down cleanly: saves what the node and the uptime history still hold in memory.
     pub(super) fn shut_down(&mut self, node: usize) {
-        let (now, process) = (self.now, self.process(node));
+        let now = self.now;
+        let process = self.process(node);
         let mut outputs = process.turn.replace(Vec::new()).unwrap_or_default();
         outputs.extend(process.handle(now, Input::Stop));
         // A stopping agent cancels the notifications that it has not sent yet, and waits `FLUSH` for the
@@ -293,7 +298,8 @@ impl Cluster {
     }
 
     fn execute(&mut self, node: usize, output: Output) {
-        let (now, process) = (self.now, self.machines[node].process.as_mut());
+        let now = self.now;
+        let process = self.machines[node].process.as_mut();
         let process = process.expect("it is running");
         let local = process.clock.local(now);
         if let Output::Probe(check) | Output::Heartbeat(check, _) = &output
@@ -340,7 +346,8 @@ impl Cluster {
             Output::Paths(_) => {}
             Output::Answer(request, answer) => self.answered(node, request, answer),
             Output::ReadFile => {
-                let (file, cause) = (self.read_file(node), Cause::Wanted);
+                let file = self.read_file(node);
+                let cause = Cause::Wanted;
                 self.submit(node, Input::Load(File { cause, ..file }));
             }
             Output::RecentResultsWanted(query, _) => {
@@ -382,9 +389,11 @@ impl Cluster {
     /// Notifies the node when a subsystem starts or stops failing. Only subsystems that a step of the
     /// scenario breaks are reported.
     fn report_faults(&mut self, node: usize) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         for effect in env.effects_on(Subject::Node, node) {
-            let (action, process) = (effect.step.action, self.process(node));
+            let action = effect.step.action;
+            let process = self.process(node);
             let (fault, is_failing) = match action {
                 Action::FullDisk | Action::SlowDisk => {
                     let is_full = env.is(Action::FullDisk, node, now);
@@ -408,7 +417,8 @@ impl Cluster {
     }
 
     fn wake(&mut self, node: usize) {
-        let (now, process) = (self.now, self.process(node));
+        let now = self.now;
+        let process = self.process(node);
         if process.wake_at.is_none_or(|at| at > now) {
             return;
         }

@@ -47,10 +47,13 @@ impl Cluster {
     }
 
     pub(super) fn start_probe(&mut self, node: usize, check: Check) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let defined = &self.process(node).checks[&check.slot];
-        let (target, definition) = (defined.target, Arc::clone(&defined.definition));
-        let (timeout, is_vote) = (definition.timeout, check.ticket.0 >= VOTE_TICKETS);
+        let target = defined.target;
+        let definition = Arc::clone(&defined.definition);
+        let timeout = definition.timeout;
+        let is_vote = check.ticket.0 >= VOTE_TICKETS;
         let (mut result, took) = self.probe(node, target, timeout);
         let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
         let response = match result {
@@ -111,7 +114,8 @@ impl Cluster {
 
     /// The result of a `domain` check. A cached record lasts longer than any scenario.
     fn look_up_domain(&mut self, node: usize, target: usize) -> CheckResult {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let is_reachable = self.gets_through(env.path_to_target(node, target, now));
         let cache = &mut self.process(node).resolved;
         let faults = [Action::RegistryDown, Action::RegistryBusy];
@@ -128,7 +132,8 @@ impl Cluster {
 
     /// The result of a probe that starts now, and how long it takes.
     fn probe(&mut self, node: usize, target: usize, timeout: Duration) -> (CheckResult, Duration) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         if env.is(Action::NoDescriptors, node, now) && self.rng.chance(50) {
             return (
                 CheckResult::Inconclusive(InconclusiveReason::Descriptors),
@@ -241,7 +246,8 @@ impl Cluster {
 
     pub(super) fn run_job(&mut self, target: usize) {
         self.schedule_job(target, false);
-        let (env, now) = (&self.env, self.now);
+        let env = &self.env;
+        let now = self.now;
         let has_power = !env.is(Action::Blackout, env.targets[target].site, now);
         if has_power && !env.is(Action::Drop, target, now) {
             let is_success = !env.is(Action::Error, target, now);
@@ -265,8 +271,10 @@ impl Cluster {
 
     /// Sends a heartbeat to the first of `nodes`, in random order, that accepts it.
     pub(super) fn report(&mut self, target: usize, is_success: bool, mut nodes: Vec<usize>) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
-        let (name, site) = (&env.targets[target].name, env.targets[target].site);
+        let now = self.now;
+        let env = Rc::clone(&self.env);
+        let name = &env.targets[target].name;
+        let site = env.targets[target].site;
         nodes.sort_by_cached_key(|_| self.rng.word());
         let accepts = |&node: &usize| {
             let process = self.machines[node].process.as_ref();
@@ -317,7 +325,9 @@ impl Cluster {
         for item in &message.items {
             let name = &item.subject.name;
             self.log(Some(node), Some(name), || {
-                let (act, key, state) = (message.act, item.key(), item.subject.state);
+                let act = message.act;
+                let key = item.key();
+                let state = item.subject.state;
                 format!(
                     "notifies {}: {act:?} {key} {state:?} {:?}: {answer:?}",
                     message.sink, item.subject.detail
@@ -348,7 +358,9 @@ impl Cluster {
         sink: usize,
         message: &alerting::Message,
     ) -> (bool, Answer, Duration) {
-        let (now, env, soon) = (self.now, Rc::clone(&self.env), Duration::from_millis(50));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
+        let soon = Duration::from_millis(50);
         if !self.gets_through(env.path_to_sink(node, sink, now)) {
             return (
                 false,
@@ -394,7 +406,8 @@ impl Cluster {
 
     /// Calls the dead man's switch if the real agent would do so now.
     pub(super) fn call_switch(&mut self, node: usize) {
-        let (now, env) = (self.now, Rc::clone(&self.env));
+        let now = self.now;
+        let env = Rc::clone(&self.env);
         let Some(sink) = env.scenario.sinks.iter().position(|it| it.alive) else {
             return;
         };

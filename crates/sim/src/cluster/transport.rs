@@ -79,7 +79,8 @@ impl Cluster {
     }
 
     pub(super) fn route(&mut self, node: usize, input: Input) {
-        let (now, process) = (self.now, self.process(node));
+        let now = self.now;
+        let process = self.process(node);
         let outputs = match (&mut process.router, input) {
             (Some(router), input) => {
                 router.handle(process.clock.local(now), input);
@@ -96,7 +97,9 @@ impl Cluster {
     }
 
     fn perform(&mut self, node: usize, output: Output) {
-        let (now, network, record) = (self.now, &mut self.network, &mut self.record);
+        let now = self.now;
+        let network = &mut self.network;
+        let record = &mut self.record;
         match output {
             Output::Datagram(to, bytes) => network.datagram(now, (node, to), bytes, false),
             Output::Control(to, bytes) => {

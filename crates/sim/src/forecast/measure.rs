@@ -177,7 +177,8 @@ fn checks(probes: &[Probe]) -> impl DoubleEndedIterator<Item = &Probe> + Clone {
 
 pub(super) fn forecast(simulation: &Simulation, run: &Run) -> Forecast {
     let truth = &Truth::new(&run.env, &run.record);
-    let (bounds, running) = (bounds(simulation, truth), truth.any_runs());
+    let bounds = bounds(simulation, truth);
+    let running = truth.any_runs();
     let shown = delays(truth, &running, bounds, true);
     let recovered = delays(truth, &running, bounds, false);
     let transitions = truth.transitions();

@@ -215,7 +215,8 @@ impl Draw {
 
     /// Randomly adds a target or a short restart that must change no other notification.
     pub(super) fn unrelated_change(&mut self) {
-        let (zones, node) = (self.zones(), self.node());
+        let zones = self.zones();
+        let node = self.node();
         match self.rng.below(8) {
             0 => {
                 let has_older_nodes = self

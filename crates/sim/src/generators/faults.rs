@@ -121,10 +121,12 @@ impl Draw {
 
     /// Adds `count` random events. Most scenarios use only one to three kinds of event from `families`.
     pub(super) fn faults(&mut self, families: &[&[Family]], count: u64) {
-        let (families, kinds) = (families.concat(), self.pick(&[1, 2, 3, 30]));
+        let families = families.concat();
+        let kinds = self.pick(&[1, 2, 3, 30]);
         let chosen: Vec<Family> = (0..kinds).map(|_| self.pick(&families)).collect();
         for _ in 0..count {
-            let (family, span) = (self.pick(&chosen), self.span());
+            let family = self.pick(&chosen);
+            let span = self.span();
             self.infrastructure(family, span);
             self.operation(family, span);
         }
@@ -134,8 +136,11 @@ impl Draw {
     }
 
     fn infrastructure(&mut self, family: Family, span @ (at, until): (Duration, Duration)) {
-        let (node, site, others) = (self.node(), self.site(), self.nodes());
-        let (is_cluster, instant) = (self.scenario.nodes.len() > 1, (at, at));
+        let node = self.node();
+        let site = self.site();
+        let others = self.nodes();
+        let is_cluster = self.scenario.nodes.len() > 1;
+        let instant = (at, at);
         match family {
             Family::Blackout => _ = self.add(span, Action::Blackout, &site),
             Family::Uplink => _ = self.add(span, Action::Offline, &site),
@@ -159,8 +164,8 @@ impl Draw {
                 };
             }
             Family::PowerReturns => {
-                let (returns_at, delay) =
-                    (at + self.millis(3_000, 20_000), self.millis(5_000, 30_000));
+                let returns_at = at + self.millis(3_000, 20_000);
+                let delay = self.millis(5_000, 30_000);
                 self.add((at, returns_at), Action::Blackout, &site);
                 self.add((at, returns_at + delay), Action::NoDns, &site);
             }
@@ -183,7 +188,8 @@ impl Draw {
                     Action::NoDescriptors,
                     Action::Overload,
                 ];
-                let (action, delay) = (self.pick(&kinds), self.millis(50, 3_000));
+                let action = self.pick(&kinds);
+                let delay = self.millis(50, 3_000);
                 self.add(span, action, &node).delay = delay * u32::from(action == Action::SlowDisk);
             }
             Family::Clock => {
@@ -196,7 +202,8 @@ impl Draw {
             Family::BadLinks => {
                 let action = self.pick(&[Action::Lose, Action::Delay, Action::Duplicate]);
                 let permille = self.between(1, 200);
-                let (on, delay) = (self.pick(&["*", &node]).to_owned(), self.millis(10, 1_000));
+                let on = self.pick(&["*", &node]).to_owned();
+                let delay = self.millis(10, 1_000);
                 let step = self.add(span, action, &on);
                 (step.permille, step.delay) =
                     (permille, delay * u32::from(action == Action::Delay));
@@ -216,7 +223,8 @@ impl Draw {
     pub(super) fn own_fault(&mut self) {
         use Action::{BadList, BadReload, FullDisk, LostSecret};
         if self.rng.chance(20) {
-            let (span, node) = (self.span(), self.node());
+            let span = self.span();
+            let node = self.node();
             let action = self.pick(&[FullDisk, BadList, LostSecret, BadReload]);
             let on = self.pick(&[&node, &node, "*"]);
             self.add(span, action, on);
@@ -238,7 +246,8 @@ impl Draw {
             RejectProblems,
             RejectRecoveries,
         ]);
-        let (sink, target) = (self.pick(&["hook", "pager", "*"]), self.target().1);
+        let sink = self.pick(&["hook", "pager", "*"]);
+        let target = self.target().1;
         let is_firewall = self.rng.chance(50);
         let delay = Duration::from_millis(self.pick(&[0, 50, 10_000]));
         let step = self.add(span, action, sink);
@@ -252,8 +261,9 @@ impl Draw {
     }
 
     fn operation(&mut self, family: Family, span @ (at, until): (Duration, Duration)) {
-        let (node, (_, target), count) =
-            (self.node(), self.target(), self.scenario.nodes.len() as u32);
+        let node = self.node();
+        let (_, target) = self.target();
+        let count = self.scenario.nodes.len() as u32;
         let has = |draw: &Self, action| draw.scenario.steps.iter().any(|it| it.action == action);
         match family {
             Family::Pause => _ = self.add(span, Action::Pause, &target),
@@ -272,7 +282,8 @@ impl Draw {
             {
                 let version = self.pick(&[1, 2, 3]);
                 for nth in 1..=count {
-                    let (at, node) = (at + (until - at) * nth / count, format!("n{nth}"));
+                    let at = at + (until - at) * nth / count;
+                    let node = format!("n{nth}");
                     self.add((Duration::ZERO, at), Action::Older, &node).edition = version;
                     self.add((at, at), Action::Stop, &node);
                 }
@@ -290,7 +301,8 @@ impl Draw {
             Family::Rollout => {
                 let (targets, edition) = self.edit();
                 for nth in 1..=count {
-                    let (at, node) = (at + (until - at) * nth / count, format!("n{nth}"));
+                    let at = at + (until - at) * nth / count;
+                    let node = format!("n{nth}");
                     let step = self.add((at, at), Action::Deploy, &node);
                     (step.targets, step.edition) = (targets.clone(), edition);
                     self.add((at, at), Action::Stop, &node);
@@ -313,7 +325,8 @@ impl Draw {
     /// Draws a new version of the config file: one entry changes, and perhaps another is removed or added.
     fn edit(&mut self) -> (Names, u32) {
         self.edition += 1;
-        let (mut changed, edition) = (self.target().0, self.edition);
+        let mut changed = self.target().0;
+        let edition = self.edition;
         (changed.edition, changed.rise) = (edition, 1 + edition as u16 % 2);
         if !changed.is_job() {
             changed.interval *= self.pick(&[1, 2]);
@@ -343,7 +356,8 @@ impl Draw {
 
     /// Creates, replaces or deletes one of three targets through the API.
     fn write(&mut self) {
-        let (at, name) = (self.span().0, format!("api-{}", self.between(1, 3)));
+        let at = self.span().0;
+        let name = format!("api-{}", self.between(1, 3));
         if self.scenario.targets.iter().all(|it| it.name != name) {
             let target = Target {
                 api: true,
@@ -352,7 +366,8 @@ impl Draw {
             self.scenario.targets.push(target);
         }
         self.edition += 1;
-        let (edition, is_put) = (self.edition, self.rng.chance(70));
+        let edition = self.edition;
+        let is_put = self.rng.chance(70);
         let action = if is_put { Action::Put } else { Action::Delete };
         self.add((at, at), action, &name).edition = edition * u32::from(is_put);
     }
@@ -361,7 +376,8 @@ impl Draw {
     pub(super) fn outages(&mut self, count: u64) {
         let is_regional = self.scenario.nodes.len() > 1 && self.rng.chance(50);
         for _ in 0..count {
-            let ((entry, name), (at, until)) = (self.target(), self.span());
+            let (entry, name) = self.target();
+            let (at, until) = self.span();
             let until = if self.rng.chance(8) { FOREVER } else { until };
             let action = match () {
                 () if entry.is_job() => self.pick(&[Action::Drop, Action::Error]),

@@ -22,7 +22,8 @@ impl Draw {
         self.place_sinks();
         let mut faults = Vec::new();
         for index in 0..self.scenario.targets.len() {
-            let (kind, name) = (self.rng.below(8), self.scenario.targets[index].name.clone());
+            let kind = self.rng.below(8);
+            let name = self.scenario.targets[index].name.clone();
             let target = &self.scenario.targets[index];
             if target.is_job() || target.local || target.unrelated || target.edition > 0 {
                 continue;
@@ -45,7 +46,8 @@ impl Draw {
             faults.extend(cuts.get(kind as usize).copied().flatten());
         }
         if !faults.is_empty() && self.rng.chance(50) {
-            let (span, fault) = (self.span(), self.pick(&faults));
+            let span = self.span();
+            let fault = self.pick(&faults);
             let site = self.pick(&self.scenario.nodes.clone()).site;
             self.add(span, fault, &site);
         }

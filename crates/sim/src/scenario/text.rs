@@ -68,7 +68,9 @@ fn parse_line(scenario: &mut Scenario, words: &[&str]) -> Result<(), String> {
                 "" => json!(FOREVER),
                 until => value(until),
             };
-            let (at, action, on) = (value(at), json!(action), json!(on));
+            let at = value(at);
+            let action = json!(action);
+            let on = json!(on);
             let known = [("at", at), ("until", until), ("action", action), ("on", on)];
             scenario.steps.push(record(known, rest)?);
         }
@@ -117,7 +119,8 @@ fn word(value: &Value) -> String {
 
 /// Formats the fields of `record` as `key=value` words. Omits default values and the fields in `skipped`.
 fn words<T: Serialize + Default>(record: &T, skipped: &[&str]) -> String {
-    let (fields, default) = (json!(record), json!(T::default()));
+    let fields = json!(record);
+    let default = json!(T::default());
     let fields = fields.as_object().into_iter().flatten();
     let set = fields.filter(|(key, it)| default[key] != **it && !skipped.contains(&key.as_str()));
     let mut words: Vec<_> = set.map(|(k, v)| format!(" {k}={}", word(v))).collect();
@@ -127,7 +130,8 @@ fn words<T: Serialize + Default>(record: &T, skipped: &[&str]) -> String {
 
 fn declare<T: Serialize + Default>(f: &mut fmt::Formatter, kind: &str, all: &[T]) -> fmt::Result {
     for it in all {
-        let (name, fields) = (word(&json!(it)["name"]), words(it, &["name"]));
+        let name = word(&json!(it)["name"]);
+        let fields = words(it, &["name"]);
         writeln!(f, "{kind} {name}{fields}")?;
     }
     Ok(())
@@ -170,7 +174,8 @@ impl fmt::Display for Step {
             until if until == self.at => String::new(),
             until => format!("..{}", seconds(until)),
         };
-        let (at, action) = (seconds(self.at), word(&json!(self.action)));
+        let at = seconds(self.at);
+        let action = word(&json!(self.action));
         let fields = words(self, &["at", "until", "action", "on"]);
         write!(f, "{at}{until} {action} {}{fields}", self.on.0)
     }

@@ -266,7 +266,9 @@ impl Store {
 
     /// Builds the next part, and returns whether it is the final one, which carries the [`Marker`].
     fn next_part(&self, transfer: &mut Transfer) -> (Vec<u8>, bool) {
-        let (exchange, number, whole) = (transfer.exchange, transfer.next(), transfer.resets);
+        let exchange = transfer.exchange;
+        let number = transfer.next();
+        let whole = transfer.resets;
         let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
         transfer.pace.filled(number, size);
         if transfer.queue.is_empty() {

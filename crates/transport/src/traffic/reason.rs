@@ -54,7 +54,9 @@ impl Reason {
     pub const OF_STREAMS: [Self; 11] = Self::except(Self::Session, Self::Replay);
 
     const fn except(a: Self, b: Self) -> [Self; 11] {
-        let (mut rest, mut from, mut to) = ([a; 11], 0, 0);
+        let mut rest = [a; 11];
+        let mut from = 0;
+        let mut to = 0;
         while from < Self::ALL.len() {
             if from != a.index() && from != b.index() {
                 rest[to] = Self::ALL[from];

@@ -28,7 +28,8 @@ pub(super) async fn board(
     Extension(audience): Extension<Audience>,
     _: NoQuery,
 ) -> JsonResult<Alerts> {
-    let (board, now) = (app.handle.board.load(), app.handle.clock.wall());
+    let board = app.handle.board.load();
+    let now = app.handle.clock.wall();
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
     let windows = board.quiet.windows.iter().filter(|window| {
         let count = named.entry(&window.id).or_default();

@@ -66,7 +66,8 @@ fn lag(lag: &Lag) -> api::Lag {
 
 /// `GET /v1/members`.
 pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult<Members> {
-    let (identity, joining) = (&app.handle.identity, app.handle.joining.load());
+    let identity = &app.handle.identity;
+    let joining = app.handle.joining.load();
     let overview = app.overview(Freshness::ThisView);
     let joined = Some(!joining.is_alone);
     let Some(cluster_view) = overview.view.cluster_view() else {

@@ -38,7 +38,8 @@ pub(super) async fn probe(
             .map(|(_, value)| value.into_owned())
             .unwrap_or_default()
     };
-    let (name, hostname) = (parameter("module"), parameter("hostname"));
+    let name = parameter("module");
+    let hostname = parameter("hostname");
     let name = if name.is_empty() {
         "http_2xx".to_owned()
     } else {

@@ -18,7 +18,8 @@ use super::{changes, events, incidents, items, metrics, probe, push, reports};
 use crate::route::{self, Route, routes};
 
 pub(crate) fn routes() -> Vec<Route> {
-    let (sinks, windows) = (Extension(SINKS), Extension(WINDOWS));
+    let sinks = Extension(SINKS);
+    let windows = Extension(WINDOWS);
     let pages = Extension(NAMED_PAGES);
     let tokens = Extension(Arc::<push::kuma::TokenCache>::default());
     let uptimes = Extension(Arc::<metrics::UptimeCache>::default());

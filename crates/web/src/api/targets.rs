@@ -140,7 +140,8 @@ impl Page {
         view: &'a View,
         filter: &Filter,
     ) -> (Vec<&'a Row>, Option<String>) {
-        let (now, after) = (handle.clock.now(), self.after.as_deref());
+        let now = handle.clock.now();
+        let after = self.after.as_deref();
         // Stale targets are rare, and a scan would judge every other target on its way to them.
         let overview =
             (filter.is_by_state_only() && filter.seeks_stale()).then(|| handle.overview());

@@ -127,8 +127,10 @@ impl Session {
         handle: &NodeHandle,
         headers: &HeaderMap,
     ) -> String {
-        let (name, seconds) = (cookie_name(token), lifetime.millis() / 1_000);
-        let (attributes, now) = (attributes(handle, headers), handle.clock.wall());
+        let name = cookie_name(token);
+        let seconds = lifetime.millis() / 1_000;
+        let attributes = attributes(handle, headers);
+        let now = handle.clock.wall();
         let value = cookie_value(token, lifetime, attributes.ends_with(SECURE), now);
         format!("{name}={value}; Max-Age={seconds}; {attributes}")
     }
@@ -140,11 +142,13 @@ impl Session {
         handle: &NodeHandle,
         headers: &HeaderMap,
     ) -> String {
-        let (token, seconds) = (signer(oidc), oidc.session.as_secs());
+        let token = signer(oidc);
+        let seconds = oidc.session.as_secs();
         let expiry = Wall(handle.clock.wall().0 + seconds.cast_signed() * 1_000);
         let content = format!("{}.{}", fresh_id(), user.encode());
         let value = seal(&token, "session", expiry, &content);
-        let (name, attributes) = (cookie_name(&token), attributes(handle, headers));
+        let name = cookie_name(&token);
+        let attributes = attributes(handle, headers);
         format!("{name}={value}; Max-Age={seconds}; {attributes}")
     }
 
@@ -174,7 +178,8 @@ impl Session {
 
     /// The `Set-Cookie` value that extends the session, if that is due.
     pub(crate) fn renewal(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
-        let (now, lifetime) = (handle.clock.wall(), self.lifetime(handle.clock.wall()));
+        let now = handle.clock.wall();
+        let lifetime = self.lifetime(handle.clock.wall());
         let is_due = now.0 + lifetime.millis() - self.expiry.0 >= RENEW_AFTER_MS;
         (is_due && !self.is_sso()).then(|| self.extended(now, &attributes(handle, headers)))
     }
@@ -196,17 +201,20 @@ impl Session {
 
     fn extended(&self, now: Wall, attributes: &str) -> String {
         let (first, id) = self.claim.split_once('.').unwrap_or_default();
-        let (name, millis) = (&self.cookie_name, self.lifetime(now).millis());
+        let name = &self.cookie_name;
+        let millis = self.lifetime(now).millis();
         let content = format!("{id}~{first}");
         let value = seal(&self.token, "session", Wall(now.0 + millis), &content);
         let lacks_secure = id.ends_with(HTTPS) && !attributes.ends_with(SECURE);
-        let (seconds, secure) = (millis / 1_000, if lacks_secure { SECURE } else { "" });
+        let seconds = millis / 1_000;
+        let secure = if lacks_secure { SECURE } else { "" };
         format!("{name}={value}; Max-Age={seconds}; {attributes}{secure}")
     }
 
     /// Whether the session still grants its user the same role. `None` without single sign-on.
     pub(crate) fn has_valid_user(&self, handle: &NodeHandle) -> Option<bool> {
-        let (user, settings) = (self.user.as_ref()?, handle.settings.load());
+        let user = self.user.as_ref()?;
+        let settings = handle.settings.load();
         let token = settings.oidc.as_ref().and_then(|oidc| user.token(oidc));
         Some(token.as_ref() == Some(&self.token) && handle.clock.wall().0 < self.expiry.0)
     }
@@ -267,7 +275,8 @@ impl Sessions {
     pub(crate) fn end(&self, handle: &NodeHandle, headers: &HeaderMap) -> Vec<String> {
         let mut cookies = Vec::new();
         for session in self.all(handle, headers) {
-            let (name, attributes) = (&session.cookie_name, attributes(handle, headers));
+            let name = &session.cookie_name;
+            let attributes = attributes(handle, headers);
             cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
             // The session may be older than the prefix.
             if !handle.prefix().is_empty() {
@@ -286,7 +295,8 @@ impl Sessions {
         if cookies.is_empty() {
             return Vec::new();
         }
-        let (tokens, now) = (Tokens::of(handle), handle.clock.wall());
+        let tokens = Tokens::of(handle);
+        let now = handle.clock.wall();
         let session = |token: Token| {
             let name = cookie_name(&token);
             let values = cookies.iter().filter(|cookie| cookie.0 == name);

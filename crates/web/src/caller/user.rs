@@ -72,7 +72,8 @@ impl User {
 pub(crate) fn signer(oidc: &Oidc) -> Token {
     let key = hmac::Key::new(hmac::HMAC_SHA256, oidc.client_secret.expose().as_bytes());
     // The groups in a session mean nothing once they should come from another claim.
-    let (issuer, claim) = (oidc.issuer.trim_end_matches('/'), &oidc.groups_claim);
+    let issuer = oidc.issuer.trim_end_matches('/');
+    let claim = &oidc.groups_claim;
     let context = format!("roundsman oidc\0{issuer}\0{}\0{claim}", oidc.client_id);
     let derived = URL_SAFE_NO_PAD.encode(hmac::sign(&key, context.as_bytes()));
     Token {

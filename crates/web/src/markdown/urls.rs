@@ -7,9 +7,12 @@ pub(super) const REL: &str = "nofollow noopener";
 
 /// The text, with its HTTP URLs as links.
 pub(super) fn linked(text: &str) -> Markup {
-    let (mut pieces, mut done, mut from) = (Vec::new(), 0, 0);
+    let mut pieces = Vec::new();
+    let mut done = 0;
+    let mut from = 0;
     while let Some(found) = text[from..].find("http") {
-        let (start, before) = (from + found, &text[done..from + found]);
+        let start = from + found;
+        let before = &text[done..from + found];
         let rest = &text[start..];
         let has_scheme = rest.starts_with("http://") || rest.starts_with("https://");
         if !has_scheme || before.ends_with(|c: char| c.is_ascii_alphanumeric()) {

@@ -45,7 +45,8 @@ impl Login {
         headers: &HeaderMap,
     ) -> Vec<String> {
         let attributes = attributes(handle, headers);
-        let (state, next) = (&self.state, URL_SAFE_NO_PAD.encode(&self.next));
+        let state = &self.state;
+        let next = URL_SAFE_NO_PAD.encode(&self.next);
         let content = format!("{state}.{}.{}.{next}", self.nonce, self.verifier);
         let expiry = Wall(handle.clock.wall().0 + LIFETIME_SECONDS * 1_000);
         let value = seal(&signer(oidc), PURPOSE, expiry, &content);

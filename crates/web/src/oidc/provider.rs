@@ -72,7 +72,8 @@ impl Provider {
         let client = CoreClient::new(id, metadata.issuer.clone(), JsonWebKeySet::default())
             .set_auth_uri(metadata.authorization_endpoint.clone())
             .set_redirect_uri(redirect);
-        let (state, nonce) = (login.state.clone(), login.nonce.clone());
+        let state = login.state.clone();
+        let nonce = login.nonce.clone();
         let verifier = PkceCodeVerifier::new(login.verifier.clone());
         let request = client.authorize_url(
             CoreAuthenticationFlow::AuthorizationCode,
@@ -183,7 +184,8 @@ async fn exchange(
     login: &Login,
     code: &str,
 ) -> Result<Value, Failure> {
-    let (id, secret) = (oidc.client_id.as_str(), oidc.client_secret.expose());
+    let id = oidc.client_id.as_str();
+    let secret = oidc.client_secret.expose();
     let request = |uses_post: bool| {
         let mut request = Request::new("token request", &metadata.token_endpoint);
         let mut form = form_urlencoded::Serializer::new(String::new());

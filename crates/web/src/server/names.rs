@@ -56,7 +56,8 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
         return uri;
     };
     let query = uri.query().map(|query| format!("?{query}"));
-    let (name, query) = (name.replace('/', "%2F"), query.unwrap_or_default());
+    let name = name.replace('/', "%2F");
+    let query = query.unwrap_or_default();
     format!("{before}{name}{after}{query}")
         .parse()
         .unwrap_or(uri)

@@ -18,7 +18,8 @@ pub(super) fn resolve<B>(
     request: &Request<B>,
     is_public_listener: bool,
 ) -> Option<Visit> {
-    let (named, default) = (handle.named_pages.load(), handle.status_page.load());
+    let named = handle.named_pages.load();
+    let default = handle.status_page.load();
     let uri = request.uri();
     let reserved = handle.reserved_pages.load();
     let mut known = named.iter().chain([&*default]).chain(reserved.iter());

@@ -73,7 +73,8 @@ pub(crate) enum Turn {
 impl Submissions {
     /// Returns `None` if too many submissions are running.
     pub(crate) fn begin(&self, submission: Submission) -> Option<Turn> {
-        let (mut state, now) = (self.state(), Instant::now());
+        let mut state = self.state();
+        let now = Instant::now();
         state.kept.retain(|it| it.until > now);
         if let Some(kept) = state.kept.iter().find(|it| it.submission == submission) {
             return Some(Turn::Duplicate(watch::channel(Some(kept.reply.clone())).1));

@@ -105,7 +105,8 @@ fn invite_form(viewer: &Viewer, form: &Form) -> Markup {
 }
 
 fn row(viewer: &Viewer, token: &api::Token, file: &Value) -> Markup {
-    let (name, is_stored) = (&token.name, token.source == "api");
+    let name = &token.name;
+    let is_stored = token.source == "api";
     let invite = html! {
         input type="hidden" name="name" value=(name);
         button aria-label={ "New invitation for " (name) } { "New invitation" }
@@ -171,7 +172,8 @@ pub(super) async fn submit(
 
 /// The response shows secrets, so it cannot redirect.
 async fn create(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
-    let (name, role) = (form.get(NAME.name), form.get(ROLE.name));
+    let name = form.get(NAME.name);
+    let role = form.get(ROLE.name);
     let role = if role.is_empty() {
         Role::Read.name()
     } else {

@@ -119,10 +119,8 @@ fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
 
 /// "deleted the target Shop", with a link if there is a page for it.
 fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Markup {
-    let (view, name) = (
-        viewer.app.handle.view.load(),
-        change.name.as_deref().unwrap_or_default(),
-    );
+    let view = viewer.app.handle.view.load();
+    let name = change.name.as_deref().unwrap_or_default();
     let row = view
         .get(name)
         .filter(|_| [TARGETS, PAUSES].contains(&&*change.section));

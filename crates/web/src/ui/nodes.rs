@@ -47,7 +47,8 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
         sites.entry(&member.zone).or_default().push(member);
     }
     let reports = links::all(handle, cluster).await;
-    let ((seen, known), joining) = (cluster.seen_of_known(), handle.joining.load_full());
+    let (seen, known) = cluster.seen_of_known();
+    let joining = handle.joining.load_full();
     html! {
         header.page {
             h1 { "Nodes" }

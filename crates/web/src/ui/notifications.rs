@@ -44,7 +44,8 @@ struct Listed {
 
 fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
     let describe = |item: api::Item| {
-        let (settings, is_from_file) = (Value::from(item.settings), item.source == "file");
+        let settings = Value::from(item.settings);
+        let is_from_file = item.source == "file";
         let applied = handle.applied.get(ALERTS, &item.name);
         let is_usable = applied.is_some_and(|it| !it.nodes.is_empty());
         Listed {
@@ -104,7 +105,8 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     if let Err(problem) = query.allow(&["fragment", "tested"], &[]) {
         return viewer.error(&problem);
     }
-    let (app, sinks) = (&viewer.app, listed(&viewer.app.handle, viewer.audience()));
+    let app = &viewer.app;
+    let sinks = listed(&viewer.app.handle, viewer.audience());
     let filters = sinks.iter().map(|it| it.filter.of.clone()).collect();
     let survey = app.survey.get(&app.handle, filters).await;
     let is_tested = |it: &&Listed| query.get("tested") == Some(&*it.filter.name);
@@ -157,7 +159,8 @@ fn offer() -> Markup {
 }
 
 fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
-    let (handle, name) = (&*viewer.app.handle, &*sink.filter.name);
+    let handle = &*viewer.app.handle;
+    let name = &*sink.filter.name;
     let has_token = viewer.caller.token.is_some();
     let (state, error) = state(handle, sink, survey, viewer.audience());
     let label = |action: &str| format!("{action} {name}");
@@ -191,7 +194,8 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     if sink.kind == SWITCH {
         return html! { "Called regularly, unless another notification is failing" };
     }
-    let (filter, wants) = (&sink.filter, sink.filter.subscriptions);
+    let filter = &sink.filter;
+    let wants = sink.filter.subscriptions;
     let pages = handle.pages();
     let pages = pages.iter().filter(|it| it.notify.contains(&filter.name));
     let pages = Vec::from_iter(pages.map(|it| it.id())).join(", ");
@@ -217,7 +221,8 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
         }
         @for (at, matcher) in filter.of.iter().enumerate() {
             @if at == 0 { " with " } @else { " and " }
-            @let (view, values) = (handle.view.load(), listed_values(matcher));
+            @let view = handle.view.load();
+            @let values = listed_values(matcher);
             @let shown = values.iter().map(|it| if &*matcher.name == "target" { view.title_of(it) } else { it });
             code { (matcher.name) "=" (Vec::from_iter(shown).join("|")) }
         }
@@ -237,7 +242,8 @@ fn state(
     survey: &Survey,
     audience: Audience,
 ) -> (Markup, Option<String>) {
-    let (name, board) = (&sink.filter.name, handle.board.load());
+    let name = &sink.filter.name;
+    let board = handle.board.load();
     let own = handle.applied.deliveries.of(name);
     let records = handle.bulletin_records(name);
     let published = records.iter().filter_map(|it| it.delivered).max();

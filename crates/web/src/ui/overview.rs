@@ -51,11 +51,9 @@ pub(super) async fn show(
     if is_unsortable {
         options.order = Order::default();
     }
-    let (order, page, seen) = (
-        options.order,
-        options.page,
-        options.given("wall").to_owned(),
-    );
+    let order = options.order;
+    let page = options.page;
+    let seen = options.given("wall").to_owned();
     let read = move |found: &Found<'_>| (Shown::of(found, order, page), wall::show(found, &seen));
     let reads_all = order != Order::default() || page > 1;
     let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
@@ -113,7 +111,8 @@ async fn fetch_latencies(handle: &NodeHandle, fleet: &Fleet, filter: &Filter) ->
 }
 
 fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
-    let (overview, counts) = (&fleet.overview, fleet.overview.counts);
+    let overview = &fleet.overview;
+    let counts = fleet.overview.counts;
     let by_state = |it: State| {
         let word = (it.name(), it.name(), None);
         tile(word, counts.of(it), ("state", it.name()), options)

@@ -74,15 +74,14 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
 
 async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
     query.allow(&[&Request::ONCE[..], &["all"]].concat(), &Request::REPEATED)?;
-    let (shows_all, has_period) = (query.flag("all", false)?, Request::has_period(query));
+    let shows_all = query.flag("all", false)?;
+    let has_period = Request::has_period(query);
     let query = match has_period || query.get("objective").is_some() {
         true => query.clone(),
         false => changed(query, "objective", OBJECTIVE),
     };
-    let (mut named, logo) = (
-        query.clone(),
-        viewer.app.handle.status_page.load().logo.clone(),
-    );
+    let mut named = query.clone();
+    let logo = viewer.app.handle.status_page.load().logo.clone();
     let render = move |report: &Report| {
         if !has_period {
             named = changed(&named, "month", report.from.get(..7).unwrap_or_default());

@@ -153,7 +153,8 @@ fn reason<'a>(viewer: &Viewer, problem: &'a Problem) -> &'a str {
 
 /// `POST /sign-in`.
 pub(super) async fn submit(viewer: Viewer, headers: HeaderMap, mut form: Form) -> Response {
-    let (tokens, given) = (Tokens::of(&viewer.app.handle), form.get("token"));
+    let tokens = Tokens::of(&viewer.app.handle);
+    let given = form.get("token");
     let by_token = tokens.find_signer(given).map(|it| (it, Lifetime::Day));
     let by_key = || Some((keys::signer(&tokens, given)?, Lifetime::Month));
     let Some((token, lifetime)) = by_token.or_else(by_key) else {

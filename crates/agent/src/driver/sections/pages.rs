@@ -73,7 +73,8 @@ impl Sections {
 
     /// Does not wait for the resolver, because a new password or host must apply at once.
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
-        let (before, from_api) = (handle.pages(), api_pages(handle));
+        let before = handle.pages();
+        let from_api = api_pages(handle);
         let mut in_effect = Vec::new();
         for section in SECTIONS {
             let items = items(self.current.get(section)).iter();
@@ -143,7 +144,8 @@ impl Driver {
 }
 
 fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
-    let (stored, mut pages) = (handle.items.load(), Vec::new());
+    let stored = handle.items.load();
+    let mut pages = Vec::new();
     for section in SECTIONS {
         for (name, item) in stored.section(section) {
             pages.push(match &item.resolved {

@@ -61,7 +61,8 @@ mod tests {
 
     #[test]
     fn a_burst_is_immediate_and_a_sustained_load_is_paced_until_it_ends() {
-        let (mut pacer, mut now) = (Pacer::default(), Time::ZERO);
+        let mut pacer = Pacer::default();
+        let mut now = Time::ZERO;
         for _ in 0..2 {
             assert_eq!(delays(&mut pacer, &mut now, 21, 3), [0; 21]);
             assert_eq!(delays(&mut pacer, &mut now, 50, 3), [100; 50]);

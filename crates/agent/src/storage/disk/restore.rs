@@ -85,10 +85,8 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     let was_there = path.exists();
     // Hold the lock until the end, so that no node can start in the meantime.
     let (held, salvage) = hold(directory, is_forced)?.unzip();
-    let (new, backup) = (
-        path.with_extension("redb.restored"),
-        read().map_err(invalid)?,
-    );
+    let new = path.with_extension("redb.restored");
+    let backup = read().map_err(invalid)?;
     let unwritable = |why: String| {
         drop(fs::remove_file(&new));
         RestoreError::Unwritable(directory.to_owned(), why)
@@ -149,7 +147,8 @@ fn fill(
     fs::set_permissions(new, fs::Permissions::from_mode(0o600))?;
     begin(&database)?;
     let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
-    let (mut waiting, mut records) = (vec![(Key::RESTORED.to_bytes(), Vec::new())], 0);
+    let mut waiting = vec![(Key::RESTORED.to_bytes(), Vec::new())];
+    let mut records = 0;
     backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
             return Ok(history.write(at, &pair.1)?);

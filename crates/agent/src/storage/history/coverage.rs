@@ -89,7 +89,8 @@ fn left_out(
     (ring, first, last): Slice,
     (from, until): (Wall, Wall),
 ) -> i64 {
-    let (mut sum, mut is_gap_open) = (0, false);
+    let mut sum = 0;
+    let mut is_gap_open = false;
     for period in (first..=last).rev() {
         let cell = history.get(&(ring, period)).copied().unwrap_or_default();
         if !is_gap_open && !cell.is_partial {

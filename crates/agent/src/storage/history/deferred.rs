@@ -134,7 +134,8 @@ impl<P: Pages> Deferred<P> {
             replaces,
             block: block.to_vec(),
         };
-        let (log, record) = (self.log.as_ref()?, pending.encode(at));
+        let log = self.log.as_ref()?;
+        let record = pending.encode(at);
         log.write_all_at(&record, (index * RECORD) as u64).ok()?;
         self.pending.insert(at, pending);
         Some(())
@@ -256,9 +257,12 @@ mod tests {
     fn a_write_each_second_reaches_the_file_every_five_minutes() {
         let site = Site::new();
         let mut pages = site.open();
-        let (start, mut changes, mut read) = (pages.from, 0, [0; BLOCK]);
+        let start = pages.from;
+        let mut changes = 0;
+        let mut read = [0; BLOCK];
         for second in 0..3_600 {
-            let (before, block) = (site.stored(), [(second % 251 + 1) as u8; BLOCK]);
+            let before = site.stored();
+            let block = [(second % 251 + 1) as u8; BLOCK];
             let now = start + Duration::from_secs(second);
             pages.write_at(now, AT, &block).unwrap();
             changes += usize::from(site.stored() != before);

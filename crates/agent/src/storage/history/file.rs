@@ -58,10 +58,8 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
 }
 
 fn checksum(path: &Path) -> io::Result<Vec<u8>> {
-    let (mut file, mut sum) = (
-        File::open(path)?,
-        ring::digest::Context::new(&ring::digest::SHA256),
-    );
+    let mut file = File::open(path)?;
+    let mut sum = ring::digest::Context::new(&ring::digest::SHA256);
     let mut buffer = vec![0; 64 << 10];
     loop {
         match file.read(&mut buffer)? {
@@ -74,7 +72,8 @@ fn checksum(path: &Path) -> io::Result<Vec<u8>> {
 /// The conversion of `path`, unless an older release or a restore has written that since.
 pub(super) fn conversion_of(path: &Path) -> Option<PathBuf> {
     let converted = Some(path.with_extension(CONVERTED)).filter(|it| it.exists())?;
-    let (before, now) = (fs::read(path.with_extension(ORIGINAL_SUM)), checksum(path));
+    let before = fs::read(path.with_extension(ORIGINAL_SUM));
+    let now = checksum(path);
     let is_outdated = matches!((before, now), (Ok(before), Ok(now)) if before != now);
     (!is_outdated).then_some(converted)
 }

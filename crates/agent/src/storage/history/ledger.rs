@@ -79,7 +79,8 @@ pub fn at_rest(directory: &Path) -> impl Iterator<Item = io::Result<Vec<u8>>> + 
 /// Adds the chunks of a verified backup to a stopped node's ledger, and returns how many were missing.
 pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> {
     let files = Files::in_directory(directory);
-    let (mut archive, mut added) = (Archive::open(Box::new(files.clone())), 0);
+    let mut archive = Archive::open(Box::new(files.clone()));
+    let mut added = 0;
     let read = backup::read(backup, |(key, chunks)| {
         if key == LEDGER {
             added += archive.merge(&chunks);

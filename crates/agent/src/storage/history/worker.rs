@@ -192,7 +192,9 @@ impl Worker {
 
     /// Passes on the members and replicas of a new view. Returns `false` if that has to wait.
     fn lay_out(&mut self, context: &dyn NodeContext) -> bool {
-        let (is_checking, view, me) = (context.is_checking(), context.view(), context.name());
+        let is_checking = context.is_checking();
+        let view = context.view();
+        let me = context.name();
         if self.laid_out.0.is_same(view.placement()) && self.laid_out.1 == is_checking {
             return true;
         }
@@ -236,10 +238,8 @@ impl Worker {
         if self.now >= self.sync_at && self.syncing.as_ref().is_none_or(JoinHandle::is_finished) {
             self.sync_at = self.now + SYNC_EVERY;
             // On another thread, because a slow disk may take longer than readers wait.
-            let (thread, path) = (
-                std::thread::Builder::new().name("history-sync".into()),
-                file::in_use(&self.path),
-            );
+            let thread = std::thread::Builder::new().name("history-sync".into());
+            let path = file::in_use(&self.path);
             self.syncing = thread.spawn(move || sync(&path)).ok();
         }
     }

@@ -58,7 +58,9 @@ pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec
         .collect();
     let runtime = crate::commands::check::runtime()?;
     let mut trials = LocalSet::new().block_on(&runtime, async {
-        let (shared, mut running, mut done) = (Rc::new(Shared::new()), JoinSet::new(), Vec::new());
+        let shared = Rc::new(Shared::new());
+        let mut running = JoinSet::new();
+        let mut done = Vec::new();
         for target in &new.config.targets {
             let Some(state) = states.get(&*target.name) else {
                 continue;
@@ -140,7 +142,8 @@ pub(super) fn print(trials: &[Trial]) {
     )];
     lines.extend(trials.iter().map(|trial| {
         let sign = if trial.differs { '!' } else { ' ' };
-        let (target, result) = (&trial.target, trial.result);
+        let target = &trial.target;
+        let result = trial.result;
         let state = trial.state.as_deref().unwrap_or("new");
         let detail = prefixed(": ", &trial.detail);
         plain(&format!("{sign} {target}: {state} -> {result}{detail}"))

@@ -116,7 +116,8 @@ fn partition(healed: &Healed) -> Value {
 }
 
 fn node(share: &Share) -> Value {
-    let (sent, received) = (Traffic::sent(share), Traffic::received(share));
+    let sent = Traffic::sent(share);
+    let received = Traffic::received(share);
     json!({
         "name": name(share.host),
         "ran_ms": ms(share.ran),

@@ -83,7 +83,8 @@ fn spans(forecast: &Forecast) -> Vec<[String; 6]> {
     let bounds = forecast.bounds;
     let mut spans = Vec::new();
     let mut add = |what, spread, bound| spans.push(row(what, spread, bound));
-    let (outage, recovery) = (bounds.outage, bounds.recovery);
+    let outage = bounds.outage;
+    let recovery = bounds.recovery;
     add("outage visible on all nodes", forecast.shown[0], outage);
     add(
         "recovery visible on all nodes",
@@ -146,7 +147,8 @@ fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
         ));
     }
     let most = forecast.most.map(|(target, count)| {
-        let (due, percent) = (forecast.due.1, forecast.bounds.checks_percent);
+        let due = forecast.due.1;
+        let percent = forecast.bounds.checks_percent;
         let allowed = due * percent / 100;
         format!(" The most frequently checked target (t{target}) had {count} checks of {due} scheduled; the limit without faults is {allowed}.")
     });

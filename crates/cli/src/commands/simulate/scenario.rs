@@ -185,7 +185,8 @@ fn partition(simulation: &Simulation, text: &str) -> Result<Partition, String> {
     let form = "expected NODES/NODES@TIME-TIME, such as 1,2/3-5@60s-120s";
     let (nodes, times) = text.split_once('@').ok_or(form)?;
     let (from, until) = times.split_once('-').ok_or(form)?;
-    let (from, until) = (time(from)?, time(until)?);
+    let from = time(from)?;
+    let until = time(until)?;
     ends_after(from, until)?;
     within(simulation, from)?;
     within(simulation, until)?;
@@ -226,7 +227,8 @@ pub(super) fn hosts(simulation: &Simulation, side: &str) -> Result<Vec<Host>, St
     let mut hosts = Vec::new();
     for part in side.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
-        let (first, last) = (host(simulation, first)?, host(simulation, last)?);
+        let first = host(simulation, first)?;
+        let last = host(simulation, last)?;
         if last < first {
             return Err(format!(
                 "invalid range {part}; the lower number must come first"
@@ -242,7 +244,8 @@ fn host(simulation: &Simulation, text: &str) -> Result<Host, String> {
     let number = text.strip_prefix('n').unwrap_or(text).parse::<u32>();
     let number = number.ok().filter(|n| (1..=simulation.nodes).contains(n));
     number.map(|number| Host(number - 1)).ok_or_else(|| {
-        let (text, last) = (plain(text), simulation.nodes);
+        let text = plain(text);
+        let last = simulation.nodes;
         format!("unknown node '{text}'; the nodes are n1 to n{last} (see --nodes)")
     })
 }
@@ -298,7 +301,9 @@ fn in_order(simulation: &mut Simulation) -> Result<(), String> {
         let mut again = later.filter(|other| other.host == kill.host);
         let is_dead = |again: &&Kill| kill.returns.is_none_or(|back| again.at <= back);
         if let Some(again) = again.find(is_dead) {
-            let (node, at, again) = (kill.host.0 + 1, format_time(kill.at), format_time(again.at));
+            let node = kill.host.0 + 1;
+            let at = format_time(kill.at);
+            let again = format_time(again.at);
             return Err(format!(
                 "--kill {node}@{again}: n{node} was already killed at {at}; \
                  specify an earlier restart with {node}@{at}-TIME"
@@ -367,7 +372,8 @@ pub(super) fn command(simulation: &Simulation) -> String {
         arguments.push(format!("--kill {}@{}{back}", kill.host.0 + 1, at(kill.at)));
     }
     for partition in &simulation.partitions {
-        let (from, until) = (at(partition.from), at(partition.until));
+        let from = at(partition.from);
+        let until = at(partition.until);
         let sides = sides(&partition.sides, "/");
         arguments.push(format!("--partition {sides}@{from}-{until}"));
     }

@@ -55,7 +55,8 @@ pub(super) fn zones(
         let form = "expected ZONE@TIME-TIME, such as ap@2m-5m";
         let (zone, times) = text.rsplit_once('@').ok_or(form)?;
         let (from, until) = times.split_once('-').ok_or(form)?;
-        let (from, until) = (time(from)?, time(until)?);
+        let from = time(from)?;
+        let until = time(until)?;
         ends_after(from, until)?;
         within(simulation, until)?;
         Ok::<_, String>((known(zone)?, from, until))
@@ -135,7 +136,8 @@ fn alerts(forecast: &Forecast) -> impl Iterator<Item = (&Notification, &Alert)> 
 }
 
 fn summary(alert: &Alert) -> String {
-    let (name, reason) = (&alert.name, &alert.reason);
+    let name = &alert.name;
+    let reason = &alert.reason;
     let reachable = if alert.end.is_some() {
         "back"
     } else {
@@ -192,7 +194,8 @@ pub(super) fn lines(
     }
     texts.push(String::new());
     for it in &forecast.violations {
-        let (at, title) = (moment(it.at.since(Time::ZERO)), title(it.invariant));
+        let at = moment(it.at.since(Time::ZERO));
+        let title = title(it.invariant);
         texts.push(format!(
             "INVARIANT VIOLATED at {at}: {title}: {}.",
             it.message

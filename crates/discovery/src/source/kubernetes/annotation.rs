@@ -216,7 +216,8 @@ impl Annotation {
                 .map_or(uses_tls == Some(true), is_secure);
             if has_url(kind) && is_secure {
                 // As for the kubelet's probes: public CAs do not sign internal names.
-                let (at, verify) = (Position::START, setting("verify", "false"));
+                let at = Position::START;
+                let verify = setting("verify", "false");
                 let kind = Kind::Map(vec![verify]);
                 defaults.push((
                     Key {
@@ -291,7 +292,8 @@ impl Annotation {
                 None => rule.host.clone(),
             };
             for pattern in targets::paths(rule).take(if uses_paths { usize::MAX } else { 1 }) {
-                let (mut name, mut defaults) = (rule.host.clone(), scheme(kind, uses_tls));
+                let mut name = rule.host.clone();
+                let mut defaults = scheme(kind, uses_tls);
                 if uses_paths {
                     let path = literal_path(pattern)?;
                     name.push_str(path);
@@ -327,7 +329,8 @@ impl Annotation {
         mut defaults: Settings,
     ) -> Annotated {
         defaults.retain(|(key, _)| self.setting(&key.text).is_none());
-        let (at, text) = (Position::START, kind.to_owned().into());
+        let at = Position::START;
+        let text = kind.to_owned().into();
         let probe = Probe {
             kind: Key { at, text },
             settings: [defaults, self.settings.clone()].concat(),
@@ -391,6 +394,7 @@ fn scheme(kind: &str, uses_tls: bool) -> Settings {
 }
 
 fn setting(key: &'static str, value: &str) -> (Key<'static>, Node<'static>) {
-    let (at, text) = (Position::START, key.into());
+    let at = Position::START;
+    let text = key.into();
     (Key { at, text }, literal(at, value))
 }

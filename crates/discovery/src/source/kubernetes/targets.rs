@@ -75,7 +75,8 @@ impl Meta {
     }
 
     fn with_metadata(mut self, role: Role, object: &Object) -> Self {
-        let (role, metadata) = (role.name(), &object.metadata);
+        let role = role.name();
+        let metadata = &object.metadata;
         for (kind, map) in [
             ("label", &metadata.labels),
             ("annotation", &metadata.annotations),
@@ -158,7 +159,8 @@ fn address(host: &str, port: &Port) -> String {
 }
 
 pub(super) fn service_address(service: &Object, port: &Port) -> String {
-    let (name, namespace) = (&service.metadata.name, &service.metadata.namespace);
+    let name = &service.metadata.name;
+    let namespace = &service.metadata.namespace;
     address(&format!("{name}.{namespace}.svc"), port)
 }
 
@@ -256,7 +258,8 @@ fn endpoint_slice(
     let name = slice.metadata.labels.get("kubernetes.io/service-name");
     if let Some(service) = name.and_then(|name| services.get(&slice.metadata.namespace, name)) {
         // A dual-stack service has a slice per family, and both list the same pods.
-        let (policy, families) = (&service.spec.ip_family_policy, &service.spec.ip_families);
+        let policy = &service.spec.ip_family_policy;
+        let families = &service.spec.ip_families;
         let is_secondary = families.first().is_some_and(|it| *it != slice.address_type);
         if policy.ends_with("DualStack") && is_secondary {
             return Ok(());
@@ -299,7 +302,8 @@ fn endpoint_slice(
 }
 
 fn endpoint_labels(shared: Meta, endpoint: &Endpoint, port: &Port, pod: Option<&Object>) -> Meta {
-    let (conditions, target) = (&endpoint.conditions, endpoint.target_ref.as_ref());
+    let conditions = &endpoint.conditions;
+    let target = endpoint.target_ref.as_ref();
     let meta = shared
         .with_some("endpointslice_port", port.port)
         .with_some("endpointslice_port_name", port.name.as_ref())

@@ -114,7 +114,8 @@ impl Watcher {
                         .0
                         .as_ref()
                         .map(|it| format!(" in namespace '{it}'"));
-                    let (resource, place) = (self.resource().1, place.unwrap_or_default());
+                    let resource = self.resource().1;
+                    let place = place.unwrap_or_default();
                     self.publish(Err(format!("cannot read {resource}{place}: {error}")));
                 }
             }
@@ -139,7 +140,8 @@ impl Watcher {
 
     /// Returns all objects and their resource version, or fails as a whole.
     async fn list(&self) -> Result<(Collection, String), Failure> {
-        let (mut collection, mut next) = (Collection::default(), String::new());
+        let mut collection = Collection::default();
+        let mut next = String::new();
         for _ in 0..PAGES_MAX {
             let read = async {
                 let query = [("limit", PAGE_OBJECTS), ("continue", &next)];

@@ -142,7 +142,8 @@ impl Record {
     /// The stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let (mut w, attempt) = (Writer::new(), &self.attempt);
+        let mut w = Writer::new();
+        let attempt = &self.attempt;
         w.field(1, |w| w.signed(self.since.0));
         for (id, at) in &self.posts {
             w.field(2, |w| {
@@ -180,7 +181,8 @@ impl Record {
 
     /// The inverse of [`Self::encode`].
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let (mut r, mut record) = (Reader::new(bytes), Self::default());
+        let mut r = Reader::new(bytes);
+        let mut record = Self::default();
         while let Some((tag, mut field)) = r.field()? {
             let attempt = &mut record.attempt;
             match tag {

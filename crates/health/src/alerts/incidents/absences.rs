@@ -64,7 +64,8 @@ impl Absences {
         absent: BTreeMap<Arc<str>, Why>,
         inherited: impl Fn(&str) -> Option<Wall>,
     ) -> Vec<(Arc<str>, Subject)> {
-        let (mut before, mut changed) = (std::mem::take(&mut self.0), Vec::new());
+        let mut before = std::mem::take(&mut self.0);
+        let mut changed = Vec::new();
         for (name, why) in absent {
             let known = before.remove(&name);
             // If the reason for an absence changes before the absence is reported, restart the grace period.

@@ -21,7 +21,8 @@ impl Incidents {
         uplink: &Uplink,
         pauses: &Pauses,
     ) {
-        let (now, wall) = (cx.now, cx.wall());
+        let now = cx.now;
+        let wall = cx.wall();
         if uplink.is_lost() {
             self.faults.disconnected(now);
         }
@@ -38,7 +39,8 @@ impl Incidents {
         if !cx.members().is_ready() {
             return;
         }
-        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.members().name));
+        let cluster = &*cx.cluster;
+        let me = Arc::clone(&cx.members().name);
         let is_member = |name: &str| *name == *me || cluster.members().knows(name);
         let mut orphans = self.faults.orphans(now, is_member);
         orphans.retain(|_| cluster.is_first());

@@ -231,7 +231,9 @@ impl Holds {
         row: &OpenRow,
         probes: ProbeKinds,
     ) {
-        let (slot, wall, before) = (row.slot, cx.wall(), self.unwatch(row.slot));
+        let slot = row.slot;
+        let wall = cx.wall();
+        let before = self.unwatch(row.slot);
         let outage = row.is_outage().then_some(row.status.since);
         let gap = self.gaps.get(&slot).copied();
         if outage.or(gap).is_none() {
@@ -317,7 +319,8 @@ impl Holds {
             && sources.alerts.outage_began(row.name()).is_none();
         // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
         // begins only when the last cover has ended.
-        let (active, patterns) = (self.covers.active(), self.covers.quiet().patterns);
+        let active = self.covers.active();
+        let patterns = self.covers.quiet().patterns;
         self.matches += active.len();
         let is_covered = active.iter().any(|it| {
             (is_window(it) || !watched.is_excused)
@@ -361,7 +364,8 @@ impl Holds {
                 }
             }
         }
-        let (ended, patterns) = (self.covers.ended_after(began), self.covers.quiet().patterns);
+        let ended = self.covers.ended_after(began);
+        let patterns = self.covers.quiet().patterns;
         let selects = |it: &Silence| it.covers(subject, Kind::Outage, it.from, patterns);
         self.matches += ended.len();
         let covers = ended

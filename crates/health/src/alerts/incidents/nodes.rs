@@ -40,7 +40,8 @@ impl Incidents {
         if !cx.members().is_ready() {
             return;
         }
-        let (now, wall) = (cx.now, cx.wall());
+        let now = cx.now;
+        let wall = cx.wall();
         let is_back = |name: &&Arc<str>| cx.members().living(name).is_some();
         let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
         for name in returned {
@@ -110,11 +111,13 @@ impl Incidents {
         verdicts: &Verdicts,
         attendance: &Attendance,
     ) -> BTreeMap<Arc<str>, Why> {
-        let (cluster, zones) = (&*cx.cluster, &attendance.lost_zones);
+        let cluster = &*cx.cluster;
+        let zones = &attendance.lost_zones;
         let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
-            let (text, zone) = (Some(text.into()), zone.cloned());
+            let text = Some(text.into());
+            let zone = zone.cloned();
             absent.insert(Arc::clone(name), Why { text, zone });
         };
         // A live node with overdue checks or no reachable target counts as absent only if a second node is
@@ -206,7 +209,8 @@ impl Incidents {
 
     /// Publishes this node's sinks, and whether it is isolated from its targets. Called once a second.
     pub(crate) fn publish_sinks(&mut self, cx: &mut Context<'_>, uplink: &Uplink) {
-        let (cluster, me) = (&*cx.cluster, Arc::clone(&cx.members().name));
+        let cluster = &*cx.cluster;
+        let me = Arc::clone(&cx.members().name);
         if !cluster.members().is_ready() {
             return;
         }

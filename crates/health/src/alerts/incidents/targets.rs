@@ -175,7 +175,8 @@ impl Incidents {
         let wall = cx.wall();
         let cause = self.cause_of_gap(cx, verdicts, slot);
         let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
-        let (gap_began, watch) = (self.gaps.incident(slot), self.watches.remove(&slot));
+        let gap_began = self.gaps.incident(slot);
+        let watch = self.watches.remove(&slot);
         // While a target's zones have no live node, its row is masked as `unknown`. Use the real status
         // behind the mask, so that an ongoing outage does not alert a second time.
         let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
@@ -183,7 +184,8 @@ impl Incidents {
             self.gaps.close(slot);
             return None;
         }
-        let (row, watch) = (row.open(), watch.unwrap_or_default());
+        let row = row.open();
+        let watch = watch.unwrap_or_default();
         let mut facts = self.facts(cx, verdicts, (slot, &row), cause.as_ref(), watch);
         facts.gap = self.update_gap(cx, (slot, &row), cause.as_ref(), &facts);
         let (condition, watch) = condition(&facts, watch, cx.now);
@@ -208,7 +210,8 @@ impl Incidents {
             false => Cause::no_result(),
         });
         let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        let (why, floor) = ((cause.reason, cause.detail), gap_floor(&row));
+        let why = (cause.reason, cause.detail);
+        let floor = gap_floor(&row);
         if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
             subject.awaits_check = true;
             self.waiting_dependents.insert(slot);
@@ -245,7 +248,9 @@ impl Incidents {
         cause: Option<&Cause>,
         watch: Watch,
     ) -> Facts {
-        let (name, wall, active) = (row.name(), cx.wall(), &cx.active[slot.index()]);
+        let name = row.name();
+        let wall = cx.wall();
+        let active = &cx.active[slot.index()];
         let outage = row.is_outage().then(|| {
             // Measure the age from the outage's start, not from its verdict, as a partition can delay votes.
             let began = alerts::outage(&row.status).map_or(row.status.since, |it| it.began);
@@ -294,7 +299,8 @@ impl Incidents {
             self.gaps.close(slot);
             return Gap::None;
         };
-        let (wall, floor) = (cx.wall(), gap_floor(row));
+        let wall = cx.wall();
+        let floor = gap_floor(row);
         self.findings.unchecked(slot, (wall, floor), cause.delay);
         let has_had_result = cx.active[slot.index()].passed.get().is_some();
         let floor = if has_had_result { wall } else { floor };

@@ -120,7 +120,8 @@ impl Incidents {
         let stored = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.had_result;
-        let (mut expiry, mut slow) = (None, None);
+        let mut expiry = None;
+        let mut slow = None;
         for warning in stored.iter().filter(|_| !forgets).cloned() {
             match warning {
                 Warning::Expiry(..) => expiry = Some(warning),
@@ -185,7 +186,8 @@ impl Incidents {
         if has_expired && cx.row(probed.slot).state() == State::Up {
             return stored;
         }
-        let (mut seen, now) = (probed.expiry, cx.wall());
+        let mut seen = probed.expiry;
+        let now = cx.wall();
         if let Some(Warning::Expiry(ends, _)) = stored
             && is_unrenewed_domain(cx, probed, ends)
         {

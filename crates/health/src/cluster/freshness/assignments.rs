@@ -216,10 +216,8 @@ mod tests {
 
     fn with_two_members() -> (Assignments, u16, u16) {
         let mut assignments = Assignments::default();
-        let (a, b) = (
-            assignments.place(&"a".into()),
-            assignments.place(&"b".into()),
-        );
+        let a = assignments.place(&"a".into());
+        let b = assignments.place(&"b".into());
         (assignments, a, b)
     }
 
@@ -229,7 +227,8 @@ mod tests {
             let mut rng = Rng::new(seed);
             let (mut mine, a, b) = with_two_members();
             let mut theirs = Assignments::default();
-            let (their_b, their_a) = (theirs.place(&"b".into()), theirs.place(&"a".into()));
+            let their_b = theirs.place(&"b".into());
+            let their_a = theirs.place(&"a".into());
             for _ in 0..200 {
                 let slot = u32::try_from(rng.below(20)).unwrap();
                 let interval = SECOND * u32::try_from(1 + rng.below(2)).unwrap();
@@ -243,7 +242,8 @@ mod tests {
                 theirs.count(now, Slot(19 - slot), &name, there, 0);
             }
             for (owner, interval) in [("a", SECOND), ("b", SECOND), ("a", SECOND * 2)] {
-                let (mine, theirs) = (mine.of(owner, interval), theirs.of(owner, interval));
+                let mine = mine.of(owner, interval);
+                let theirs = theirs.of(owner, interval);
                 assert_eq!(mine, theirs, "seed {seed}");
             }
         }
@@ -304,7 +304,8 @@ mod tests {
                 theirs.count(Time(0), Slot(*slot), &format!("t{slot}"), of, foreign);
             }
             for owner in ["a", "b"] {
-                let (mine, theirs) = (mine.of(owner, SECOND), theirs.of(owner, SECOND));
+                let mine = mine.of(owner, SECOND);
+                let theirs = theirs.of(owner, SECOND);
                 assert_eq!(mine, theirs, "seed {seed}");
             }
             let held = last.values().flatten().filter(|(_, foreign)| *foreign > 0);

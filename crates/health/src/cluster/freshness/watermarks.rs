@@ -150,7 +150,8 @@ impl Watermarks {
         // At equal versions, the order is unknown. A pending watermark gives way, because its checksum may
         // be from an assignment that this node has missed, and would never match.
         let wins_tie = |known: &Received| {
-            let (old, new) = (known.version, watermark.version);
+            let old = known.version;
+            let new = watermark.version;
             old.origin == new.origin && old.seq < new.seq
                 || old == new && self.pending.contains(&key)
         };
@@ -168,7 +169,8 @@ impl Watermarks {
         if !known.is_none_or(is_newer) {
             return false;
         }
-        let (known_queued, is_new) = (known.is_some_and(|known| known.queued), known.is_none());
+        let known_queued = known.is_some_and(|known| known.queued);
+        let is_new = known.is_none();
         if is_new && self.newest.len() >= WATERMARKS_MAX {
             self.sweep(now);
         }
@@ -500,7 +502,8 @@ mod tests {
 
     #[test]
     fn the_age_of_a_relayed_watermark_includes_the_time_spent_at_the_relay() {
-        let (mut a, mut b) = (Watermarks::default(), Watermarks::default());
+        let mut a = Watermarks::default();
+        let mut b = Watermarks::default();
         a.record(Time(10_000_000), watermark(300, 1, 0));
         let relayed = a.news(Time(10_500_000), 1, 9).remove(0);
         assert_eq!(relayed.age, Duration::from_millis(800));

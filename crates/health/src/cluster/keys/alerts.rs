@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn every_key_round_trips() {
-        let (a, b) = (|| Arc::from("a b"), || Arc::from("\u{1}ü"));
+        let a = || Arc::from("a b");
+        let b = || Arc::from("\u{1}ü");
         let keys = [
             Key::Delivery(a(), b()),
             Key::OpenGroup(a(), u64::MAX),

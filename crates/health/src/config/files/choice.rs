@@ -150,7 +150,8 @@ mod tests {
 
     #[test]
     fn a_new_file_takes_effect_only_once_no_live_node_has_the_old_file() {
-        let (old, new) = ((1, MADE - HOUR), (2, MADE + 9));
+        let old = (1, MADE - HOUR);
+        let new = (2, MADE + 9);
         assert_eq!(chosen(HOUR, &[new, old, old], &[], true), None);
         assert_eq!(chosen(HOUR, &[new, new, old], &[], true), None);
         assert_eq!(chosen(HOUR, &[new, new, new], &[], true), Some(2));
@@ -195,7 +196,8 @@ mod tests {
 
     #[test]
     fn in_a_new_cluster_the_current_file_is_replaced_only_by_a_more_common_file() {
-        let (mine, other) = ((1, MADE), (2, MADE + 1));
+        let mine = (1, MADE);
+        let other = (2, MADE + 1);
         assert_eq!(
             chosen(NEW_CLUSTER_AGE - 1, &[mine, other, other], &[], true),
             Some(2)

@@ -134,7 +134,8 @@ impl Manifest {
 
     /// Whether this manifest wins over a concurrent one.
     pub(crate) fn outranks(&self, other: &Self) -> bool {
-        let (ours, theirs) = (self.root, other.root);
+        let ours = self.root;
+        let theirs = other.root;
         if ours.id != theirs.id && ours.id != 0 && theirs.id != 0 {
             return ours.rank() > theirs.rank();
         }
@@ -540,8 +541,10 @@ mod tests {
 
     #[test]
     fn revisions_with_equal_numbers_have_the_same_winner_in_any_arrival_order() {
-        let (a, b) = (manifest(3, &["A"]), manifest(3, &["B"]));
-        let (mut one, mut other) = (RevisionTracker::default(), RevisionTracker::default());
+        let a = manifest(3, &["A"]);
+        let b = manifest(3, &["B"]);
+        let mut one = RevisionTracker::default();
+        let mut other = RevisionTracker::default();
         one.record(Time(0), a.clone());
         one.record(Time(0), b.clone());
         other.record(Time(0), b);

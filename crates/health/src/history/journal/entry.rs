@@ -254,7 +254,8 @@ impl<'a> RawEntry<'a> {
         let mut r = Reader::new(record);
         std::iter::from_fn(move || {
             let (tag, mut fact) = r.field().ok()??;
-            let (name, outage) = (fact.text().ok()?, fact.signed().ok()?);
+            let name = fact.text().ok()?;
+            let outage = fact.signed().ok()?;
             Some(Self {
                 name,
                 outage: Wall(outage),

@@ -56,7 +56,8 @@ impl Expiry {
         retention: &Retention,
         sightings: &Sightings,
     ) -> (Vec<RecordId>, bool) {
-        let (mut expired, mut bytes) = (Vec::new(), 0);
+        let mut expired = Vec::new();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES {
             let next = retention.next(self.after);
             let is_old = next.is_some_and(|id| id.at < self.before);

@@ -209,7 +209,8 @@ impl Run {
     }
 
     fn add(&mut self, entry: Entry) {
-        let (incident, is_last) = (&mut self.incident, entry.number >= self.numbers.1);
+        let incident = &mut self.incident;
+        let is_last = entry.number >= self.numbers.1;
         // A node that was cut off may record the same end long after another node has. The first one counts.
         let end = matches!(entry.fact, Fact::Ended(..)).then_some((entry.outage, entry.number));
         let is_repeated = std::mem::replace(&mut self.end, end) == end;

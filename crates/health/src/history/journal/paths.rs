@@ -37,7 +37,8 @@ pub(super) struct Paths {
 impl Paths {
     pub(super) fn changed(&mut self, now: Time, path: Arc<str>, is_lost: bool) {
         if is_lost {
-            let (since, began) = (now, None);
+            let since = now;
+            let began = None;
             self.lost.entry(path).or_insert(Loss { since, began });
         } else if let Some(loss) = self.lost.remove(&path)
             && (loss.began.is_some() || now.since(loss.since) >= LOSS_MIN)
@@ -80,7 +81,8 @@ impl Loss {
         path: &Arc<str>,
         is_forced: bool,
     ) -> SightingId {
-        let (node, wall) = (&cx.members().name, cx.wall());
+        let node = &cx.members().name;
+        let wall = cx.wall();
         let topic = Topic {
             path: Some(Arc::clone(path)),
             ..Topic::new(IncidentKind::Uplink, node)

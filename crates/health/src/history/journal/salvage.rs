@@ -32,7 +32,8 @@ impl Salvage {
     /// The journal among the disk records of the store that is being replaced.
     #[must_use]
     pub fn of(records: Vec<Record>) -> Self {
-        let (mut all, mut deleted) = (BTreeMap::new(), BTreeSet::new());
+        let mut all = BTreeMap::new();
+        let mut deleted = BTreeSet::new();
         for (id, record) in records.into_iter().filter_map(read) {
             match record {
                 Some(record) => drop(all.insert(id, record)),

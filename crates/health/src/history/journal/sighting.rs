@@ -140,7 +140,9 @@ impl SightingEntry {
         mut r: Reader<'_>,
         is_wanted: impl Fn(IncidentKind, &str) -> bool,
     ) -> Result<Option<Self>, DecodeError> {
-        let (name, began, offset) = (r.text()?, r.signed()?, r.signed()?);
+        let name = r.text()?;
+        let began = r.signed()?;
+        let offset = r.signed()?;
         let kind = IncidentKind::ALL.get(usize::from(r.small::<u8>("kind")?));
         let Some(&kind) = kind.filter(|kind| is_wanted(**kind, name)) else {
             return Ok(None);
@@ -148,7 +150,8 @@ impl SightingEntry {
         let path = Some(r.text()?).filter(|it| !it.is_empty()).map(Arc::from);
         let fact = match tag {
             5 => {
-                let (node, summary) = (r.text()?.into(), r.text()?.into());
+                let node = r.text()?.into();
+                let summary = r.text()?.into();
                 let detail = Some(r.text()?).filter(|it| !it.is_empty()).map(Arc::from);
                 SightingFact::Seen(node, Cause { summary, detail })
             }

@@ -159,7 +159,8 @@ impl Sightings {
         cx: &Context<'_>,
         end_of: impl Fn(&SightingId, &Sighting) -> Option<(Wall, Ending)>,
     ) {
-        let (before, turn) = (std::mem::take(&mut self.over), turn(cx));
+        let before = std::mem::take(&mut self.over);
+        let turn = turn(cx);
         let mut due = Vec::new();
         for id in &self.open {
             let (sighting, _) = &self.all[id];
@@ -203,7 +204,8 @@ impl Sightings {
 
     /// Records a delivered notification. Whatever pages is an incident, so this begins one if necessary.
     pub(super) fn notified(&mut self, cx: &Context<'_>, about: Observed, sent: Notification) {
-        let (topic, wall) = (about.topic.clone(), cx.wall());
+        let topic = about.topic.clone();
+        let wall = cx.wall();
         let began = match self.covering(&topic, about.began, wall) {
             Some((began, _)) => began,
             None if sent.is_recovery || !self.has_room(&topic) => return,

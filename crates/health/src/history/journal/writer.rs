@@ -222,7 +222,8 @@ impl JournalWriter {
             }
             self.write_sightings(cx);
             let entries = sending.outages;
-            let (at, is_batch) = (cx.wall(), entries.len() > 1);
+            let at = cx.wall();
+            let is_batch = entries.len() > 1;
             for entry in entries {
                 self.append(cx, Entry { at, ..entry });
             }

@@ -138,7 +138,8 @@ struct File {
 
 impl File {
     fn open(pages: Box<dyn Pages>) -> Self {
-        let (written, mut index) = (pages.size(), Index::default());
+        let written = pages.size();
+        let mut index = Index::default();
         let mut file = Self {
             pages,
             written,

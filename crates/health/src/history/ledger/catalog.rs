@@ -89,7 +89,8 @@ impl Catalog {
         view: &'a View,
         (latest, foreign, previous): (Option<(Wall, u64)>, Wall, Option<u64>),
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
-        let (counts, waited) = (view.counts(), now.since(self.compared_at));
+        let counts = view.counts();
+        let waited = now.since(self.compared_at);
         let own = self.list.as_ref().map(|(sum, _)| *sum);
         // A node that was cut off may have written its own list between two of this node's changes.
         let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
@@ -113,7 +114,8 @@ impl Catalog {
         (self.compared_at, self.has_new) = (now, false);
         let before = self.list.take().filter(|_| is_mine);
         let before = before.map(|(_, list)| list).unwrap_or_default();
-        let (mut list, mut changed) = (Vec::with_capacity(view.len()), Vec::new());
+        let mut list = Vec::with_capacity(view.len());
+        let mut changed = Vec::new();
         for row in view.rows(None) {
             let activity = activity(row);
             self.has_new |= activity == Activity::New;
@@ -174,7 +176,9 @@ mod tests {
 
     #[test]
     fn a_pause_and_a_resume_between_two_comparisons_are_recorded_at_once() {
-        let (mut catalog, mut view, mut latest) = (Catalog::default(), View::empty(), None);
+        let mut catalog = Catalog::default();
+        let mut view = View::empty();
+        let mut latest = None;
         for (second, paused) in [(1, "a"), (2, "b")] {
             view = with_one_paused(&view, paused);
             let now = (Time::ZERO + Duration::from_secs(second), Wall(0));

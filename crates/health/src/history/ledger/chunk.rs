@@ -46,8 +46,10 @@ pub(super) fn encode(head: Head, records: &[u8]) -> Vec<u8> {
     w.signed(head.at.0);
     w.raw(records);
     let body = w.finish();
-    let (length, checksum) = (body.len() as u32, hash64(&body) as u32);
-    let (length, checksum) = (length.to_le_bytes(), checksum.to_le_bytes());
+    let length = body.len() as u32;
+    let checksum = hash64(&body) as u32;
+    let length = length.to_le_bytes();
+    let checksum = checksum.to_le_bytes();
     [&MARKER[..], &length, &body, &checksum].concat()
 }
 
@@ -60,7 +62,8 @@ impl<'a> Chunk<'a> {
         let (body, rest) = rest.split_at_checked(length)?;
         let checksum = u32::from_le_bytes(*rest.first_chunk()?);
         let mut r = Some(Reader::new(body)).filter(|_| hash64(body) as u32 == checksum)?;
-        let (month, log) = (r.small("month").ok()?, fixed(&mut r).ok()?);
+        let month = r.small("month").ok()?;
+        let log = fixed(&mut r).ok()?;
         let number: u32 = r.small("number").ok()?;
         let head = Head {
             month: Some(Month(month)).filter(|it| *it <= Month::of(Wall(i64::MAX)))?,

@@ -204,12 +204,16 @@ impl Ledger {
     }
 
     fn compare(&mut self, name: &Arc<str>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let (wants_digest, log) = (r.number()? != 0, Mark::get(r)?);
-        let (mut differing, mut marks, mut has) = (BTreeSet::new(), vec![log], None);
+        let wants_digest = r.number()? != 0;
+        let log = Mark::get(r)?;
+        let mut differing = BTreeSet::new();
+        let mut marks = vec![log];
+        let mut has = None;
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => {
-                    let (month, digest) = (Month(field.small("month")?), field.number()?);
+                    let month = Month(field.small("month")?);
+                    let digest = field.number()?;
                     let own = self.archive.index(month).map_or(0, |it| it.digest);
                     differing.extend((own != digest).then_some(month));
                 }
@@ -278,7 +282,8 @@ impl Ledger {
     }
 
     fn serve(&mut self, peer: &Arc<str>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let (month, mut inventory) = (Month(r.small("month")?), Inventory::new());
+        let month = Month(r.small("month")?);
+        let mut inventory = Inventory::new();
         while let Some((1, mut field)) = r.field()? {
             let ranges = inventory.entry(fixed(&mut field)?).or_default();
             while !field.is_empty() {
@@ -295,7 +300,8 @@ impl Ledger {
     }
 
     fn store(&mut self, name: &Arc<str>, r: &mut Reader<'_>) -> Result<(), DecodeError> {
-        let (month, has_more) = (Month(r.small("month")?), r.number()? != 0);
+        let month = Month(r.small("month")?);
+        let has_more = r.number()? != 0;
         let has_added = self.merge(r.bytes()?);
         let peer = self.gossip.peers.get_mut(name);
         // In a busy cluster, news from a peer that has been copied would keep a node waiting for a silent one.

@@ -36,7 +36,8 @@ struct Fold {
 
 impl Fold {
     fn enter(&mut self, at: i64, phase: Option<Phase>) {
-        let (at, summary) = (at.max(self.since), &mut self.summary);
+        let at = at.max(self.since);
+        let summary = &mut self.summary;
         if let Some(last) = std::mem::replace(&mut self.phase, phase) {
             summary.millis[last as usize] += at - self.since;
         }
@@ -123,7 +124,8 @@ impl Log {
 
     fn end_fold(&mut self, name: u64, at: Wall) {
         let mut fold = self.folds.remove(&name).expect("the target has a fold");
-        let (phase, end) = (fold.phase, fold.span.until.min(at.0).max(fold.since));
+        let phase = fold.phase;
+        let end = fold.span.until.min(at.0).max(fold.since);
         fold.enter(end, None);
         fold.span.until = end;
         let summary = Record::Summary(name, fold.span, Box::new(fold.summary));
@@ -152,16 +154,16 @@ impl Log {
         (month, at, is_complete): (Month, Wall, bool),
         records: impl IntoIterator<Item = Record>,
     ) -> Vec<u8> {
-        let (mut records, mut bytes) = (records.into_iter().peekable(), Vec::new());
+        let mut records = records.into_iter().peekable();
+        let mut bytes = Vec::new();
         loop {
-            let (mut w, mut encoder) = (Writer::new(), Encoder::default());
+            let mut w = Writer::new();
+            let mut encoder = Encoder::default();
             while let Some(record) = records.next_if(|_| w.len() < FULL) {
                 encoder.put(&mut w, at, &record);
             }
-            let (count, is_last) = (
-                self.chunks.entry(month).or_default(),
-                records.peek().is_none(),
-            );
+            let count = self.chunks.entry(month).or_default();
+            let is_last = records.peek().is_none();
             let head = Head {
                 month,
                 log: self.id,

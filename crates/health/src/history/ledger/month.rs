@@ -31,7 +31,8 @@ impl Month {
     pub const fn start(self) -> Wall {
         // In years that begin in March, a leap day is the last day, and five months have 153 days.
         let months = self.0 as i64 - 2;
-        let (year, month) = (months / 12, months % 12);
+        let year = months / 12;
+        let month = months % 12;
         let days = 365 * year + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5;
         Wall((days - 719_468) * DAY_MS)
     }

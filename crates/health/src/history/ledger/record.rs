@@ -252,7 +252,8 @@ impl<'a> Decoder<'a> {
     }
 
     fn record(&mut self, tag: u64, mut field: Reader<'_>) -> Result<Option<Record>, DecodeError> {
-        let (r, base) = (&mut field, self.base);
+        let r = &mut field;
+        let base = self.base;
         Ok(Some(match tag {
             1 => Record::Mark(Mark::get(r)?),
             2 => {
@@ -283,7 +284,9 @@ impl<'a> Decoder<'a> {
             2 => Activity::New,
             _ => Activity::Paused,
         };
-        let (pace_ms, title, group) = (r.small("pace")?, self.text(r)?, self.text(r)?);
+        let pace_ms = r.small("pace")?;
+        let title = self.text(r)?;
+        let group = self.text(r)?;
         let mut labels = Vec::new();
         for _ in 0..r.number()? {
             labels.extend(self.text(r)?.zip(self.text(r)?));
@@ -311,7 +314,8 @@ impl<'a> Decoder<'a> {
 }
 
 fn summary(r: &mut Reader<'_>, base: Wall) -> Result<Record, DecodeError> {
-    let (name, from) = (fixed(r)?, time(r, base)?);
+    let name = fixed(r)?;
+    let from = time(r, base)?;
     let span = Span {
         from: from.0,
         until: time(r, from)?.0,

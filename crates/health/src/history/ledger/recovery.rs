@@ -22,7 +22,8 @@ impl Ledger {
 
     /// How long the logs that follow this node's in a ring have run.
     pub(in crate::history) fn peer_markers(&self) -> impl Iterator<Item = (Wall, Marker)> {
-        let (marks, own) = (&self.gossip.marks, self.log.id);
+        let marks = &self.gossip.marks;
+        let own = self.log.id;
         let next = marks.range(own..).chain(marks.range(..own));
         next.take(PEERS_KEPT)
             .map(|(_, (mark, _))| (mark.until, marker_of(*mark)))

@@ -45,7 +45,8 @@ fn fill(
     parts: impl Iterator<Item = (Span, Side)>,
     rest: Side,
 ) -> impl Iterator<Item = (Span, Side)> {
-    let (mut at, until) = (span.from, span.until);
+    let mut at = span.from;
+    let until = span.until;
     let all = parts
         .chain([(Span { from: until, until }, rest)])
         .flat_map(move |(part, side)| {

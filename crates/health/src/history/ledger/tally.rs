@@ -348,10 +348,14 @@ impl Timeline {
         now: Wall,
         row_of: impl Fn(&Profile) -> Option<K>,
     ) -> Account<K> {
-        let (mut walk, mut total) = (Walk::default(), Counter::default());
-        let (mut rows, mut folds) = (Vec::<(K, Counter, &Arc<Profile>)>::new(), Vec::new());
-        let (mut pieces, mut eras) = (self.pieces.iter().peekable(), self.eras.iter().peekable());
-        let (mut active, mut era) = (Vec::<&Piece>::new(), &self.eras[0]);
+        let mut walk = Walk::default();
+        let mut total = Counter::default();
+        let mut rows = Vec::<(K, Counter, &Arc<Profile>)>::new();
+        let mut folds = Vec::new();
+        let mut pieces = self.pieces.iter().peekable();
+        let mut eras = self.eras.iter().peekable();
+        let mut active = Vec::<&Piece>::new();
+        let mut era = &self.eras[0];
         let mut at = era.0;
         while at < i64::MAX / 2 {
             active.extend(std::iter::from_fn(|| {

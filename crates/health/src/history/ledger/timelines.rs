@@ -65,13 +65,12 @@ impl Part<'_> {
     /// The times in which its node ran with a majority.
     fn majority(&self) -> Vec<Span> {
         let heads = self.chunks.values().map(|it| it.head);
-        let (month, times) = (
-            heads.clone().next().map(|it| it.month),
-            heads.filter(|it| it.is_complete),
-        );
+        let month = heads.clone().next().map(|it| it.month);
+        let times = heads.filter(|it| it.is_complete);
         let marks = self.marks.iter().filter(|it| Some(it.month) == month);
         let times = times.map(|it| it.at.0).chain(marks.map(|it| it.until.0));
-        let (from, until) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
+        let from = times.clone().min().unwrap_or(0);
+        let until = times.max().unwrap_or(0);
         let sides = Sides::new(&self.cut_off(), &Spans::default());
         let own = sides
             .of(Span { from, until })
@@ -152,7 +151,8 @@ impl Timelines {
         let mut logs: BTreeMap<u64, Part<'_>> = BTreeMap::new();
         let mut marks = marks.to_vec();
         for (_, chunk) in Chunk::all(bytes) {
-            let (part, number) = (logs.entry(chunk.head.log).or_default(), chunk.head.number);
+            let part = logs.entry(chunk.head.log).or_default();
+            let number = chunk.head.number;
             part.chunks.insert(number, chunk);
             for record in chunk.records().indexed() {
                 match record {
@@ -178,7 +178,9 @@ impl Timelines {
         let mut open: BTreeMap<u64, (Phase, Wall, usize)> = BTreeMap::new();
         // The time before each run of lost chunks.
         let mut holes: Vec<Wall> = Vec::new();
-        let (mut next, mut until, mut month) = (0, Wall(0), None);
+        let mut next = 0;
+        let mut until = Wall(0);
+        let mut month = None;
         for chunk in part.chunks.into_values() {
             holes.extend((chunk.head.number != next).then_some(until));
             (next, month) = (chunk.head.number + 1, Some(chunk.head.month));
@@ -235,7 +237,8 @@ impl Timelines {
     ) {
         let certain = hole.map_or(until, |at| until.min(*at).max(from));
         for (from, until, is_doubtful) in [(from, certain, false), (certain, until, true)] {
-            let (from, until) = (from.0, until.0);
+            let from = from.0;
+            let until = until.0;
             for (span, side) in sides.of(Span { from, until }) {
                 self.add_piece(name, span, Content::Phase(phase, is_doubtful), side);
             }

@@ -80,7 +80,8 @@ pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> 
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
     let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
     let down = zones.iter().filter(|zone| zone.state == State::Down);
-    let (up, down) = (up.count(), down.count());
+    let up = up.count();
+    let down = down.count();
     let has_lost = |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
     zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
 }
@@ -157,7 +158,8 @@ mod tests {
 
     #[test]
     fn zones_with_fresh_data_decide_the_overall_state_unless_awaited_zones_would_change_it() {
-        let (up, down) = (Some(State::Up), Some(State::Down));
+        let up = Some(State::Up);
+        let down = Some(State::Down);
         for (letters, any_majority_all) in [
             ("uuu", [up, up, up]),
             ("duu", [down, up, up]),
@@ -179,7 +181,8 @@ mod tests {
 
     #[test]
     fn the_description_has_the_trace_id_of_a_failing_zone() {
-        let (mut zones, id) = (zones("du"), "0bf92f3577b34da6a3ce929d0e0e4736");
+        let mut zones = zones("du");
+        let id = "0bf92f3577b34da6a3ce929d0e0e4736";
         zones[0].trace_id = Detail::trace_id(&format!("10.0.0.9:80; trace id {id}"));
         let expected = format!("down from ap (refused; trace id {id}), up from eu");
         assert_eq!(describe(&zones).as_deref(), Some(&*expected));

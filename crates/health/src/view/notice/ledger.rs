@@ -112,7 +112,8 @@ impl Ledger {
     fn make_room(&mut self, kept: &str) -> Vec<Write> {
         let mut resolved = Vec::from_iter(self.visible().filter(|one| !one.is_open()));
         resolved.sort_by_key(|one| Reverse((*one.id == *kept, one.latest().order)));
-        let (mut bytes, mut excess) = (0, Vec::new());
+        let mut bytes = 0;
+        let mut excess = Vec::new();
         for (index, one) in resolved.into_iter().enumerate() {
             bytes += one.updates.iter().map(|u| u.text.len()).sum::<usize>();
             if index >= RESOLVED_MAX || bytes > RESOLVED_BYTES_MAX {
@@ -266,7 +267,8 @@ mod tests {
             progress,
             ..Update::default()
         });
-        let (wall, id) = (Wall(id.try_into().ok()?), id.to_string().into());
+        let wall = Wall(id.try_into().ok()?);
+        let id = id.to_string().into();
         let writes = ledger.apply(Time::ZERO, wall, Change::Post(id, update));
         writes.ok().map(|writes| writes.len())
     }

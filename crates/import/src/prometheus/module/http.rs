@@ -13,7 +13,8 @@ use crate::prometheus::client::{Client, is_https};
 const REDIRECTS: [u64; 5] = [301, 302, 303, 307, 308];
 
 pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Message> {
-    let (settings, mut keys) = (request.settings, Keys::default());
+    let settings = request.settings;
+    let mut keys = Keys::default();
     let url = request.target.map(|target| {
         let lower = target.to_lowercase();
         match lower.starts_with("http://") || lower.starts_with("https://") {
@@ -114,7 +115,8 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
     let mut headers: BTreeMap<String, HeaderRules> = BTreeMap::new();
     for key in ["fail_if_header_not_matches", "fail_if_header_matches"] {
         for rule in settings.get(key).items() {
-            let (name, pattern) = (rule.get("header").text(), regex(rule.get("regexp")));
+            let name = rule.get("header").text();
+            let pattern = regex(rule.get("regexp"));
             let is_optional = rule.get("allow_missing").is_true();
             let (Some(name), Some(pattern)) = (name, pattern) else {
                 report.warn_weaker(Message::new(
@@ -234,7 +236,8 @@ fn versions(settings: Input<'_>, client: &Client, report: &mut Entry) {
 }
 
 pub(super) fn websocket(request: Request<'_>, report: &mut Entry) -> Keys {
-    let (settings, mut keys) = (request.settings, Keys::default());
+    let settings = request.settings;
+    let mut keys = Keys::default();
     keys.put_text("url", request.target.map(str::to_owned));
     // The exporter ignores the client's proxy and redirect settings here.
     let mut client = Client::read(settings.get("http_config"), Path::new(""), report);

@@ -15,7 +15,8 @@ pub(super) fn tcp(
     binary: &BTreeSet<String>,
     report: &mut Entry,
 ) -> Result<Keys, Message> {
-    let (settings, mut keys) = (request.settings, Keys::default());
+    let settings = request.settings;
+    let mut keys = Keys::default();
     keys.put_text("address", request.target.map(str::to_owned));
     let steps = settings.get("query_response").items();
     let upgrade = steps.iter().position(|step| step.get("starttls").is_true());
@@ -65,7 +66,8 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
         // The labels only add a metric.
         step.irrelevant(&["labels"]);
         step.get("starttls").accept(&["false"]);
-        let (expect, send) = (regex(step.get("expect")), step.get("send").text());
+        let expect = regex(step.get("expect"));
+        let send = step.get("send").text();
         let bytes = step.get("expect_bytes").text();
         let mut texts = send.iter().chain(&bytes);
         let is_binary = texts.any(|text| binary.iter().any(|it| text.starts_with(it)));

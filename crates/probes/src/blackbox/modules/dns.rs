@@ -73,7 +73,8 @@ pub(super) fn dns(mut section: Section<'_>) -> DnsModule {
         authority: rules(&mut section, "validate_authority_rrs"),
         additional: rules(&mut section, "validate_additional_rrs"),
     };
-    let (at, decoder) = (section.at, section.finish());
+    let at = section.at;
+    let decoder = section.finish();
     if module.name.is_empty() {
         decoder.error(at, "'dns' needs a 'query_name'");
     }

@@ -283,7 +283,8 @@ pub(super) fn secret(
     section: &mut Section<'_>,
     (written, file): (&'static str, &'static str),
 ) -> Option<SecretText> {
-    let (text, path) = (section.text(written), section.text(file));
+    let text = section.text(written);
+    let path = section.text(file);
     match (text.is_empty(), path.is_empty()) {
         (true, true) => None,
         (false, true) => Some(SecretText::Written(Secret::new(&text))),

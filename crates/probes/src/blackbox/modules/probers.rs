@@ -157,7 +157,8 @@ pub(super) fn icmp(mut section: Section<'_>) -> IcmpModule {
                 0
             })
     };
-    let (payload, ttl) = (number("payload_size", PAYLOAD_MAX), number("ttl", 255));
+    let payload = number("payload_size", PAYLOAD_MAX);
+    let ttl = number("ttl", 255);
     let module = IcmpModule {
         ip: ip_protocol(&mut section),
         source: source(&mut section),

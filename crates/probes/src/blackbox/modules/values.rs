@@ -210,7 +210,8 @@ fn go_duration(text: &str) -> Option<Duration> {
 
 /// The sum of numbers with their units, such as `1h30m`.
 pub(crate) fn sum(text: &str, units: &[(&str, f64)]) -> Option<f64> {
-    let (mut sum, mut rest) = (0.0, text);
+    let mut sum = 0.0;
+    let mut rest = text;
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
         let (number, after) = rest.split_at(digits);

@@ -46,7 +46,8 @@ static VALUE: LazyLock<Regex> = LazyLock::new(|| {
 /// The positions of the credentials in `text`, ordered by their start. They may overlap.
 pub(super) fn find(text: &str) -> Vec<Range<usize>> {
     let named = NAME.captures_iter(text).filter_map(|name| {
-        let (start, length) = (name.get(0)?.end(), name[0].len());
+        let start = name.get(0)?.end();
+        let length = name[0].len();
         let is_end_tag = text[..start - length].ends_with("</");
         let value = value(&name[1], &name[2], &text[start..]).filter(|_| !is_end_tag)?;
         Some(start + value.start..start + value.end)
@@ -59,7 +60,8 @@ pub(super) fn find(text: &str) -> Vec<Range<usize>> {
 
 /// Replaces every credential in `text` with `***`.
 pub(super) fn hide(text: &str) -> String {
-    let (mut safe, mut done) = (String::new(), 0);
+    let mut safe = String::new();
+    let mut done = 0;
     for range in find(text) {
         if range.start >= done {
             safe.extend([&text[done..range.start], HIDDEN]);

@@ -121,7 +121,8 @@ impl<'de> Visitor<'de> for Builder<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut input: A) -> Result<Value, A::Error> {
         self.spend(ARRAY_SIZE)?;
-        let (mut items, depth) = (Vec::new(), self.depth + 1);
+        let mut items = Vec::new();
+        let depth = self.depth + 1;
         while let Some(item) = input.next_element_seed(Self { depth, ..self })? {
             items.push(item);
         }
@@ -130,7 +131,8 @@ impl<'de> Visitor<'de> for Builder<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut input: A) -> Result<Value, A::Error> {
         self.spend(OBJECT_SIZE)?;
-        let (mut members, depth) = (Map::new(), self.depth + 1);
+        let mut members = Map::new();
+        let depth = self.depth + 1;
         let mut prefixes: Vec<&[String]> = Vec::new();
         while let Some(key) = input.next_key::<String>()? {
             let leads_here =

@@ -85,8 +85,11 @@ impl Path {
 
     /// Measures `text` and returns it with a deadline check in every filter.
     fn scan(&mut self, text: &str) -> Result<String, String> {
-        let (mut guarded, mut open) = (String::new(), Vec::<Open>::new());
-        let (mut quote, mut is_escaped, mut previous) = (None, false, ' ');
+        let mut guarded = String::new();
+        let mut open = Vec::<Open>::new();
+        let mut quote = None;
+        let mut is_escaped = false;
+        let mut previous = ' ';
         for c in text.chars() {
             match (c, open.last_mut()) {
                 _ if is_escaped => is_escaped = false,

@@ -188,7 +188,8 @@ impl Client {
             (Arc::clone(&state.secret), state.style)
         };
         // The endpoint's address, status and certificate are not those of the target.
-        let (trace, started) = (Trace::start(), Instant::now());
+        let trace = Trace::start();
+        let started = Instant::now();
         let own = Run::new(&self.options, run.shared, &trace, started, time_left(run));
         let mut pending = Pending(Some((self, started)));
         let result = self.grant.fetch(&own, &secret, style).await;
@@ -255,7 +256,8 @@ impl State {
     }
 
     fn store(&mut self, issued: Issued) -> Arc<Token> {
-        let (now, lifetime) = (Instant::now(), issued.lifetime.unwrap_or(DEFAULT_LIFETIME));
+        let now = Instant::now();
+        let lifetime = issued.lifetime.unwrap_or(DEFAULT_LIFETIME);
         let token = Arc::new(Token {
             scheme: issued.scheme.into(),
             value: issued.token.into(),

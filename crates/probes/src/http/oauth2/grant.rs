@@ -89,7 +89,8 @@ impl Grant {
             if second.error == error {
                 return second;
             }
-            let (first, words) = (error.detail.unwrap_or_default(), second.error.description());
+            let first = error.detail.unwrap_or_default();
+            let words = second.error.description();
             let detail = format!("{first}; with the credentials in the {place}: {words}");
             let error = ProbeError {
                 result: error.result,
@@ -218,7 +219,8 @@ fn issued(response: &Response, style: Style) -> Result<Issued, ProbeError> {
     let error = Vec::from_iter(error.into_iter().filter(|text| !text.is_empty())).join(": ");
     let error: String = error.chars().take(QUOTED_MAX).collect();
     let error = error.replace(char::is_control, " ");
-    let (status, token) = (response.status(), member("access_token"));
+    let status = response.status();
+    let token = member("access_token");
     let scheme = match member("token_type") {
         kind if kind.is_empty() || kind.eq_ignore_ascii_case("bearer") => "Bearer",
         kind => kind,

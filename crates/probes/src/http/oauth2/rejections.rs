@@ -55,13 +55,13 @@ mod tests {
     #[test]
     fn a_month_of_rejections_takes_few_tokens() {
         for (every, interval) in [(1, 10), (2, 10), (7, 10), (2, 60), (7, 300)] {
-            let (mut rejections, start) = (Rejections::default(), Instant::now());
-            let (mut received, mut tokens) = (start, 0);
+            let mut rejections = Rejections::default();
+            let start = Instant::now();
+            let mut received = start;
+            let mut tokens = 0;
             for check in 0..30 * 86_400 / interval {
-                let (now, is_rejected) = (
-                    start + Duration::from_secs(1) * interval * check,
-                    check % every == 0,
-                );
+                let now = start + Duration::from_secs(1) * interval * check;
+                let is_rejected = check % every == 0;
                 if is_rejected && rejections.allow_renewal(now, received) {
                     (received, tokens) = (now, tokens + 1);
                 }

@@ -47,7 +47,8 @@ impl Ledger {
     pub(super) fn apply(&mut self, event: Event) -> Option<Instant> {
         match event {
             Event::Start(work) => {
-                let (key, deadline) = ((work.resource().to_owned(), work.token()), work.ends_by());
+                let key = (work.resource().to_owned(), work.token());
+                let deadline = work.ends_by();
                 // After a pause of this process, the start may be out of date.
                 if work.is_stopped() {
                     return None;
@@ -81,7 +82,8 @@ impl Ledger {
         while batch.len() < BATCH_BYTES {
             let line = if let Some(key) = self.unsent_stops.pop_first() {
                 let timeout = time_left(self.held[&key].ends_by());
-                let (resource, token) = (&key.0, key.1);
+                let resource = &key.0;
+                let token = key.1;
                 Request::Stop {
                     resource,
                     token,
@@ -185,7 +187,8 @@ impl Ledger {
             |start: &Instant| !is_overdue && crashed.saturating_duration_since(*start) < WINDOW;
         let recent = sent.values().filter(|start| is_recent(start)).count();
         let is_isolated = is_overdue || (0 < recent && recent < sent.len());
-        let (mut crashes, mut unstarted) = (BTreeMap::new(), Vec::new());
+        let mut crashes = BTreeMap::new();
+        let mut unstarted = Vec::new();
         for (key, work) in held.into_iter().filter(|(_, work)| !work.is_stopped()) {
             let before = suspects.crashes.get(&key.0).copied().unwrap_or(0);
             let was_recent = sent.get(&key).map(is_recent);

@@ -26,7 +26,8 @@ pub(super) async fn check(
     settings: &Settings,
     target: &Target,
 ) -> Result<Option<String>, Refusal> {
-    let (old, variables) = (&earlier.settings, &earlier.variables);
+    let old = &earlier.settings;
+    let variables = &earlier.variables;
     let place = old.servers().collect::<Vec<_>>().join(",");
     let found = if old.servers().any(|server| server == target.server) {
         registry(old, target).await?

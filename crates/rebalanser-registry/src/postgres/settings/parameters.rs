@@ -64,7 +64,8 @@ impl Parameters {
         let (servers, database) = location.split_once('/').unwrap_or((location, ""));
         let (user, password) = url.login.split_once(':').unwrap_or((url.login, ""));
         let (hosts, ports): (Vec<&str>, Vec<&str>) = servers.split(',').map(host_and_port).unzip();
-        let (hosts, ports) = (hosts.join(","), ports.join(","));
+        let hosts = hosts.join(",");
+        let ports = ports.join(",");
         let parts = [
             ("host", &*hosts),
             ("port", &*ports),
@@ -94,7 +95,8 @@ impl Parameters {
         let own = own.or_else(|| Some(self.home.as_ref()?.join(".pg_service.conf")));
         let system = variable("PGSYSCONFDIR").unwrap_or("/etc/postgresql-common".to_owned());
         let system = PathBuf::from(system).join("pg_service.conf");
-        let (heading, mut searched) = (format!("[{service}]"), Vec::new());
+        let heading = format!("[{service}]");
+        let mut searched = Vec::new();
         for path in own.into_iter().chain([system]) {
             let file = path.display();
             searched.push(file.to_string());

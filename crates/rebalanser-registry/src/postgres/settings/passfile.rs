@@ -70,7 +70,8 @@ fn password(line: &str, wanted: [&str; 4]) -> Option<String> {
 
 /// The first field without its escapes, and the text after its colon.
 fn field(line: &str) -> (String, Option<&str>) {
-    let (mut text, mut rest) = (String::new(), line.chars());
+    let mut text = String::new();
+    let mut rest = line.chars();
     loop {
         match rest.next() {
             None => return (text, None),

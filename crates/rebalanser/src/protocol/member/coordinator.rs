@@ -243,7 +243,8 @@ impl Member {
     /// Computes the changed assignments, which are then written in batches.
     fn compute_plan(&mut self) {
         let current = self.view.plan();
-        let (now, delay) = (self.now.long, self.options.rebalance_delay);
+        let now = self.now.long;
+        let delay = self.options.rebalance_delay;
         self.coordinator.due = self.coordinator.delay.until(now, delay, &self.view);
         let next = match self.coordinator.due {
             Some(_) => self.view.next_plan_in_place(),
@@ -251,7 +252,8 @@ impl Member {
         };
         self.coordinator.unwritten.clear();
         self.coordinator.waits = false;
-        let (mut moving, mut moved) = (self.moves_in_progress(), 0);
+        let mut moving = self.moves_in_progress();
+        let mut moved = 0;
         for (name, to) in &next {
             let owner = current.get(name).filter(|owner| *owner != to);
             if owner.is_none() && current.contains_key(name) {

@@ -44,7 +44,8 @@ impl Member {
     }
 
     pub(super) fn declaration(&mut self) -> Option<WriteRequest> {
-        let (now, list) = (self.now.long, self.options.resources.clone()?);
+        let now = self.now.long;
+        let list = self.options.resources.clone()?;
         let is_due =
             self.declared.queue.is_empty() && self.declared.scan.take_if(|at| *at <= now).is_some();
         if !is_due && self.declared.queue.is_empty() {
@@ -65,7 +66,8 @@ impl Member {
     }
 
     fn corrections(&mut self, list: &ResourceList, scans: bool) -> Option<WriteRequest> {
-        let (view, weights) = (&self.view, list.weights());
+        let view = &self.view;
+        let weights = list.weights();
         let is_agreed =
             view.is_list_agreed() || self.config.defect == Some(Defect::EnforcesOwnList);
         let differs = |name: &&Name| match view.resources.get(*name) {

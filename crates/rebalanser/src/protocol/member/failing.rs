@@ -198,7 +198,8 @@ impl Member {
 
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
-        let (mut marks, mut changes) = (Vec::new(), Vec::new());
+        let mut marks = Vec::new();
+        let mut changes = Vec::new();
         for name in &self.failures.unwritten {
             let key = self.keys.at(&RecordId::Failing(self.session, name.clone()));
             if !budget.try_add(&key) {

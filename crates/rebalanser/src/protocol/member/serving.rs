@@ -160,7 +160,8 @@ impl Member {
     pub(super) fn missed_deadline(&mut self, name: &Name) -> Option<(Duration, Duration)> {
         let deadline = self.options.progress_deadline;
         let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs))?;
-        let (now, run) = (self.now.long, self.serving.runs.get_mut(name)?);
+        let now = self.now.long;
+        let run = self.serving.runs.get_mut(name)?;
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
         let due = run.progress.saturating_add(allowed);
         // A longer pause ends the lease. Without this limit, repeated pauses would hide a hang forever.

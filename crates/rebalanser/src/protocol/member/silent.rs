@@ -38,7 +38,8 @@ impl Member {
                     self.view.has_session(*session) && !self.view.silent.contains_key(session);
                 last.silence == Silence::Wait && *session != self.session && is_new
             })?;
-        let (id, heartbeat) = (RecordId::Silent(session), last.revision.0);
+        let id = RecordId::Silent(session);
+        let heartbeat = last.revision.0;
         write.compare(Compare::Unchanged(
             self.keys.heartbeat(session),
             last.revision,

@@ -63,14 +63,16 @@ impl Member {
         self.sync.is_polling |= self.stalls_at().is_some_and(|at| at <= now);
         let timeout = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
-            let (ticket, prefix) = (self.ticket(), self.keys.shared());
+            let ticket = self.ticket();
+            let prefix = self.keys.shared();
             self.sync.sent = now;
             (self.sync.pending).send(ticket, timeout, self.view.synced_revision());
             self.outputs
                 .push_back(Output::Submit(ticket, Op::Read { prefix }));
         }
         if self.probe_due().is_some_and(|at| at <= now) {
-            let (ticket, prefix) = (self.ticket(), self.keys.at(&RecordId::Lead));
+            let ticket = self.ticket();
+            let prefix = self.keys.at(&RecordId::Lead);
             self.sync.probes.send(ticket, timeout, ());
             self.sync.last_active = now;
             self.outputs
@@ -89,7 +91,8 @@ impl Member {
     /// When to read all watched keys. Even a working watch may miss events after the registry is restored
     /// from a backup, so they are also read while the coordinator is silent, and periodically.
     fn full_read_due(&self) -> Duration {
-        let (sync, ttl) = (&self.sync, self.config.ttl);
+        let sync = &self.sync;
+        let ttl = self.config.ttl;
         let due = if sync.is_polling {
             let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
             let paced = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
@@ -133,7 +136,8 @@ impl Member {
     }
 
     fn view_advanced(&mut self) {
-        let (now, synced) = (self.now.long, self.view.synced_revision());
+        let now = self.now.long;
+        let synced = self.view.synced_revision();
         let behind = self.sync.behind.filter(|(latest, _)| *latest > synced);
         self.sync.behind = behind.map(|(latest, _)| (latest, now));
         self.sync.last_active = now;

@@ -457,7 +457,8 @@ impl Member {
         }
         // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
-        let (mut sessions, mut write) = (Vec::new(), WriteRequest::new(Purpose::Heartbeat));
+        let mut sessions = Vec::new();
+        let mut write = WriteRequest::new(Purpose::Heartbeat);
         for (session, last) in self.heartbeats.silent(self.now.short) {
             // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
             // work: it never joined, or its first heartbeat was applied after it had left.

@@ -21,7 +21,8 @@ impl Random {
     fn candidates(&mut self) -> Vec<Candidate> {
         use Eligibility::{Open, Out, Shut};
         let shares = self.pick(&[1, 1, 4, 10, 3_000_000]);
-        let (count, has_limits) = (1 + self.below(7), self.below(2) == 0);
+        let count = 1 + self.below(7);
+        let has_limits = self.below(2) == 0;
         let candidate = |at| Candidate {
             name: format!("m{at}").into(),
             share: 1 + self.below(shares) as u32,
@@ -32,14 +33,16 @@ impl Random {
     }
 
     fn weights(&mut self) -> Weights {
-        let (count, heaviest) = (self.below(25), self.pick(&[1, 3, 10, 1_000, 1 << 30]));
+        let count = self.below(25);
+        let heaviest = self.pick(&[1, 3, 10, 1_000, 1 << 30]);
         let resource = |at| (format!("r{at}").into(), 1 + self.below(heaviest) as u32);
         (0..count).map(resource).collect()
     }
 
     /// Includes unassigned and removed resources, and members that are gone.
     fn assignments(&mut self, members: usize, resources: usize) -> Assignments {
-        let (owners, mut assignments) = (1 + self.below(members + 1), Assignments::new());
+        let owners = 1 + self.below(members + 1);
+        let mut assignments = Assignments::new();
         for at in 0..resources + self.below(2) {
             if self.below(8) > 0 {
                 let owner = format!("m{}", self.below(owners));
@@ -50,13 +53,12 @@ impl Random {
     }
 
     fn released<'a>(&mut self, candidates: &'a [Candidate], weights: &'a Weights) -> Released<'a> {
-        let (rarity, mut released) = (1 + self.below(8), Released::new());
+        let rarity = 1 + self.below(8);
+        let mut released = Released::new();
         for name in weights.keys() {
             if self.below(rarity) == 0 {
-                let (first, count) = (
-                    self.below(candidates.len()),
-                    self.below(candidates.len() + 1),
-                );
+                let first = self.below(candidates.len());
+                let count = self.below(candidates.len() + 1);
                 let members = candidates.iter().cycle().skip(first).take(count);
                 released.insert(name, members.map(|member| &member.name).collect());
             }
@@ -90,7 +92,8 @@ fn is_sound(
 fn check(seeds: Range<u64>) {
     for seed in seeds {
         let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15));
-        let (candidates, weights) = (random.candidates(), random.weights());
+        let candidates = random.candidates();
+        let weights = random.weights();
         let current = random.assignments(candidates.len(), weights.len());
         let released = random.released(&candidates, &weights);
         for planner in ["plan", "adopt", "plan around", "adopt around"] {

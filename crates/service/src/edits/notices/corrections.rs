@@ -93,7 +93,8 @@ pub async fn store(
         Answer::Full => return Err(too_many_open()),
         _ => {}
     }
-    let (id, update) = (&*notice.id, old.id);
+    let id = &*notice.id;
+    let update = old.id;
     if new.is_some() {
         tracing::info!(
             target: "roundsman_web::api::notices::corrections", event = "notice_corrected",
@@ -113,7 +114,8 @@ pub async fn store(
     }
     let values = |update: Option<&Update>| {
         let update = update.map(|it| {
-            let (state, services) = (it.progress.name(), it.services.as_deref().map(strings));
+            let state = it.progress.name();
+            let services = it.services.as_deref().map(strings);
             json!({ "title": it.title.as_deref(), "state": state, "text": &*it.text, "services": services })
         });
         Some(update.map_or_else(|| json!({}), |it| json!({ "update": it })))

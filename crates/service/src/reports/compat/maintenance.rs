@@ -40,7 +40,8 @@ impl Maintenance {
     }
 
     pub(crate) fn of(&mut self, row: &Row) -> Result<&Spans, Error> {
-        let (target, patterns) = (row.definition(), Patterns(notify::pattern_matches));
+        let target = row.definition();
+        let patterns = Patterns(notify::pattern_matches);
         let selects = |matcher: &Matcher| matcher.selects(&target, Kind::Outage, patterns);
         let windows = &self.windows;
         let covering = (0..windows.len()).filter(|at| windows[*at].0.iter().all(selects));
@@ -57,7 +58,8 @@ impl Maintenance {
 }
 
 fn occurrences(window: &MaintenanceWindow, span: Span) -> Vec<Span> {
-    let (mut found, mut at) = (Vec::new(), span.from);
+    let mut found = Vec::new();
+    let mut at = span.from;
     loop {
         let limit = found.len().max(32);
         let next = window.next(Wall(at), limit).into_iter();

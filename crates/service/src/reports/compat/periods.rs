@@ -64,7 +64,8 @@ pub(super) fn measure(
         from: first_check(plan, evidence, now).unwrap_or(i64::MAX / 2),
         until: now.0,
     };
-    let (periods, mut is_paused) = (periods(plan, evidence.history, life), false);
+    let periods = periods(plan, evidence.history, life);
+    let mut is_paused = false;
     Vec::from_iter(periods.iter().rev().map(|period| {
         is_paused = period.is_paused(is_paused, evidence);
         period.measure(outages, evidence, is_paused)
@@ -84,7 +85,8 @@ fn first_check(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Option<i64> {
 
 /// The periods in the range, newest first.
 fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
-    let (is_doubtful, mut is_gap_open) = (plan.is_doubtful(history), false);
+    let is_doubtful = plan.is_doubtful(history);
+    let mut is_gap_open = false;
     let mut periods = Vec::new();
     let unchecked = |index: Option<usize>| {
         let period = plan.periods.get(index?)?;
@@ -121,8 +123,11 @@ impl Period {
 
     /// The times of the part in the range.
     fn measure(&self, outages: &Spans, evidence: &Evidence<'_>, is_paused: bool) -> Measured {
-        let (cell, span, inside) = (self.cell, self.span, self.inside);
-        let (seen, down) = (cell.seen_ms().cast_signed(), i64::from(cell.down_ms));
+        let cell = self.cell;
+        let span = self.span;
+        let inside = self.inside;
+        let seen = cell.seen_ms().cast_signed();
+        let down = i64::from(cell.down_ms);
         let unseen = (span.length() - seen).max(0);
         let (down_inside, is_exact) = self.down_inside(outages, evidence);
 
@@ -136,8 +141,8 @@ impl Period {
         };
         let planned_inside = share(planned, evidence.maintenance.overlap(inside), scheduled);
         let excluded_inside = (outages.overlap(inside) - down_inside).clamp(0, excluded);
-        let (skipped, skipped_inside) =
-            (planned.max(excluded), planned_inside.max(excluded_inside));
+        let skipped = planned.max(excluded);
+        let skipped_inside = planned_inside.max(excluded_inside);
         let rest = (span.length() - skipped - down).max(0);
         let rest_inside = (inside.length() - skipped_inside - down_inside).max(0);
         // If the range ends in this period, the older release has stopped, and the node may have stayed off.
@@ -169,8 +174,10 @@ impl Period {
     /// Returns the downtime that the history has left out, and the time of incidents in windows for which no
     /// result is known. An incident stays open while nothing checks its target, so it proves no downtime.
     fn downtime_in_maintenance(&self, outages: &Spans, evidence: &Evidence<'_>) -> (i64, i64) {
-        let (cell, span) = (self.cell, self.span);
-        let (down, failing) = (i64::from(cell.down_ms), outages.overlap(span));
+        let cell = self.cell;
+        let span = self.span;
+        let down = i64::from(cell.down_ms);
+        let failing = outages.overlap(span);
         let unseen = (span.length() - cell.seen_ms().cast_signed()).max(0);
         let outside = unplanned(span, outages, evidence.maintenance);
         // The history's own flag also reveals the outages in windows that have since been deleted.
@@ -210,11 +217,14 @@ impl Period {
 
     /// The recorded downtime that falls in the range, and whether that is known rather than prorated.
     fn down_inside(&self, outages: &Spans, evidence: &Evidence<'_>) -> (i64, bool) {
-        let (span, inside, down) = (self.span, self.inside, i64::from(self.cell.down_ms));
+        let span = self.span;
+        let inside = self.inside;
+        let down = i64::from(self.cell.down_ms);
         if inside == span || down == 0 {
             return (down, true);
         }
-        let (part, whole) = (outages.overlap(inside), outages.overlap(span));
+        let part = outages.overlap(inside);
+        let whole = outages.overlap(span);
         if whole == 0 || down > whole + SLACK {
             let unexplained = share(down - whole, inside.length(), span.length());
             return ((part + unexplained).min(inside.length()), false);

@@ -20,7 +20,8 @@ impl Plan {
     #[must_use]
     pub(crate) fn new(range: Span, now: Wall) -> Self {
         let first = span_of(finest(range.from, now));
-        let (mut at, mut periods) = ((first.from - 1).max(kept_from(now)), Vec::new());
+        let mut at = (first.from - 1).max(kept_from(now));
+        let mut periods = Vec::new();
         while at <= now.0 {
             let period = match at < range.until {
                 true => finest(at, now),

@@ -106,7 +106,8 @@ fn place(period: &Measured, outages: &Spans, windows: &Spans) -> Vec<Part> {
 
 /// Cuts a period wherever an outage or a window begins or ends.
 fn parts(period: &Measured, outages: &Spans, windows: &Spans) -> Vec<Part> {
-    let (span, mut checked) = (period.span, period.span);
+    let span = period.span;
+    let mut checked = period.span;
     let observed = period.millis.iter().sum::<i64>().min(span.length());
     match period.borders_unchecked {
         [true, false] => checked.from = span.until - observed,
@@ -124,7 +125,8 @@ fn parts(period: &Measured, outages: &Spans, windows: &Spans) -> Vec<Part> {
         ..Summary::default()
     };
     Vec::from_iter(cuts.windows(2).map(|cut| {
-        let (from, until) = (cut[0], cut[1]);
+        let from = cut[0];
+        let until = cut[1];
         let part = Span { from, until };
         let kind = match (outages.overlap(part) > 0, windows.overlap(part) > 0) {
             (true, false) => Kind::Outage,

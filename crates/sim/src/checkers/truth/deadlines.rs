@@ -65,7 +65,8 @@ impl Truth<'_> {
     }
 
     pub(crate) fn bounds(&self, t: Duration, b: Duration) -> Bounds {
-        let (b, eventful) = (b.max(t), self.eventful(t));
+        let b = b.max(t);
+        let eventful = self.eventful(t);
         Bounds { t, b, eventful }
     }
 
@@ -79,7 +80,8 @@ impl Truth<'_> {
             action.is_infrastructure_fault() && !action.stops_process() && action != Action::Stall
         });
         let interruptions = absences.chain(faults.map(|it| (it.from, it.until)));
-        let (mut once, mut twice) = (Spans::default(), Spans::default());
+        let mut once = Spans::default();
+        let mut twice = Spans::default();
         for edges in interruptions.filter(|it| it.1 > Time::ZERO + SECOND) {
             // A takeover is still under way for some time after its cause.
             let recent = Spans::after(<[Time; 2]>::from(edges), span + self.detection_times()[2]);
@@ -118,7 +120,8 @@ impl Truth<'_> {
                 .running()
                 .any(|node| moment.side(node).count() * 2 <= members)
         };
-        let (is_lonely, is_lossy) = (self.when(None, is_split), self.lossy.recently(SECOND * 30));
+        let is_lonely = self.when(None, is_split);
+        let is_lossy = self.lossy.recently(SECOND * 30);
         let time = |at| match (is_lonely.contains(at), is_lossy.contains(at)) {
             (true, _) => lonely,
             (false, true) => lossy,
@@ -151,7 +154,8 @@ impl Truth<'_> {
     pub(crate) fn transfer_time(&self) -> Duration {
         // Double the size, because each target also has a status of about the same size as its definition.
         let bits = self.config_bytes() * 2 * 8 * AMPLIFICATION * self.runs.len() as u64;
-        let (sites, nodes) = (&self.env.sites, &self.env.scenario.nodes);
+        let sites = &self.env.sites;
+        let nodes = &self.env.scenario.nodes;
         let kbits = sites.iter().map(|it| it.kbits).filter(|it| *it > 0).min();
         let slowness = nodes.iter().map(|it| u64::from(it.slowness)).max();
         let work = self.env.targets.len() as u64 * slowness.unwrap_or(1) / 5_000;

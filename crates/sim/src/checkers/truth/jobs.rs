@@ -38,7 +38,8 @@ impl Truth<'_> {
 
     /// Returns two sets of times: when the job may be reported as down, and when it must be.
     pub(super) fn lateness(&self, job: usize) -> [Spans; 2] {
-        let (settings, runs) = (self.env.original(job), &self.record.runs[job]);
+        let settings = self.env.original(job);
+        let runs = &self.record.runs[job];
         let listings = self
             .nodes()
             .flat_map(|(_, it)| it.shows(job, |_| true).first());
@@ -72,7 +73,9 @@ impl Truth<'_> {
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let unreachable = self.may_hide_heartbeats();
         let late = |at: Time, is_run: bool| {
-            let (every, grace, until) = (settings.every, Target::GRACE, next_success(at));
+            let every = settings.every;
+            let grace = Target::GRACE;
+            let until = next_success(at);
             // After a run, a fault matters only if the next run is due during it, a whole number of periods
             // later. The first heartbeat, and the first after a reset, may come at any time.
             let reset = (resets.clone() & &Spans::since(at))
@@ -98,7 +101,8 @@ impl Truth<'_> {
         // for its first heartbeat again.
         let is_only_edited = settings.api && self.spans(Action::Delete, job).first().is_none();
         let removals = Some(self.removals_of(job)).filter(|_| !is_only_edited);
-        let (losses, removals) = (self.data_losses(), removals.unwrap_or_default());
+        let losses = self.data_losses();
+        let removals = removals.unwrap_or_default();
         let losses = losses.iter().filter(|it| !self.survives(it.0 - SECOND));
         let forgotten = losses
             .chain(removals.iter())

@@ -81,9 +81,11 @@ impl<'a> Truth<'a> {
     }
 
     pub(crate) fn sight(&self, target: usize, node: usize, at: Time) -> Sight {
-        let (env, site) = (self.env, self.env.targets[target].site);
+        let env = self.env;
+        let site = self.env.targets[target].site;
         if let Some([may_be_late, is_late]) = self.late.get(&target) {
-            let (can_fail, can_pass) = (may_be_late.contains(at), !is_late.contains(at));
+            let can_fail = may_be_late.contains(at);
+            let can_pass = !is_late.contains(at);
             let has_path = env.path(site, env.nodes[node].1, at) == Path::CLEAR;
             let is_clear = can_fail != can_pass && has_path && self.united.contains(at);
             return Sight {
@@ -182,7 +184,8 @@ impl<'a> Truth<'a> {
                 return Verdict::Undefined;
             }
         }
-        let (failing, zones) = (fails.values().filter(|it| **it).count(), fails.len());
+        let failing = fails.values().filter(|it| **it).count();
+        let zones = fails.len();
         match edition.each {
             _ if zones == 0 => Verdict::Unchecked,
             _ if failing == 0 => Verdict::Up,
@@ -197,7 +200,8 @@ impl<'a> Truth<'a> {
     pub(crate) fn verdicts(&self, target: usize, edition: &Target) -> Vec<Series<Option<Verdict>>> {
         let mut all = vec![Series::default(); self.runs.len()];
         for at in self.instants(Some((Subject::Target, target))) {
-            let (moment, mut by_side) = (self.moment(at), BTreeMap::new());
+            let moment = self.moment(at);
+            let mut by_side = BTreeMap::new();
             for (series, side) in all.iter_mut().zip(&moment.sides) {
                 let of = |&side: &usize| self.verdict((target, edition), moment.side(side), at);
                 series.set(

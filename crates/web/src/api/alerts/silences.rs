@@ -63,7 +63,8 @@ fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
         let (word, rest) = text.split_at(text.find(ends).unwrap_or(text.len()));
         return Some((word.trim().to_owned(), rest));
     };
-    let (mut word, mut chars) = (String::new(), quoted.chars());
+    let mut word = String::new();
+    let mut chars = quoted.chars();
     loop {
         match chars.next()? {
             '"' => return Some((word, chars.as_str().trim_start())),

@@ -385,7 +385,8 @@ fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
 }
 
 fn queues(meters: &Meters, out: &mut Writer) {
-    let (name, help) = ("roundsman_store_dots", "Records in the store file.");
+    let name = "roundsman_store_dots";
+    let help = "Records in the store file.";
     out.single(name, "gauge", help, meters.store_records.get());
     let name = "roundsman_store_failing";
     let help = "1 while the store file is not writable. Checks continue; API writes are refused.";
@@ -477,7 +478,8 @@ fn lists(meters: &Meters, out: &mut Writer) {
 }
 
 fn history(handle: &NodeHandle, out: &mut Writer) {
-    let (meters, totals) = (&handle.meters, handle.history.totals());
+    let meters = &handle.meters;
+    let totals = handle.history.totals();
     let name = "roundsman_history_targets";
     let help = "Targets in this node's history file.";
     out.single(name, "gauge", help, totals.targets);

@@ -14,8 +14,10 @@ impl Display for Seconds {
         if self.0.as_secs() > 0 {
             return self.0.as_secs_f64().fmt(f);
         }
-        let (mut text, mut end) = (*b"0.000000000", 1);
-        let (mut rest, mut at) = (self.0.subsec_nanos(), text.len());
+        let mut text = *b"0.000000000";
+        let mut end = 1;
+        let mut rest = self.0.subsec_nanos();
+        let mut at = text.len();
         while rest > 0 {
             let digit = (rest % 10) as u8;
             if digit > 0 {

@@ -38,7 +38,8 @@ pub(crate) async fn delete(
     query: Query,
 ) -> Result<StatusCode, Problem> {
     query.allow(&["update"], &[])?;
-    let (handle, update) = (&*app.handle, query.get("update"));
+    let handle = &*app.handle;
+    let update = query.get("update");
     let update = update.ok_or_else(|| Problem::bad_request("'update' is required"))?;
     let notice = find(handle, &id)?;
     let old = (&notice, find_update(&notice, update)?);

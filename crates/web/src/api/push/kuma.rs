@@ -79,7 +79,8 @@ pub(crate) struct TokenCache(Arc<tokio::sync::Mutex<Option<Arc<Index>>>>);
 impl TokenCache {
     async fn get(&self, handle: &NodeHandle) -> Arc<Index> {
         let mut last = Arc::clone(&self.0).lock_owned().await;
-        let (view, now) = (handle.view.load_full(), handle.clock.now());
+        let view = handle.view.load_full();
+        let now = handle.clock.now();
         let is_current = |index: &&Arc<Index>| {
             index.placement.is_same(view.placement())
                 && (index.files_read).is_none_or(|at| now.since(at) < FILES_AGE_MAX)
@@ -95,7 +96,8 @@ impl TokenCache {
 
 impl Index {
     fn of(view: &View, now: Time) -> Self {
-        let (mut targets, mut files_read) = (HashMap::new(), None);
+        let mut targets = HashMap::new();
+        let mut files_read = None;
         for row in view.all_rows().filter(|it| it.probe_tag() == Push::TAG) {
             let definition = row.definition();
             let push = definition.probe.push();

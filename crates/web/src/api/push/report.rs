@@ -160,7 +160,8 @@ mod tests {
     #[test]
     fn no_body_hides_the_exit_status_or_the_last_line() {
         let log = "copied ü\n".repeat(10_000) + "disk full";
-        let (json, form) = (log.replace('\n', "\\n"), log.replace('\n', "%0A"));
+        let json = log.replace('\n', "\\n");
+        let form = log.replace('\n', "%0A");
         let part = |name: &str, value: &str| {
             format!("--b\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
         };

@@ -104,7 +104,8 @@ fn download(
         written.expect("all rows have the same length");
     }
     let bytes = writer.into_inner().expect("writing to memory succeeds");
-    let (from, to) = (&report.from, &report.to);
+    let from = &report.from;
+    let to = &report.to;
     let attachment = format!("attachment; filename=\"{title}-{from}-to-{to}.csv\"");
     let headers = [
         (header::CONTENT_TYPE, "text/csv; charset=utf-8".to_owned()),

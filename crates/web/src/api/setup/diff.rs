@@ -85,10 +85,8 @@ pub(crate) async fn diff(
 }
 
 fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
-    let (running, settings) = (
-        handle.applied.running.load_full(),
-        handle.settings.load_full(),
-    );
+    let running = handle.applied.running.load_full();
+    let settings = handle.settings.load_full();
     let mut report = Report(ConfigDiff {
         node: handle.identity.name.to_string(),
         ..ConfigDiff::default()
@@ -110,7 +108,8 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
             return report;
         }
     };
-    let (config, view) = (&new.config, handle.view.load_full());
+    let config = &new.config;
+    let view = handle.view.load_full();
     let mut errors = Vec::new();
     let mut refusal = compat::require_config(&view, config).err();
     if is_for_another_member(&running, &view, config) {
@@ -206,7 +205,8 @@ impl Report {
 
     /// Compares the sinks, maintenance windows or discovery sources with those of the cluster.
     fn items(&mut self, section: &'static str, running: &Running, config: &Config) {
-        let (own, is_omitted) = (&running.file.shared, !config.shared.has(section));
+        let own = &running.file.shared;
+        let is_omitted = !config.shared.has(section);
         if is_omitted && !own.has(section) {
             return;
         }
@@ -246,7 +246,8 @@ impl Report {
     }
 
     fn status_page(&mut self, handle: &NodeHandle, running: &Running, config: &Config) {
-        let (section, own) = (STATUS_PAGE, &running.file);
+        let section = STATUS_PAGE;
+        let own = &running.file;
         let current = running
             .sections
             .get(section)

@@ -15,10 +15,8 @@ pub(crate) async fn get(
     query: Query,
 ) -> Result<Response, Problem> {
     query.allow(&["secrets"], &[])?;
-    let (secrets, by) = (
-        query.flag("secrets", false)?,
-        caller.author(&app.handle, ""),
-    );
+    let secrets = query.flag("secrets", false)?;
+    let by = caller.author(&app.handle, "");
     let text = generate(&app, secrets, &by).await;
     Ok(([(header::CONTENT_TYPE, "application/yaml")], text).into_response())
 }

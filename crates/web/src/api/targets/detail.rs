@@ -98,7 +98,8 @@ pub(crate) async fn explain(
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     // The owners are queried at the same time, so that their timeouts do not add up.
     let fetch = |(zone, row): (_, &Row)| {
-        let (handle, name) = (Arc::clone(&app.handle), row.shared_name());
+        let handle = Arc::clone(&app.handle);
+        let name = row.shared_name();
         let task = tokio::spawn(async move {
             let result = handle
                 .owner_stats(&name)
@@ -118,7 +119,8 @@ pub(crate) async fn explain(
     let mut zones = Vec::new();
     for (zone, task) in tasks {
         if let Ok(Some(details)) = task.await {
-            let (zone, checks) = (zone.into(), details.checks(handle));
+            let zone = zone.into();
+            let checks = details.checks(handle);
             zones.push(ZoneExplanation { zone, checks });
         }
     }

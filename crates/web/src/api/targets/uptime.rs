@@ -32,7 +32,8 @@ pub(crate) async fn one(
     query: Query,
 ) -> JsonResult<UptimeOfOne> {
     query.allow(&["over", "periods", "zone"], &[])?;
-    let (over, over_text) = (over(&query)?, over_text(&query));
+    let over = over(&query)?;
+    let over_text = over_text(&query);
     let with_periods = query.flag("periods", false)?;
     let handle = &*app.handle;
     let view = handle.view.load_full();
@@ -52,10 +53,12 @@ pub(crate) async fn one(
 pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<UptimeList> {
     let known = [&Filter::ONCE[..], &["limit", "cursor", "over"]].concat();
     query.allow(&known, &Filter::REPEATED)?;
-    let (over, over_text) = (over(&query)?, over_text(&query));
+    let over = over(&query)?;
+    let over_text = over_text(&query);
     let filter = Filter::read(&query)?;
     let handle = &*app.handle;
-    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let view = handle.view.load_full();
+    let now = handle.clock.wall();
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
     let slices = vec![slice(over, now)];

@@ -45,7 +45,8 @@ pub(super) fn is_submitted(query: &Parameters) -> bool {
 }
 
 pub(super) fn card(viewer: &Viewer, is_saved: bool) -> Markup {
-    let (handle, mut form) = (&*viewer.app.handle, Form::default());
+    let handle = &*viewer.app.handle;
+    let mut form = Form::default();
     let read = if handle.are_reads_closed() { "on" } else { "" };
     let url = handle.url().unwrap_or_default();
     for (name, value) in [
@@ -115,7 +116,8 @@ pub(super) async fn save(viewer: &Viewer, headers: &HeaderMap, form: Form) -> Re
 
 async fn write(editor: &Editor, form: &mut Form) -> Result<Option<String>, Problem> {
     let handle = editor.handle();
-    let (before, mut after) = (stored(handle), stored(handle));
+    let before = stored(handle);
+    let mut after = stored(handle);
     let is_closed = !form.get(READ.name).is_empty();
     if is_closed == form.get(WAS_READ).is_empty() {
         after.insert(

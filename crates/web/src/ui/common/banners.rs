@@ -43,8 +43,10 @@ fn some(names: &[&str]) -> String {
 }
 
 fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
-    let (link, joining) = (Some(("/nodes", "Show nodes")), handle.joining.load());
-    let (mut dead, mut differing) = (Vec::new(), Vec::new());
+    let link = Some(("/nodes", "Show nodes"));
+    let joining = handle.joining.load();
+    let mut dead = Vec::new();
+    let mut differing = Vec::new();
     for member in cluster.members.iter() {
         match (member.state, member.file) {
             ("dead", _) => dead.push(&*member.name),

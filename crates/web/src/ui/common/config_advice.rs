@@ -10,7 +10,8 @@ use crate::ui::Viewer;
 
 /// Adds the instructions to the first paragraph of `content` that needs them.
 pub(crate) fn add(viewer: &Viewer, content: &Markup) -> Markup {
-    let (source, text) = (&viewer.app.handle.config_source, &content.0);
+    let source = &viewer.app.handle.config_source;
+    let text = &content.0;
     let mut from = 0;
     // User text cannot contain these tags, because it is escaped.
     for (end, _) in text.match_indices("</p>") {

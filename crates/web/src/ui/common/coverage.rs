@@ -87,7 +87,8 @@ pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
 pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
     let view = &overview.view;
     let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
-    let (groups, search) = (overview.groups.iter(), GROUPS.search(form));
+    let groups = overview.groups.iter();
+    let search = GROUPS.search(form);
     let groups = groups.filter_map(|it| it.name.as_deref());
     let others = (groups.clone()).filter(|it| search.finds(&[it]) && !search.is(it));
     let groups = Options::of(groups.filter(|it| search.is(it)).chain(others));
@@ -101,13 +102,15 @@ pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
 }
 
 fn labels(view: &View, form: &Form) -> Options {
-    let (search, mut found) = (LABELS.search(form), BTreeSet::new());
+    let search = LABELS.search(form);
+    let mut found = BTreeSet::new();
     let limit = if search.is_empty() {
         SAMPLED
     } else {
         usize::MAX
     };
-    let (mut text, mut exact) = (String::new(), None);
+    let mut text = String::new();
+    let mut exact = None;
     for (key, value) in view.all_rows().take(limit).flat_map(health::Row::labels) {
         text.clear();
         text.extend([key, "=", value]);
@@ -131,7 +134,8 @@ pub(crate) fn read(form: &mut Form, document: &mut Document) {
         "labels" => (LABELS, None),
         _ => return form.fail(SCOPE.name, "choose the targets that this applies to"),
     };
-    let (chosen, name) = (picker.chosen(form), picker.field.name);
+    let chosen = picker.chosen(form);
+    let name = picker.field.name;
     if chosen.is_empty() {
         form.fail(
             name,
@@ -181,7 +185,8 @@ pub(crate) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
         }
     }
     let is_covered = |row: &health::Row| {
-        let (target, patterns) = (row.definition(), Patterns(notify::pattern_matches));
+        let target = row.definition();
+        let patterns = Patterns(notify::pattern_matches);
         matchers
             .iter()
             .all(|it| it.selects(&target, Kind::Outage, patterns))

@@ -98,7 +98,8 @@ pub(crate) fn take(
     keys: &[&str],
     fits: impl FnOnce(&Value) -> Option<String>,
 ) -> Option<String> {
-    let (object, (key, deeper)) = (value.as_object_mut()?, keys.split_first()?);
+    let object = value.as_object_mut()?;
+    let (key, deeper) = keys.split_first()?;
     let inner = object.get_mut(*key)?;
     let text = match deeper {
         [] => fits(inner)?,
@@ -302,7 +303,8 @@ fn insert(parent: &mut Node<'static>, keys: &[&str], value: Node<'static>) -> Op
     if let Some((_, inner)) = pairs.iter_mut().find(|pair| pair.0.text == *key) {
         return insert(inner, deeper, value);
     }
-    let (at, text) = (value.at, (*key).to_owned().into());
+    let at = value.at;
+    let text = (*key).to_owned().into();
     let mut inner = node(at.line, Kind::Map(Vec::new()));
     match deeper {
         [] => inner = value,

@@ -59,7 +59,8 @@ impl Labels {
     /// The message with labels in place of keys. It is shown at the field `own`, whose keys come first.
     pub(crate) fn reword(&self, own: &str, message: &str) -> String {
         let message = without_files(message);
-        let (mut done, mut rest) = (String::new(), &*message);
+        let mut done = String::new();
+        let mut rest = &*message;
         while let Some((before, quoted, after)) = next_quote(rest) {
             done += before;
             rest = after;

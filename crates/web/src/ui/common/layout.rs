@@ -41,7 +41,8 @@ pub(crate) async fn pulse(viewer: Viewer) -> Response {
 impl Frame<'_> {
     /// The whole document, or only the fragment that the script's updates need.
     pub(crate) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
-        let (viewer, may_read) = (self.viewer, self.viewer.may(Role::Read));
+        let viewer = self.viewer;
+        let may_read = self.viewer.may(Role::Read);
         let down = match may_read {
             true => viewer.app.overview(Freshness::ThisView).outages(),
             false => 0,
@@ -99,7 +100,8 @@ impl Frame<'_> {
                 @if self.is_live { (stamp(viewer, down)) }
                 div.account {
                     @if let Some(session) = &viewer.caller.session {
-                        @let (name, role) = (&*session.token.name, session.token.role.name());
+                        @let name = &*session.token.name;
+                        @let role = session.token.role.name();
                         @if viewer.may(Role::Admin) {
                             a.user href="/access" aria-current=[current("/access", &["/access/"])] { span { (name) } " " b { "Access" } }
                         } @else {

@@ -85,7 +85,8 @@ pub(crate) fn moment(at: Wall) -> Markup {
 /// quoted from a response, so they stay as they are.
 pub(crate) fn with_moments(text: &str) -> Markup {
     const LENGTH: usize = "2026-01-31T12:00:00.000Z".len();
-    let (mut pieces, mut from) = (Vec::new(), 0);
+    let mut pieces = Vec::new();
+    let mut from = 0;
     for (space, _) in text.match_indices(' ') {
         let is_ours = ["since", "until"]
             .iter()

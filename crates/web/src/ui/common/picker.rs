@@ -155,8 +155,10 @@ impl Picker {
         let others = others.filter(|it| !ticked.contains(it));
         let mut all = Vec::from_iter(ticked.iter().copied().chain(others));
         all.sort_by_cached_key(|it| (!ticked.contains(it), options.label(it).to_lowercase()));
-        let (Field { name, label, .. }, search) = (self.field, self.search(form));
-        let (noun, button) = (label.to_lowercase(), format!("{SEARCH}{name}"));
+        let Field { name, label, .. } = self.field;
+        let search = self.search(form);
+        let noun = label.to_lowercase();
+        let button = format!("{SEARCH}{name}");
         let is_partial = options.has_more || !search.is_empty();
         html! {
             fieldset.picker id={ (name) "-picker" } {

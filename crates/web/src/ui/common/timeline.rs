@@ -55,7 +55,8 @@ fn seen(periods: &TargetHistory, uptime: &Uptime) -> String {
         match (from, is_seen) {
             (None, true) => from = Some(period),
             (Some(begin), false) => {
-                let (x, width) = ((begin - first) * STEP, (period - begin) * STEP);
+                let x = (begin - first) * STEP;
+                let width = (period - begin) * STEP;
                 path += &format!("M{x} 8h{width}");
                 from = None;
             }

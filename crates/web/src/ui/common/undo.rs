@@ -57,7 +57,8 @@ pub(crate) fn banner(viewer: &Viewer) -> Markup {
 
 /// "changed by NAME, 2 h ago", for those who may read the log.
 pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Markup {
-    let (handle, items) = (&viewer.app.handle, viewer.app.handle.items.load());
+    let handle = &viewer.app.handle;
+    let items = viewer.app.handle.items.load();
     let latest = items.latest_change(Subject::new(section, name));
     let kind = |it: agent::handle::changes::Entry<'_>| it.read().changes.pop().map(|it| it.change);
     html! {

@@ -105,7 +105,8 @@ impl Viewer {
 
     /// Identifies the settings that a form was opened with. It is keyed so that their secrets cannot be guessed.
     pub(crate) fn revision(&self, settings: &serde_json::Value) -> String {
-        let (token, text) = (self.caller.token.as_ref(), settings.to_string());
+        let token = self.caller.token.as_ref();
+        let text = settings.to_string();
         token.map_or_else(String::new, |token| sign(token, "revision", &text))
     }
 

@@ -127,7 +127,8 @@ async fn receive(
 /// The name and content of each part; `None` unless the form is complete.
 fn split(body: &Bytes, boundary: &str) -> Option<Vec<(String, Bytes)>> {
     let delimiter = format!("\r\n--{boundary}").into_bytes();
-    let (mut rest, mut fields) = (body.strip_prefix(&delimiter[2..])?, Vec::new());
+    let mut rest = body.strip_prefix(&delimiter[2..])?;
+    let mut fields = Vec::new();
     while !rest.starts_with(b"--") {
         let (part, next) = split_once(rest, &delimiter).filter(|_| fields.len() < PARTS_MAX)?;
         let (head, content) = split_once(part, b"\r\n\r\n")?;

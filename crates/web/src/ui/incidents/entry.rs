@@ -67,8 +67,10 @@ pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
 }
 
 fn one(it: &Incident, now: Wall, has_name: bool, may_note: bool) -> Markup {
-    let (began, is_ongoing) = (wall(&it.began_at), it.ended_at.is_none());
-    let (kind, (href, name)) = (kind(it), subject(it, ""));
+    let began = wall(&it.began_at);
+    let is_ongoing = it.ended_at.is_none();
+    let kind = kind(it);
+    let (href, name) = subject(it, "");
     let path = (kind == IncidentKind::Uplink).then_some(&it.error);
     let id = (&it.kind, &it.target, &it.zone, path, began.0);
     let id = base::hash64(format!("{id:?}").as_bytes());

@@ -31,7 +31,8 @@ async fn load(app: Arc<AppState>, cache: Cache, caller: Caller) -> Arc<[Incident
     let handle = &app.handle;
     let is_visitor = caller.audience() == Audience::Visitor;
     let mut cached = cache.0[usize::from(is_visitor)].lock().await;
-    let (version, start) = (handle.journal_version(), handle.clock.now());
+    let version = handle.journal_version();
+    let start = handle.clock.now();
     let selection = Selection {
         limit: SHOWN,
         ..Selection::default()
@@ -54,10 +55,8 @@ pub(in crate::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
         viewer.caller.clone(),
     ))
     .await;
-    let (incidents, now) = (
-        incidents.unwrap_or_default(),
-        viewer.app.handle.clock.wall(),
-    );
+    let incidents = incidents.unwrap_or_default();
+    let now = viewer.app.handle.clock.wall();
     html! {
         div #recent-incidents data-live="recent-incidents" {
             @if !incidents.is_empty() {

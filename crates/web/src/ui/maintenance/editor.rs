@@ -59,11 +59,10 @@ const UNMATCHED: &str = "unmatched";
 
 /// `GET /maintenance/new`.
 pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
-    let (handle, mut form) = (&*viewer.app.handle, Form::default());
-    let (taken, numbered) = (
-        WINDOWS.list(handle),
-        (2..).map(|n| format!("Maintenance {n}")),
-    );
+    let handle = &*viewer.app.handle;
+    let mut form = Form::default();
+    let taken = WINDOWS.list(handle);
+    let numbered = (2..).map(|n| format!("Maintenance {n}"));
     let mut names = ["Maintenance".to_owned()].into_iter().chain(numbered);
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     form.set(NAME.name, name.unwrap_or_default());
@@ -84,7 +83,8 @@ pub(in crate::ui) async fn edit(viewer: Viewer, query: Query) -> Response {
 fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     let handle = &*viewer.app.handle;
     let item = editable(handle, name)?;
-    let (mut form, mut rest) = (Form::default(), item.settings.clone());
+    let mut form = Form::default();
+    let mut rest = item.settings.clone();
     form.set(ORIGINAL, name);
     form.set(NAME.name, name);
     schedule::prefill(&mut form, handle.clock.wall());
@@ -179,7 +179,8 @@ pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
 }
 
 async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Problem> {
-    let (handle, original) = (&*viewer.app.handle, form.raw(ORIGINAL).to_owned());
+    let handle = &*viewer.app.handle;
+    let original = form.raw(ORIGINAL).to_owned();
     let name = match form.raw(NAME.name) == original {
         true => original.clone(),
         false => form.get(NAME.name).to_owned(),

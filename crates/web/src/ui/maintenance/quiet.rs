@@ -18,7 +18,8 @@ use crate::ui::{Form, Viewer};
 
 pub(super) fn silences(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
-    let (board, now) = (handle.board.load(), handle.clock.wall());
+    let board = handle.board.load();
+    let now = handle.clock.wall();
     let mut all = Vec::from_iter(board.quiet.silences.values().filter(|it| it.until > now));
     all.sort_by_key(|it| std::cmp::Reverse(it.updated));
     let current = all
@@ -69,7 +70,8 @@ fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
 
 pub(super) fn pauses(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
-    let (view, now) = (handle.view.load(), handle.clock.wall());
+    let view = handle.view.load();
+    let now = handle.clock.wall();
     let row = |selector: &Selector, pause: &Pause| {
         let (title, field, value) = match selector {
             Selector::Name(name) => (coverage::target(handle, name), "target", name.to_string()),

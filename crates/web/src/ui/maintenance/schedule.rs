@@ -97,7 +97,8 @@ impl Simple {
 
 /// "Daily at 03:00 Europe/Berlin for 1h".
 pub(super) fn describe(settings: &Map<String, Value>, window: &MaintenanceWindow) -> String {
-    let (zone, duration) = (window.zone(), format::exact(window.duration));
+    let zone = window.zone();
+    let duration = format::exact(window.duration);
     match (
         Simple::of(settings),
         settings.get("cron").and_then(Value::as_str),

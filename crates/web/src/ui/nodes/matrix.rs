@@ -71,8 +71,11 @@ fn table(id: &str, title: &str, parties: &[Party<'_>], reports: &Reports) -> Mar
 
 /// Summarizes the links from all members of `from` to all of `to`, with their median time.
 fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
-    let (mut routes, mut times) = (BTreeSet::new(), Vec::new());
-    let (mut pairs, mut broken, mut is_relayed) = (0, 0, false);
+    let mut routes = BTreeSet::new();
+    let mut times = Vec::new();
+    let mut pairs = 0;
+    let mut broken = 0;
+    let mut is_relayed = false;
     for from in from.members {
         for to in to.members.iter().filter(|to| to.name != from.name) {
             pairs += 1;
@@ -133,7 +136,8 @@ fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
             .map(|it| it.members[0])
             .filter(|it| it.state != "dead")
     };
-    let (mut found, mut direct) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut direct = 0;
     for (from, to) in live().flat_map(|from| live().map(move |to| (from, to))) {
         match report(from, to, reports) {
             Some(Reach::Link(link)) if link.transport == "udp" => direct += 1,

@@ -126,7 +126,8 @@ pub(in crate::ui) async fn edit(viewer: Viewer, Name(name): Name) -> Response {
 /// The service and the form of an existing sink.
 fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Problem> {
     let item = editable(viewer, name)?;
-    let (mut form, revision) = (Form::default(), revision(&item));
+    let mut form = Form::default();
+    let revision = revision(&item);
     let settings = Value::from(item.settings);
     let service = services::find(kind_of(&settings)).ok_or_else(|| {
         Problem::conflict("this release does not know the sink's service; upgrade this node")

@@ -80,7 +80,8 @@ pub(super) async fn preview(
     for setting in settings(kind) {
         document.add(form, setting);
     }
-    let (root, origin) = (document.root.clone(), viewer.app.handle.origin());
+    let root = document.root.clone();
+    let origin = viewer.app.handle.origin();
     // As when saving, one template is rendered at a time.
     let _editor = viewer.edit().await;
     let previews = spawn_blocking(move || notify::preview(kind, &name, root, &origin)).await;

@@ -193,10 +193,8 @@ fn confirm(
     (names, digest): (&[String], &str),
     report: &Report,
 ) -> Response {
-    let (title, is_deletion) = (
-        format!("{} {}", action.label(), targets(names.len())),
-        action == Action::Delete,
-    );
+    let title = format!("{} {}", action.label(), targets(names.len()));
+    let is_deletion = action == Action::Delete;
     let fields = html! {
         @for key in ["filter", "all"] { input type="hidden" name=(key) value=(form.get(key)); }
         @for name in form.checked(PREFIX) { input type="hidden" name={ (PREFIX) (name) } value="on"; }

@@ -48,7 +48,8 @@ const STEPS: [(&str, &str, &str); 5] = [
 
 /// Which of [`STEPS`] are done.
 fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
-    let (page, tokens) = (handle.status_page.load(), Tokens::of(handle));
+    let page = handle.status_page.load();
+    let tokens = Tokens::of(handle);
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),
         handle.has_sink_for_alerts(),

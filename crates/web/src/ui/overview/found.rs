@@ -67,7 +67,8 @@ impl Fleet {
             return read(&Found::of(self, filter));
         }
         let permit = Arc::clone(&self.app.searches).acquire_owned().await;
-        let (fleet, filter) = (self.clone(), filter.clone());
+        let fleet = self.clone();
+        let filter = filter.clone();
         let task = tokio::task::spawn_blocking(move || {
             let _permit = permit;
             read(&Found::of(&fleet, &filter))
@@ -97,11 +98,13 @@ pub(super) struct Found<'a> {
 
 impl<'a> Found<'a> {
     fn of(fleet: &'a Fleet, filter: &'a Filter) -> Self {
-        let (app, overview) = (&fleet.app, &fleet.overview);
+        let app = &fleet.app;
+        let overview = &fleet.overview;
         let search = || {
             let addresses =
                 (filter.has_search()).then(|| app.inventories.addresses(&overview.view));
-            let (addresses, now) = (addresses.unwrap_or_default(), app.handle.clock.now());
+            let addresses = addresses.unwrap_or_default();
+            let now = app.handle.clock.now();
             let rows = filter.candidates(&overview.view, None);
             let rows = rows.map(|row| (row, overview.flags(row)));
             let rows = rows.filter(|(row, flags)| {
@@ -166,7 +169,8 @@ impl<'a> Found<'a> {
 
     /// By [`rank`]. Of the targets that are up, those whose last check failed come first, then those with a warning.
     fn worst_first(&self) -> Rows<'a, '_> {
-        let (overview, inventory) = (&self.fleet.overview, &self.fleet.inventory);
+        let overview = &self.fleet.overview;
+        let inventory = &self.fleet.inventory;
         let is_lifted = move |row: &Row| {
             inventory.failing.contains(row.name()) || inventory.warned.contains(row.name())
         };
@@ -240,10 +244,8 @@ fn merge<'a>(
     titled: impl Iterator<Item = (&'a Row, Flags)>,
     others: impl Iterator<Item = (&'a Row, Flags)>,
 ) -> impl Iterator<Item = (&'a Row, Flags)> {
-    let (mut titled, mut others) = (
-        titled.map(|it| (it.0.title(), it)).peekable(),
-        others.peekable(),
-    );
+    let mut titled = titled.map(|it| (it.0.title(), it)).peekable();
+    let mut others = others.peekable();
     std::iter::from_fn(move || {
         let is_next = |(title, _): &(&str, _)| others.peek().is_none_or(|it| *title < it.0.name());
         titled

@@ -48,7 +48,8 @@ fn is_chosen(group: &Group, options: &ListOptions) -> bool {
 }
 
 fn one(group: &Group, options: &ListOptions) -> Markup {
-    let (name, is_chosen) = (group.name.as_deref(), is_chosen(group, options));
+    let name = group.name.as_deref();
+    let is_chosen = is_chosen(group, options);
     let search = match name {
         Some(_) => options.query.get("q").filter(|text| *text != NO_GROUP),
         None => (!is_chosen).then_some(NO_GROUP),

@@ -187,7 +187,9 @@ fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
 fn checks(recent: Recent) -> Markup {
     const STEP: usize = 6;
     const CLASSES: [&str; 4] = ["missing", "passed", "failed", "doubtful"];
-    let (marks, mut paths, mut x) = (recent.marks(), [const { String::new() }; 4], 0);
+    let marks = recent.marks();
+    let mut paths = [const { String::new() }; 4];
+    let mut x = 0;
     for run in marks.chunk_by(PartialEq::eq) {
         let _ = write!(paths[run[0] as usize], "M{x} 9h{}", run.len() * STEP);
         x += run.len() * STEP;
@@ -222,9 +224,12 @@ fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
 }
 
 fn paging(options: &ListOptions, shown: &Shown) -> Markup {
-    let (page, pages, found) = (shown.page, shown.pages, shown.found);
+    let page = shown.page;
+    let pages = shown.pages;
+    let found = shown.found;
     let to = |page: usize| options.address(&[("page", Some(&page.to_string()))]);
-    let (first, last) = ((page - 1) * ROWS + 1, (page * ROWS).min(found));
+    let first = (page - 1) * ROWS + 1;
+    let last = (page * ROWS).min(found);
     html! {
         nav.paging aria-label="Pages" {
             span { (first) "–" (last) " of " (found) }

@@ -20,7 +20,8 @@ const SQUARE_BYTES: usize = 80;
 
 /// Renders the wall, or an empty placeholder. `seen` is the version that the browser already has.
 pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
-    let (count, placeholder) = (found.count(), html! { section.wall data-live="wall" {} });
+    let count = found.count();
+    let placeholder = html! { section.wall data-live="wall" {} };
     if found.fleet.overview.view.len() <= FROM || !(1..=SQUARES).contains(&count) {
         return placeholder;
     }
@@ -57,7 +58,8 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
 }
 
 fn square(row: &Row, letter: &str) -> Markup {
-    let (name, title) = (row.name(), row.title());
+    let name = row.name();
+    let title = row.title();
     let label = match letter {
         "s" => "unknown, stale",
         "w" => "up, with a warning",

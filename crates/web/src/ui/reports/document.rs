@@ -59,7 +59,8 @@ pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
 }
 
 fn summary(report: &Report) -> Markup {
-    let (total, worst) = (&report.total.without_maintenance, report.worst());
+    let total = &report.total.without_maintenance;
+    let worst = report.worst();
     let is_missed = total.objective_met == Some(false);
     html! {
         section.card.report #summary {
@@ -96,7 +97,8 @@ fn duration(millis: u64) -> String {
 }
 
 fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
-    let (has_objective, shared) = (report.objective_percent.is_some(), report.shared_reasons());
+    let has_objective = report.objective_percent.is_some();
+    let shared = report.shared_reasons();
     let line = |name: &str, row: &ReportRow| {
         let figures = &row.without_maintenance;
         let is_missed = figures.objective_met == Some(false);

@@ -44,7 +44,8 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
     let Some(session) = &viewer.caller.session else {
         return viewer.redirect(&link(PATH));
     };
-    let (handle, token) = (&*viewer.app.handle, &session.token);
+    let handle = &*viewer.app.handle;
+    let token = &session.token;
     let shown = cookies(&headers).find(|it| it.0 == COOKIE).map(|it| it.1);
     let button = |secret: &str, label: &str| {
         let fields = html! {

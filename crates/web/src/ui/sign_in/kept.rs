@@ -86,7 +86,8 @@ fn cipher(key: &Key) -> LessSafeKey {
 
 /// Encrypts `body` for a request to `action`.
 pub(crate) fn seal(key: &Key, action: &str, body: &str) -> String {
-    let (nonce, mut bytes) = (random::<NONCE_LEN>(), body.as_bytes().to_vec());
+    let nonce = random::<NONCE_LEN>();
+    let mut bytes = body.as_bytes().to_vec();
     let unique = Nonce::assume_unique_for_key(nonce);
     let sealed = cipher(key).seal_in_place_append_tag(unique, Aad::from(action), &mut bytes);
     sealed.expect("a form is far below the cipher's limit");

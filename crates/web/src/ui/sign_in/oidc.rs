@@ -26,7 +26,8 @@ const DISABLED: &str = "Single sign-on is not configured on this node.";
 pub(super) fn button(viewer: &Viewer, next: &str) -> Markup {
     // The login's cookie must belong to the host of the callback, so the link is absolute. A form
     // would not do, because the content security policy forbids its redirect to the provider.
-    let (base, next) = (viewer.app.handle.page(), encode_segment(next));
+    let base = viewer.app.handle.page();
+    let next = encode_segment(next);
     html! {
         p.buttons { a.button.primary #sso href={ (base) (START) "?next=" (next) } { "Sign in with single sign-on" } }
     }
@@ -34,7 +35,8 @@ pub(super) fn button(viewer: &Viewer, next: &str) -> Markup {
 
 /// `GET /sign-in/oidc`.
 pub(crate) async fn start(viewer: Viewer, headers: HeaderMap, query: Query) -> Response {
-    let (handle, provider) = (&*viewer.app.handle, &viewer.app.provider);
+    let handle = &*viewer.app.handle;
+    let provider = &viewer.app.provider;
     let Some(oidc) = handle.settings.load().oidc.clone() else {
         return not_found(&viewer, DISABLED);
     };

@@ -72,7 +72,8 @@ const fn label(progress: Progress) -> &'static str {
 /// `GET /notices`, with `page` or `target` to prefill the form.
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
     let mut form = Form::default();
-    let (handle, view) = (&*viewer.app.handle, viewer.app.handle.view.load());
+    let handle = &*viewer.app.handle;
+    let view = viewer.app.handle.view.load();
     let target = query.get("target").and_then(|name| view.resolve(name));
     let places = target.map(|row| places(handle, row)).unwrap_or_default();
     for (page, service) in &places {
@@ -164,7 +165,8 @@ fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
 
 /// The URL of a notice on each of its pages that exists, with a label.
 fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
-    let (items, pages) = (viewer.app.handle.items.load(), viewer.app.handle.pages());
+    let items = viewer.app.handle.items.load();
+    let pages = viewer.app.handle.pages();
     let pages = pages
         .iter()
         .filter(|page| published::is_on(&items, page.id(), notice));
@@ -280,7 +282,8 @@ fn pages(viewer: &Viewer, notice: Option<&Notice>) -> Vec<Arc<StatusPage>> {
 }
 
 fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
-    let (view, pages) = (viewer.app.handle.view.load(), pages(viewer, notice));
+    let view = viewer.app.handle.view.load();
+    let pages = pages(viewer, notice);
     let public = pages.iter().flat_map(|page| {
         view.rows(None)
             .filter_map(move |row| public_name(page, row))

@@ -103,7 +103,8 @@ fn revision(viewer: &Viewer, subject: &Subject) -> String {
 
 /// `POST /page`.
 pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
-    let (handle, subject) = (&*viewer.app.handle, Subject::of(&form));
+    let handle = &*viewer.app.handle;
+    let subject = Subject::of(&form);
     if picker::is_search(&form) {
         return page(&viewer, &subject, &form, false);
     }
@@ -196,7 +197,8 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
 }
 
 fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form: &Form) -> Markup {
-    let (handle, (section, name)) = (&*viewer.app.handle, subject.item());
+    let handle = &*viewer.app.handle;
+    let (section, name) = subject.item();
     let item = page.and_then(|_| section.get_for(handle, name, viewer.audience()).ok());
     let is_in_file = item.as_ref().is_some_and(|it| it.source == "file");
     let may_edit = viewer.may(Role::Admin) && !is_in_file;

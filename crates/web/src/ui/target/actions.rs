@@ -55,7 +55,8 @@ const DURATIONS: [(&str, &str); 5] = [
 
 pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident]) -> Markup {
     let acknowledge = acknowledge_button(viewer, row, incidents).await;
-    let (path, name) = (target_path(row.name()), encode_segment(row.name()));
+    let path = target_path(row.name());
+    let name = encode_segment(row.name());
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {
@@ -154,7 +155,8 @@ pub(in crate::ui) async fn silence(
             return Ok(None);
         };
         let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
-        let (by, why) = (viewer.author(), form.get(SILENCE_COMMENT.name));
+        let by = viewer.author();
+        let why = form.get(SILENCE_COMMENT.name);
         silences::silence_target(handle, &name, until, by, why).await?;
         Ok(Some(target_path(&name)))
     };
@@ -206,7 +208,8 @@ pub(in crate::ui) async fn pause(
             return Ok(None);
         }
         let target = vec![Selector::Name(name.as_str().into())];
-        let (by, comment) = (viewer.author(), form.get(PAUSE_COMMENT.name));
+        let by = viewer.author();
+        let comment = form.get(PAUSE_COMMENT.name);
         pauses::pause(&viewer.app.handle, target, duration, by, comment).await?;
         Ok(Some(target_path(&name)))
     };

@@ -66,7 +66,8 @@ pub(in crate::ui) async fn show(
     };
     // The longest window of each ring holds the others.
     let slices = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, handle.clock.wall()));
-    let (rows, probed) = ([row], Vec::from_iter(view.zone_rows(row).map(|it| it.1)));
+    let rows = [row];
+    let probed = Vec::from_iter(view.zone_rows(row).map(|it| it.1));
     let selection = Selection {
         target: Some(row.shared_name()),
         limit: INCIDENTS_SHADED,
@@ -146,7 +147,8 @@ async fn read_details(
     audience: Audience,
 ) -> Vec<TargetDetails> {
     let ask = |row: &&Row| {
-        let (handle, name) = (Arc::clone(handle), row.shared_name());
+        let handle = Arc::clone(handle);
+        let name = row.shared_name();
         tokio::spawn(async move {
             let response = tokio::time::timeout(DETAILS_TIMEOUT, handle.owner_stats(&name)).await;
             let result = response.ok().and_then(Result::ok);

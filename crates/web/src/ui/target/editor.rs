@@ -76,7 +76,8 @@ pub(in crate::ui) async fn edit(viewer: Viewer, TargetName(name): TargetName) ->
 
 /// The form of an existing target.
 fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
-    let (current, view) = (editable(viewer, name)?, viewer.app.handle.view.load());
+    let current = editable(viewer, name)?;
+    let view = viewer.app.handle.view.load();
     let mut shown = Definition::clone(&current);
     // Saving must turn each title back into the same name.
     shown.replace_dependencies(|parent| {
@@ -118,10 +119,8 @@ pub(in crate::ui) async fn update(
 async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Response {
     // The script asks while the user types, so that it needs no copy of the rules.
     if form.get("action") == "infer" {
-        let (kind, name) = (
-            address::kind(form.get(ADDRESS.name)),
-            inferred_name(viewer, &form),
-        );
+        let kind = address::kind(form.get(ADDRESS.name));
+        let name = inferred_name(viewer, &form);
         return Json(json!({ "kind": kind, "name": name })).into_response();
     }
     let mut result = html! {};
@@ -262,10 +261,8 @@ fn check_dependencies(
     form: &mut Form,
 ) {
     let parents = |it: &Definition| it.alerting.as_ref().map(|it| it.depends_on.clone());
-    let (view, known) = (
-        viewer.app.handle.view.load(),
-        current.and_then(parents).unwrap_or_default(),
-    );
+    let view = viewer.app.handle.view.load();
+    let known = current.and_then(parents).unwrap_or_default();
     for parent in parents(new).unwrap_or_default() {
         if !known.contains(&parent) && (parent == new.name || view.get(&parent).is_none()) {
             form.fail(

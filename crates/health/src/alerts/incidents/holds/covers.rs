@@ -48,7 +48,8 @@ pub(super) const fn is_window(cover: &Silence) -> bool {
 impl Covers {
     /// Returns whether a cover has ended since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
-        let (quiet, (from, until)) = (alerts.quiet(), self.valid);
+        let quiet = alerts.quiet();
+        let (from, until) = self.valid;
         let is_valid = from <= wall && until.is_none_or(|it| wall < it);
         if Arc::ptr_eq(quiet, &self.quiet) && is_valid && self.elapses_at.is_none_or(|at| now < at)
         {

@@ -126,7 +126,8 @@ impl Holds {
 
     /// Applies what the owner has written to the target's status.
     pub(super) fn read_status(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
-        let (slot, status) = (row.slot, &row.status);
+        let slot = row.slot;
+        let status = &row.status;
         let hold = self.all.get(&slot).copied();
         if let Some(hold) = hold
             && let Wait::Check { accepted, .. } = hold.wait
@@ -159,7 +160,8 @@ impl Holds {
     }
 
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
-        let (verdicts, active) = (sources.verdicts, &cx.active[slot.index()]);
+        let verdicts = sources.verdicts;
+        let active = &cx.active[slot.index()];
         if cx.now.since(since) >= RETRY_AFTER + cx.row(slot).pace().1 {
             if !cx.row(slot).is_outage() {
                 return self.end_hold(slot);
@@ -210,7 +212,8 @@ impl Holds {
         let Some(runs) = sources.jobs.runs(cx, slot) else {
             return self.end_hold(slot);
         };
-        let (row, wall) = (cx.row(slot), cx.wall());
+        let row = cx.row(slot);
+        let wall = cx.wall();
         let status = sources.verdicts.newest_of(row, cx.cluster);
         if runs.last <= hold.end {
             let waits = crate::heartbeats::is_waiting(wall, hold.end, deadline);

@@ -72,7 +72,8 @@ impl Form {
                 Some(known) => **known == *hash(value),
                 None => value.is_empty(),
             };
-            let (own, new) = (self.get(name).to_owned(), saved.get(name));
+            let own = self.get(name).to_owned();
+            let new = saved.get(name);
             if own == new || is_initial(new) {
                 continue;
             }

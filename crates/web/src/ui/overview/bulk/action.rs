@@ -121,10 +121,12 @@ impl Action {
         if self == Self::Acknowledge {
             keep_unacknowledged(&viewer.app.handle, &mut names, report).await;
         }
-        let (mut writes, mut results) = (JoinSet::new(), Vec::new());
+        let mut writes = JoinSet::new();
+        let mut results = Vec::new();
         for batch in self.batches(&names) {
             let editor = editor.clone();
-            let (batch, input) = (batch.to_vec(), input.clone());
+            let batch = batch.to_vec();
+            let input = input.clone();
             // Each of these rewrites the status page's settings, so they must not overlap.
             let is_listed =
                 self == Self::Delete && published::listing(editor.handle(), &batch[0]).is_some();

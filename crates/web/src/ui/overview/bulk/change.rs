@@ -94,7 +94,8 @@ impl Change {
             .map_err(|errors| document.fail_all(form, &errors))
             .ok()?;
         let is_given = |field: Field| !form.get(field.name).is_empty();
-        let (is_ungrouped, has_interval) = (is_given(UNGROUP), is_given(INTERVAL.field));
+        let is_ungrouped = is_given(UNGROUP);
+        let has_interval = is_given(INTERVAL.field);
         if ![GROUP.field, UNGROUP, LABELS, REMOVED, INTERVAL.field]
             .into_iter()
             .any(is_given)

@@ -96,10 +96,8 @@ pub(super) const SETTINGS: [Setting; 10] = [
 
 pub(super) fn show(form: &Form) -> Markup {
     let has_any = |all: &[Setting]| all.iter().any(|it| !form.get(it.field.name).is_empty());
-    let (look, language) = (
-        [DESCRIPTION, SUPPORT, FOOTER, ACCENT, STYLESHEET],
-        [LANGUAGE, TIMEZONE, STRINGS],
-    );
+    let look = [DESCRIPTION, SUPPORT, FOOTER, ACCENT, STYLESHEET];
+    let language = [LANGUAGE, TIMEZONE, STRINGS];
     html! {
         (image(form, LOGO))
         details.optional #page-look open[has_any(&look) || has_any(&[ICON])] {

@@ -140,7 +140,8 @@ pub(super) fn all(subject: &Subject) -> Vec<Field> {
 
 /// The settings that were saved through the API, and their meaning.
 pub(super) fn saved(handle: &NodeHandle, subject: &Subject) -> (Value, Option<Arc<StatusPage>>) {
-    let (items, (section, name)) = (handle.items.load(), subject.item());
+    let items = handle.items.load();
+    let (section, name) = subject.item();
     let item = items.get(section.key, name);
     match item.map(|it| (it.settings.clone(), &it.resolved)) {
         Some((settings, Some(Ok(Resolved::Page(page))))) => (settings, Some(Arc::clone(page))),
@@ -150,7 +151,8 @@ pub(super) fn saved(handle: &NodeHandle, subject: &Subject) -> (Value, Option<Ar
 }
 
 pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
-    let (mut form, (rest, page)) = (Form::default(), saved(handle, subject));
+    let mut form = Form::default();
+    let (rest, page) = saved(handle, subject);
     let mut rest = without_secrets(subject.item().0.key, &rest);
     // An empty field stands for these values.
     document::take(&mut rest, DAYS.keys, |it| {
@@ -189,15 +191,14 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
     let is_default = matches!(subject, Subject::Default);
     // The label publishes only on the page without a name.
     let name = (!is_default).then(|| subject.item().1.into());
-    let (view, by_label) = (
-        handle.view.load(),
-        StatusPage {
-            name,
-            ..StatusPage::default()
-        },
-    );
+    let view = handle.view.load();
+    let by_label = StatusPage {
+        name,
+        ..StatusPage::default()
+    };
     let stored = saved(handle, subject).1.unwrap_or_default();
-    let (groups, search) = (Groups::of(&view, &stored, form), TARGETS.search(form));
+    let groups = Groups::of(&view, &stored, form);
+    let search = TARGETS.search(form);
     let labelled = view.rows(None).filter_map(|row| {
         let name = public_name(&by_label, row)?;
         let is_listed = search.finds(&[row.name(), row.title()]) || groups.is_edited(row.name());
@@ -277,7 +278,8 @@ pub(super) fn read(
     form: &mut Form,
     author: &Author,
 ) -> Option<Value> {
-    let (mut document, (section, name)) = (Document::of(form, YAML)?, subject.item());
+    let mut document = Document::of(form, YAML)?;
+    let (section, name) = subject.item();
     if let Subject::New(name) = subject
         && let Err(error) = config::status_page::check_name(name)
     {
@@ -321,10 +323,8 @@ pub(super) fn read(
         && !document.has(GROUPS.name)
         && let Ok(Resolved::Page(new)) = parse(&document)
     {
-        let (view, stored) = (
-            handle.view.load(),
-            saved(handle, subject).1.unwrap_or_default(),
-        );
+        let view = handle.view.load();
+        let stored = saved(handle, subject).1.unwrap_or_default();
         let values = Groups::of(&view, &stored, form).read(&new, form);
         if !values.is_empty() {
             document.set(form, TARGETS.field, &[GROUPS.name], &values.into());
@@ -348,7 +348,8 @@ pub(super) fn restore_untouched(
     subject: &Subject,
     settings: &mut Value,
 ) -> bool {
-    let (stored, mut form) = (saved(handle, subject).0, filled(handle, subject));
+    let stored = saved(handle, subject).0;
+    let mut form = filled(handle, subject);
     form.set(groups::KEPT, "true");
     if let Some(opened) = read(handle, subject, &mut form, &Author::default()) {
         untouched::restore(settings, &opened, &stored, &["targets", "groups"]);
@@ -392,10 +393,8 @@ fn reject_unknown_names(
     form: &mut Form,
     page: &StatusPage,
 ) {
-    let (view, before) = (
-        handle.view.load(),
-        saved(handle, subject).1.unwrap_or_default(),
-    );
+    let view = handle.view.load();
+    let before = saved(handle, subject).1.unwrap_or_default();
     let is_unknown =
         |name: &&Arc<str>| !before.targets.contains_key(*name) && view.resolve(name).is_none();
     if let Some(name) = page.targets.keys().find(is_unknown) {

@@ -75,7 +75,8 @@ impl<'a> Groups<'a> {
 
     /// Gives the fields their stored values, so that a conflict can tell who has changed them.
     pub(super) fn fill(&self, form: &mut Form) {
-        let (ticked, groups) = (&self.page.targets, &self.page.groups);
+        let ticked = &self.page.targets;
+        let groups = &self.page.groups;
         let is_grouped = |target: &&str| !self.stored(target).is_empty();
         let others = self.view.rows(None).take_while(|_| !groups.is_empty());
         let others = others

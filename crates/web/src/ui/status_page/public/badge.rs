@@ -44,7 +44,8 @@ fn figure(page: &StatusPage, service: &Summary) -> (String, &'static str) {
     let Some(percent) = service.month.percent(usize::MAX) else {
         return (page.strings.get(Text::NoData).to_owned(), GREY);
     };
-    let (text, colour) = (words::percent(page, percent), uptime(Some(percent)).1);
+    let text = words::percent(page, percent);
+    let colour = uptime(Some(percent)).1;
     match service.month.coverage.matters() {
         // Incomplete data can show an outage, but not that there was none.
         true => (

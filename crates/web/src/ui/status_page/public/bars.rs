@@ -107,7 +107,8 @@ impl<'a> Bars<'a> {
     }
 
     pub(super) fn row(&self, name: &str, service: &Summary) -> Markup {
-        let (page, count) = (self.page, self.labels.len());
+        let page = self.page;
+        let count = self.labels.len();
         let mut notices = self.notices.get(name).into_iter().flatten();
         let open = notices.find(|it| it.2.is_open()).map(|it| it.2);
         let first = self.calendar.0.first().map(|it| it.0.to_string());
@@ -140,7 +141,8 @@ impl<'a> Bars<'a> {
 
     fn days(&self, name: &str, service: &Summary) -> Markup {
         let stories = self.stories(name, service);
-        let (mut links, mut left) = (vec![0; stories.len()], LINKS_PER_ROW);
+        let mut links = vec![0; stories.len()];
+        let mut left = LINKS_PER_ROW;
         for (count, story) in links.iter_mut().zip(&stories).rev() {
             *count = story.notices.len().min(LINKS_PER_DAY).min(left);
             left -= *count;

@@ -54,7 +54,8 @@ pub(super) struct PageState {
 
 impl PublicPages {
     pub(crate) fn new(app: AppState) -> Self {
-        let (app, states) = (Arc::new(app), Arc::default());
+        let app = Arc::new(app);
+        let states = Arc::default();
         Self { app, states }
     }
 
@@ -80,7 +81,8 @@ impl PageState {
         if arrived < cache.expires && cache.sources.is(&Sources::of(handle, page)) {
             return Some(cache);
         }
-        let (handle, page) = (Arc::clone(handle), Arc::clone(page));
+        let handle = Arc::clone(handle);
+        let page = Arc::clone(page);
         // A task, so that a visitor who disconnects does not cancel the work that others wait for.
         let rendering = tokio::spawn(async move {
             cache.render(&handle, &page).await;
@@ -239,8 +241,10 @@ impl Cache {
     }
 
     async fn render(&mut self, handle: &NodeHandle, page: &Arc<StatusPage>) {
-        let (view, now) = (handle.view.load_full(), handle.clock.wall());
-        let (sources, began) = (Sources::of(handle, page), handle.clock.now());
+        let view = handle.view.load_full();
+        let now = handle.clock.wall();
+        let sources = Sources::of(handle, page);
+        let began = handle.clock.now();
         let services = services::services(handle, &view, page, now);
         let days = (Calendar::of(page, now), now);
         self.months.refresh(handle, &view, &services, days).await;
@@ -248,9 +252,8 @@ impl Cache {
         let renamed: BTreeMap<String, String> = renamed
             .map(|(name, title)| (name.into(), title.into()))
             .collect();
-        let (place, is_service) = ((&**page, &*sources.items), |it: &str| {
-            services.contains_key(it)
-        });
+        let place = (&**page, &*sources.items);
+        let is_service = |it: &str| services.contains_key(it);
         let names = self.services.keys().map(String::as_str);
         let is_same = self.renamed == renamed && names.eq(services.keys().copied());
         if !is_same || !self.sources.is(&sources) {

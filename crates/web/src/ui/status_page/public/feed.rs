@@ -20,7 +20,8 @@ pub(super) fn render(
     notices: &[Shown<'_>],
     announcements: &[Announcement],
 ) -> Markup {
-    let (url, title) = (handle.url_of(page), printable(&page.title));
+    let url = handle.url_of(page);
+    let title = printable(&page.title);
     let announcements = announcements.iter().filter(|it| !it.paragraphs.is_empty());
     let updated = notices.iter().map(|it| it.notice.updated());
     let updated = updated.chain(announcements.clone().map(announced_at)).max();

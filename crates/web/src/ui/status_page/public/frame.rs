@@ -46,7 +46,8 @@ pub(super) struct Frame<'a> {
 impl Frame<'_> {
     /// `subject` precedes the page's title in the document's.
     pub(super) fn around(&self, subject: Option<&str>, content: &Markup) -> Markup {
-        let (page, base) = (self.page, link_base(self.page, self.has_slash));
+        let page = self.page;
+        let base = link_base(self.page, self.has_slash);
         let head = html! {
             title { @if let Some(subject) = subject { (subject) " – " } (&*page.title) }
             link rel="stylesheet" href={ (base) "/style.css?v=" (self.style) };

@@ -121,7 +121,8 @@ fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
 }
 
 fn times(page: &StatusPage, notice: &Notice) -> Markup {
-    let (strings, start) = (&page.strings, notice.created());
+    let strings = &page.strings;
+    let start = notice.created();
     // A notice that was posted as resolved does not record how long the incident lasted.
     let was_open = notice
         .updates()

@@ -88,7 +88,8 @@ pub(super) struct Page<'a> {
 
 impl Page<'_> {
     pub(super) fn render(&self) -> Markup {
-        let (headline, [open, past]) = (self.headline, self.incidents);
+        let headline = self.headline;
+        let [open, past] = self.incidents;
         let is_maintained = self.periods.keys().any(|(from, ..)| *from <= self.now);
         html! {
             div class={ "why " (headline.sign.look) } {
@@ -106,7 +107,8 @@ impl Page<'_> {
     }
 
     fn groups(&self) -> Markup {
-        let (groups, strings) = (grouped(self.services, self.config), &self.config.strings);
+        let groups = grouped(self.services, self.config);
+        let strings = &self.config.strings;
         html! {
             @for (group, services) in &groups {
                 section.group {
@@ -122,7 +124,9 @@ impl Page<'_> {
     }
 
     fn maintenance(&self) -> Markup {
-        let (page, strings, total) = (self.config, &self.config.strings, self.services.len());
+        let page = self.config;
+        let strings = &self.config.strings;
+        let total = self.services.len();
         let hidden = self.periods.len().saturating_sub(PERIODS_SHOWN);
         html! {
             @if !self.periods.is_empty() {

@@ -80,14 +80,13 @@ impl Lock<'_> {
     }
 
     pub(super) fn has_cookie(&self, headers: &HeaderMap) -> bool {
-        let (name, keys, now) = (
-            self.cookie_name(),
-            self.keys(),
-            self.app.handle.clock.wall(),
-        );
+        let name = self.cookie_name();
+        let keys = self.keys();
+        let now = self.app.handle.clock.wall();
         let time_left = |value: &str| {
             let (expiry, tag) = value.split_once('.')?;
-            let (expiry, tag) = (expiry.parse().ok()?, URL_SAFE_NO_PAD.decode(tag).ok()?);
+            let expiry = expiry.parse().ok()?;
+            let tag = URL_SAFE_NO_PAD.decode(tag).ok()?;
             let is_signer = |key| hmac::verify(key, &self.claim(expiry), &tag).is_ok();
             keys.iter()
                 .any(is_signer)
@@ -114,7 +113,8 @@ impl Lock<'_> {
             // Browsers keep no other cookie for a frame in another site.
             (true, false) => "SameSite=None; Secure; Partitioned",
         };
-        let (name, seconds) = (self.cookie_name(), LIFETIME_MS / 1_000);
+        let name = self.cookie_name();
+        let seconds = LIFETIME_MS / 1_000;
         format!("{name}={expiry}.{tag}; Max-Age={seconds}; HttpOnly; {scope}")
     }
 
@@ -147,7 +147,8 @@ impl Lock<'_> {
         topic: &Topic,
         problem: Option<&Problem>,
     ) -> Response {
-        let (base, strings) = (link_base(self.page, has_slash), &self.page.strings);
+        let base = link_base(self.page, has_slash);
+        let strings = &self.page.strings;
         let address = format!("{base}/{}", topic.link());
         let error = problem.map(|it| match it.status() {
             StatusCode::TOO_MANY_REQUESTS => strings.get(Text::TooManyAttempts),

@@ -46,7 +46,8 @@ fn readable(colour: Colour, ground: Colour, ink: Colour) -> Colour {
 }
 
 fn contrast(a: Colour, b: Colour) -> f64 {
-    let (a, b) = (luminance(a) + 0.05, luminance(b) + 0.05);
+    let a = luminance(a) + 0.05;
+    let b = luminance(b) + 0.05;
     a.max(b) / a.min(b)
 }
 

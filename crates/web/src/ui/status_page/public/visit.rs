@@ -130,7 +130,8 @@ impl Visit {
 
     /// The response to a visitor who may not see the file yet.
     async fn refusal(&self, lock: &Lock<'_>, request: Request) -> Option<Response> {
-        let (is_form, headers) = (request.method() == Method::POST, request.headers());
+        let is_form = request.method() == Method::POST;
+        let headers = request.headers();
         // A permanent link leads to its notice after the password.
         let topic = Topic::of(request.uri().query());
         match self.file {
@@ -158,7 +159,8 @@ impl Visit {
         if self.file == File::Icon {
             return image(page.icon.as_ref().or(page.logo.as_ref()), query);
         }
-        let (app, state) = (&*pages.app, pages.of(page));
+        let app = &*pages.app;
+        let state = pages.of(page);
         let Some(mut cache) = state.current(&app.handle, &self.page).await else {
             return unavailable();
         };

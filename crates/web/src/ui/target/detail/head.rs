@@ -13,7 +13,8 @@ use crate::ui::notifications;
 use crate::ui::target::origin;
 
 pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
-    let (definition, row) = (&details.row.definition, &details.row);
+    let definition = &details.row.definition;
+    let row = &details.row;
     let is_stale = handle.is_stale(row, details.now);
     let is_waiting = row.awaits_first_heartbeat();
     let look = if is_waiting {

@@ -74,7 +74,9 @@ fn command(url: &str) -> String {
 }
 
 pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
-    let (row, reading, now) = (&details.row, &details.reading, details.wall);
+    let row = &details.row;
+    let reading = &details.reading;
+    let now = details.wall;
     let is_waiting = row.awaits_first_heartbeat();
     let calendar = Calendar(config_reader::cron::runs_around);
     let deadline = |from: Wall| {
@@ -84,7 +86,8 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
     let age = details.heartbeat_age.filter(|_| !is_waiting);
     let ago = |age: Duration| Some(Wall(now.0 - i64::try_from(age.as_millis()).ok()?));
     let job = details.job.clone().unwrap_or_default();
-    let (received, started) = (age.and_then(ago), job.running.and_then(ago));
+    let received = age.and_then(ago);
+    let started = job.running.and_then(ago);
     let from = if is_waiting {
         Some(row.status.since)
     } else {

@@ -19,7 +19,9 @@ const SHOWN: usize = 20;
 const PATTERNS: Patterns = Patterns(notify::pattern_matches);
 
 pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
-    let (handle, row, now) = (&*viewer.app.handle, &details.row, details.wall);
+    let handle = &*viewer.app.handle;
+    let row = &details.row;
+    let now = details.wall;
     let board = handle.board.load();
     let subject = row.subject(now, probes::PROBE_KINDS);
     let silences = board.quiet.silences.values();
@@ -50,7 +52,8 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
 
 /// The occurrences of maintenance windows that cover `row` and have begun, as far as the node still has them.
 pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<Silence>> {
-    let (board, subject) = (handle.board.load(), row.subject(now, probes::PROBE_KINDS));
+    let board = handle.board.load();
+    let subject = row.subject(now, probes::PROBE_KINDS);
     let begun = board.quiet.windows.iter().filter(|it| it.from <= now);
     let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
     covering.cloned().collect()

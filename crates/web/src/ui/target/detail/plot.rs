@@ -87,7 +87,8 @@ impl Plot {
         incidents: &[Incident],
         maintenance: &[Arc<Silence>],
     ) -> Self {
-        let (own, until) = (Samples::of(shown, window), window.uptime.until.0);
+        let own = Samples::of(shown, window);
+        let until = window.uptime.until.0;
         let of_zones = Vec::from_iter(zones.iter().map(|it| (it.name, Samples::of(it, window))));
         let lines = match own.checks.is_empty() {
             _ if shown.details.row.definition.probe.is_push() => Vec::new(),
@@ -170,8 +171,10 @@ struct Samples<'a> {
 
 impl<'a> Samples<'a> {
     fn of(source: &Source<'a>, window: &Window) -> Self {
-        let (row, recent) = (&source.details.row, &source.details.recent);
-        let (ring, interval) = (window.uptime.ring, whole_millis(row.definition.interval));
+        let row = &source.details.row;
+        let recent = &source.details.recent;
+        let ring = window.uptime.ring;
+        let interval = whole_millis(row.definition.interval);
         // The checks of a heartbeat only evaluate its deadline.
         let checks = match ring == Ring::Minutes && !row.definition.probe.is_push() {
             true => &recent[recent.partition_point(|it| it.at < window.uptime.from)..],
@@ -197,7 +200,8 @@ impl<'a> Samples<'a> {
     }
 
     fn line(&self, name: &str, class: String, rank: u64) -> Line {
-        let (mut points, mut end) = (Vec::new(), None);
+        let mut points = Vec::new();
+        let mut end = None;
         for ((from, until), cell) in &self.periods {
             points.extend(end.filter(|end| end < from).map(|end| (end, None)));
             let time = Sum::of([*cell]).latency(rank);
@@ -266,7 +270,8 @@ fn cells<'a>(
     source: &Source<'a>,
     window: &Window,
 ) -> impl Iterator<Item = ((i64, i64), Cell)> + use<'a> {
-    let (ring, (first, last)) = (window.uptime.ring, window.uptime.periods);
+    let ring = window.uptime.ring;
+    let (first, last) = window.uptime.periods;
     let now = window.uptime.until;
     let all = source.periods.range((ring, first)..=(ring, last));
     all.map(move |((_, at), cell)| ((ring.start(*at).0, ring.start(at + 1).min(now).0), *cell))

@@ -42,7 +42,8 @@ impl Window {
 }
 
 fn all(shown: &Source<'_>) -> [Uptime; 6] {
-    let (row, now) = (shown.details.row.row(), shown.details.wall);
+    let row = shown.details.row.row();
+    let now = shown.details.wall;
     Uptime::WINDOWS.map(|(_, over)| Uptime::of_target(row, shown.periods, over, now))
 }
 
@@ -57,8 +58,11 @@ fn age(shown: &Source<'_>) -> Duration {
 }
 
 pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
-    let (row, has_times) = (&shown.details.row, plot.has_lines());
-    let (all, age, uptime) = (all(shown), age(shown), &window.uptime);
+    let row = &shown.details.row;
+    let has_times = plot.has_lines();
+    let all = all(shown);
+    let age = age(shown);
+    let uptime = &window.uptime;
     // Windows that are longer than the target's life all have the same figure. The first week of a year may be
     // only partly known.
     let is_lived = |at: usize| Uptime::WINDOWS[at].1 * 97 <= age * 100;

@@ -49,7 +49,8 @@ pub(super) enum Origin<'a> {
 
 /// The form of an existing target. Fails if saving that form unchanged would change the target.
 pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
-    let (kind, keys) = (probes::kind_of(definition.probe.tag()), keys_of(definition));
+    let kind = probes::kind_of(definition.probe.tag());
+    let keys = keys_of(definition);
     let mut only_yaml = Form::default();
     only_yaml.set(KIND.name, kind);
     only_yaml.set(SETTINGS.name, yaml::write(&keys));
@@ -132,7 +133,8 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
             document.fail(form, at.line, message);
         }
     }
-    let (name, root) = (checked.map_or("unnamed", |()| name), document.root.clone());
+    let name = checked.map_or("unnamed", |()| name);
+    let root = document.root.clone();
     // As in the API, no variable is defined.
     let parsed = parse_target_node(name, root, &|_| None);
     let has_field = |name| fields::all().any(|it| it.field.name == name && it.keys(kind).is_some());

@@ -110,7 +110,8 @@ impl Input {
 
     /// Adds the value of the field, unless it is empty.
     pub(super) fn add(&self, keys: Keys, form: &mut Form, document: &mut Document) {
-        let (field, given) = (self.field, form.get(self.field.name).to_owned());
+        let field = self.field;
+        let given = form.get(self.field.name).to_owned();
         match self.shape {
             _ if given.is_empty() => {}
             // Only a single value can be a keyword, as in `each: all`.
@@ -162,7 +163,8 @@ fn take_labels(rest: &mut Value) -> String {
 
 /// The fields for all items of `list`. A list is never split between fields and YAML.
 fn fields_of<'a>(list: &Value, inputs: impl Iterator<Item = &'a Input>) -> Option<Form> {
-    let (mut items, mut form) = (list.as_array()?.iter().peekable(), Form::default());
+    let mut items = list.as_array()?.iter().peekable();
+    let mut form = Form::default();
     for input in inputs {
         let (Shape::Item(item), Some(&next)) = (input.shape, items.peek()) else {
             continue;

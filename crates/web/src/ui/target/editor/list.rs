@@ -76,7 +76,8 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
 /// The list, and the definition of each new target.
 async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), LineErrors> {
     let handle = &*viewer.app.handle;
-    let (view, defaults) = (handle.view.load_full(), prefill::inherited(handle));
+    let view = handle.view.load_full();
+    let defaults = prefill::inherited(handle);
     let list = config::list::read(text, LIMIT, &|name| view.resolve(name).map(Row::definition))?;
     let mut definitions = Vec::new();
     for target in &list.targets {

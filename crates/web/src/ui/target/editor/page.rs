@@ -144,7 +144,8 @@ fn publication(viewer: &Viewer, form: &Form) -> Markup {
     let pairs = form.get("labels").split(',');
     let pairs = pairs.filter_map(|it| it.split_once('='));
     let labels = pairs.map(|(key, value)| (key.trim().into(), value.trim().into()));
-    let (name, group) = (form.get(NAME.name), form.get("group"));
+    let name = form.get(NAME.name);
+    let group = form.get("group");
     let target = Definition {
         labels: BTreeSet::from_iter(labels).into_iter().collect(),
         group: (!group.is_empty()).then(|| group.into()),

@@ -20,7 +20,8 @@ use crate::ui::common::form::Form;
 fn sample(handle: &NodeHandle, mut keys: Value) -> Option<Definition> {
     keys["name"] = "sample".into();
     keys["icmp"] = "example.org".into();
-    let (settings, node) = (handle.settings.load(), config::items::node_of(&keys));
+    let settings = handle.settings.load();
+    let node = config::items::node_of(&keys);
     let defaults = settings.defaults.as_ref()?;
     probes::target::item(&mut Decoder::without_files(&|_| None), node, defaults).1
 }

@@ -18,7 +18,8 @@ type Errors = Vec<(Position, &'static str)>;
 /// Restores each hidden value that is unchanged, in its old place and for its old destination.
 /// Returns an error for each other placeholder.
 pub(super) fn restore(root: &mut Node<'_>, current: &Definition) -> Errors {
-    let (shown, real) = (target_to_json(current), target_with_secrets(current));
+    let shown = target_to_json(current);
+    let real = target_with_secrets(current);
     let mut errors = Vec::new();
     if shown != real {
         visit(root, &shown, &real, false, &mut errors);
@@ -83,7 +84,8 @@ fn visit(
 fn server(value: &Value) -> String {
     let url = value.as_str().and_then(|text| Url::parse(text).ok());
     let server = url.and_then(|url| {
-        let (host, port) = (url.host_str()?, url.port_or_known_default());
+        let host = url.host_str()?;
+        let port = url.port_or_known_default();
         Some(format!("{} {host} {port:?}", url.scheme()))
     });
     server.unwrap_or_else(|| value.to_string())
@@ -98,7 +100,8 @@ fn origin(edited: &[Value], before: &[Value], at: usize) -> Option<usize> {
         return Some(at);
     }
     let equal = |list: &[Value]| Vec::from_iter((0..list.len()).filter(|i| list[*i] == edited[at]));
-    let (now, then) = (equal(edited), equal(before));
+    let now = equal(edited);
+    let then = equal(before);
     let index = now.iter().position(|i| *i == at)?;
     (now.len() == then.len()).then(|| then[index])
 }

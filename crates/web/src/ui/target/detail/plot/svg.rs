@@ -89,7 +89,8 @@ fn ticks(from: i64, until: i64) -> impl Iterator<Item = (i64, String)> {
 }
 
 fn path(line: &Line, x: impl Fn(i64) -> f64, top: f64) -> String {
-    let (mut path, mut is_drawing) = (String::new(), false);
+    let mut path = String::new();
+    let mut is_drawing = false;
     for (at, value) in &line.points {
         if let Some(value) = value {
             let point = format!("{:.2} {:.1}", x(*at), 100.0 - value / top * 100.0);
