@@ -150,7 +150,7 @@ impl Groups {
                 return false;
             }
             if alert.is_first {
-                alert.record.group = self.find(subject, sink.after, wall).unwrap_or(0);
+                alert.record.group = self.find(subject, subjects, sink.after, wall).unwrap_or(0);
             }
             let group = self.all.get_mut(&alert.record.group);
             group.is_some_and(|it| it.collect(alert, subject, sink.after))
@@ -170,7 +170,13 @@ impl Groups {
     }
 
     /// The group that a target joins: it shares a possible cause, and has not passed since the first alert.
-    fn find(&self, subject: &Subject, delay: Duration, wall: Wall) -> Option<u64> {
+    fn find(
+        &self,
+        subject: &Subject,
+        subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
+        delay: Duration,
+        wall: Wall,
+    ) -> Option<u64> {
         let mut failing_from = subject.since;
         let mut margin = Duration::ZERO;
         if subject.is_unchecked {
@@ -179,7 +185,9 @@ impl Groups {
         } else {
             failing_from = subject.onset?.passed_at;
         }
-        ties(subject).iter().find_map(|tie| {
+        let mut causes = ties(subject);
+        causes.retain(|tie| tie.may_be_cause(subjects));
+        causes.iter().find_map(|tie| {
             let (_, id) = *self.by_tie.get(tie)?;
             let group = &self.all[&id];
             let opened = group.opened.filter(|_| group.has_founder)?;

@@ -12,7 +12,7 @@ use model::{Push, State};
 use super::Scheduler;
 use crate::cluster::Streak;
 use crate::context::Context;
-use crate::targets::ActiveCheck;
+use crate::targets::{ActiveCheck, Row};
 use crate::timing::{RECHECK, TICK};
 use crate::verdicts::Verdicts;
 
@@ -96,8 +96,7 @@ impl Scheduler {
             return;
         }
         let active = &cx.active[dependency.index()];
-        let (interval, _) = row.pace();
-        let mut pace = interval.min(active.interval);
+        let mut pace = pace_for(row, cx.row(dependency)).min(active.interval);
         let mut is_urgent = row.is_outage();
 
         match self.dependencies.0.get(&dependency) {
@@ -150,4 +149,17 @@ impl Scheduler {
             self.catch_up(cx.active, slot);
         }
     }
+}
+
+/// The dependent's interval, which is stretched while a smaller `fall` would bring the dependency down first.
+/// A restart that both targets tolerate would otherwise be an outage.
+fn pace_for(dependent: &Row, dependency: &Row) -> Duration {
+    let (interval, _) = dependent.pace();
+    if dependent.is_outage() {
+        return interval;
+    }
+    let intervals_until_down = |row: &Row| u32::from(row.definition().rule.fall).saturating_sub(1);
+    let tolerated = interval * intervals_until_down(dependent);
+    let stretched = tolerated.checked_div(intervals_until_down(dependency));
+    stretched.map_or(interval, |it| it.max(interval))
 }

@@ -295,6 +295,18 @@ fn a_failure_that_may_have_another_cause_rings_again() {
 }
 
 #[test]
+fn no_target_joins_the_alert_of_a_flapping_target_that_is_up() {
+    let targets = "target shop subnet=rack
+        target nas subnet=rack interval=60s
+        181s.. refuse nas";
+    let run = run(
+        450,
+        &["node n1", PAGER, targets, &crash_loop("shop", 30, 3)],
+    );
+    assert_once(&rings(&run)[3..], 300..380);
+}
+
+#[test]
 fn a_gap_that_becomes_outages_is_reported_in_few_messages() {
     for interval in [10, 60] {
         let mut text =
@@ -320,6 +332,7 @@ fn the_alert_is_about_the_dependency_whatever_its_interval() {
         ("interval=300s", "interval=10s", 94),
         ("interval=60s timeout=10s", "interval=60s timeout=10s", 262),
         ("interval=300s", "interval=60s fall=1", 124),
+        ("interval=300s", "interval=10s fall=9", 154),
     ];
     for nodes in CLUSTERS {
         for (gateway, shops, bound) in cases {
@@ -376,6 +389,15 @@ fn extra_checks_do_not_turn_a_short_failure_of_a_dependency_into_an_outage() {
         "target gateway interval=60s\ntarget shop count=10 interval=60s depends_on=gateway";
     for nodes in CLUSTERS {
         let run = run(400, &[nodes, PAGER, targets, "130s..245s refuse *"]);
+        assert_within(&rings(&run), &[]);
+    }
+}
+
+#[test]
+fn extra_checks_do_not_report_a_restart_that_a_dependent_tolerates_with_its_fall() {
+    let targets = "target db interval=60s\ntarget shop interval=10s fall=9 depends_on=db";
+    for nodes in CLUSTERS {
+        let run = run(300, &[nodes, PAGER, targets, "130s..175s refuse *"]);
         assert_within(&rings(&run), &[]);
     }
 }

@@ -1,10 +1,11 @@
 //! What two failing targets must share to have one cause.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{Network, Reason, Scope, Zones};
 
-use crate::alerts::{SILENT_NETWORK, Subject};
+use crate::alerts::{Kind, SILENT_NETWORK, Subject};
 
 /// The failures that can affect all names of a domain, wherever they are served.
 const DOMAIN_FAILURES: [Reason; 3] = [
@@ -28,8 +29,24 @@ pub(super) enum Tie {
     Gap(Arc<str>, Option<Arc<str>>),
 }
 
+impl Tie {
+    /// A dependency explains nothing unless it is down, because all targets may depend on one router.
+    pub(super) fn may_be_cause(&self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> bool {
+        let Self::Target(name) = self else {
+            return true;
+        };
+        subjects
+            .get(name)
+            .is_some_and(|it| it.incident(Kind::Outage).is_some() && !it.is_unchecked)
+    }
+}
+
 pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
     if subject.is_node || subject.is_job {
+        return Vec::new();
+    }
+    // The alert of a flapping target stays open while it is up, but it shares no cause with a lasting failure.
+    if subject.flapping.is_some() && subject.incident(Kind::Outage).is_none() {
         return Vec::new();
     }
     if subject.is_unchecked {

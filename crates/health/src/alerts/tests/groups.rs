@@ -86,6 +86,32 @@ fn the_recovery_of_its_first_target_does_not_renew_a_group() {
 }
 
 #[test]
+fn a_shared_dependency_is_a_cause_only_while_it_is_down() {
+    for (router, is_one_cause) in [(State::Up, false), (State::Down, true)] {
+        let mut harness = Harness::with(Sink {
+            of: [Matcher::equal("group", "sites")].into(),
+            ..Sink::new("oncall")
+        });
+        let onset = Onset {
+            passed_at: harness.wall(),
+            failed_at: harness.wall(),
+            address: None,
+        };
+        harness.set_state("router", router);
+        for name in ["blog", "shop"] {
+            harness.set_state_with(name, State::Down, |it| {
+                it.address = format!("{name}:80").into();
+                it.group = Some("sites".into());
+                it.depends_on = ["router".into()].into();
+                it.onset = Some(onset);
+            });
+            harness.run_minutes(1);
+        }
+        assert_eq!(harness.has_one_key(), is_one_cause, "{router:?}");
+    }
+}
+
+#[test]
 fn a_gap_joins_another_only_within_its_interval() {
     for (minutes, is_one_cause) in [(1, true), (10, false)] {
         let mut harness = Harness::new();
