@@ -10,7 +10,6 @@ use model::{Detail, Network, Phase, Reason, Scope};
 use crate::layout::is_link;
 use crate::wording::{first_detail, has_reason};
 
-const SILENCE: [Reason; 2] = [Reason::Unreachable, Reason::Timeout(Phase::Connect)];
 const REJECTIONS: [Reason; 2] = [Reason::Refused, Reason::Reset];
 const NAME_FAILURES: [Reason; 2] = [Reason::NameNotFound, Reason::NameServer];
 const CERTIFICATE_FAILURES: [Reason; 7] = [
@@ -83,7 +82,7 @@ fn address(subjects: &[&Subject]) -> Option<String> {
     };
     let phrase = if all_fail_with(subjects, &[Reason::Refused]) {
         format!("{place} refuses connections")
-    } else if subjects.iter().all(|it| is_silent(it)) {
+    } else if subjects.iter().all(|it| it.is_silent()) {
         format!("{place} does not respond")
     } else {
         format!("connections to {place} fail")
@@ -143,7 +142,7 @@ fn dependency(subjects: &[&Subject]) -> Option<String> {
 
 fn subnet(subjects: &[&Subject]) -> Option<String> {
     // A host that refuses a connection proves that its network works.
-    if !subjects.iter().all(|it| is_silent(it)) {
+    if !subjects.iter().all(|it| it.is_silent()) {
         return None;
     }
     let network = common(subjects, |it| failed_address(it).map(Network::of))?;
@@ -193,20 +192,9 @@ fn all_fail_with(subjects: &[&Subject], reasons: &[Reason]) -> bool {
     subjects.iter().all(|it| fails_with(it, reasons))
 }
 
-fn is_silent(subject: &Subject) -> bool {
-    fails_with(subject, &SILENCE) || has_lost_all_pings(subject)
-}
-
-/// A lost ping has the same reason as a slow application, so only its detail distinguishes it.
-fn has_lost_all_pings(subject: &Subject) -> bool {
-    let detail = first_detail(subject).map(Detail::parse);
-    let is_total = matches!(detail, Some(Detail::LostPackets { lost, sent, .. }) if lost == sent);
-    is_total && fails_with(subject, &[Reason::Timeout(Phase::Processing)])
-}
-
 /// Whether the failure is about the address. An error response may come from anything behind it.
 fn is_connection_failure(subject: &Subject) -> bool {
-    is_silent(subject) || fails_with(subject, &REJECTIONS)
+    subject.is_silent() || fails_with(subject, &REJECTIONS)
 }
 
 /// The address to which the check could not connect, unless a variable supplies the host.

@@ -194,7 +194,13 @@ impl Groups {
             let is_recent = opened <= after(wall, CLOCK_TOLERANCE)
                 && wall <= after(opened, delay + JOIN_WITHIN);
             let is_resumed = subject.resumed > Some(opened);
-            (is_recent && !is_resumed && failing_from <= after(opened, margin)).then_some(id)
+            // A database and the applications behind it fail together, unlike two mere neighbours.
+            let latest_pass = if tie.is_weak(subject) {
+                group.failed_at?
+            } else {
+                after(opened, margin)
+            };
+            (is_recent && !is_resumed && failing_from <= latest_pass).then_some(id)
         })
     }
 }

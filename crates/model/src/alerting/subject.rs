@@ -11,7 +11,8 @@ use super::flapping::Flapping;
 use super::kind::{Fault, Kind};
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::{Definition, Locations, ProbeKinds, Zones};
-use crate::outcome::Reason;
+use crate::detail::Detail;
+use crate::outcome::{Phase, Reason};
 use crate::status::{Onset, State, Status, Transition};
 
 /// A target or node that alerts are about.
@@ -125,6 +126,21 @@ pub const NO_UPLINK: &str = "no uplink";
 pub const SILENT_NETWORK: &str = "network unreachable";
 
 impl Subject {
+    /// Whether the target's host did not respond at all.
+    #[must_use]
+    pub fn is_silent(&self) -> bool {
+        let fails_with = |reason: Reason| reason.description() == *self.reason;
+        // A lost ping has the same reason as a slow application, so only its detail distinguishes it.
+        let first_line = self.detail.as_deref().and_then(|it| it.lines().next());
+        let has_lost_all = matches!(
+            first_line.map(Detail::parse),
+            Some(Detail::LostPackets { lost, sent, .. }) if lost == sent
+        );
+        fails_with(Reason::Unreachable)
+            || fails_with(Reason::Timeout(Phase::Connect))
+            || has_lost_all && fails_with(Reason::Timeout(Phase::Processing))
+    }
+
     /// Creates the subject for a target. `warnings` are the warnings that the target's owner has found.
     pub fn of(
         (definition, status): (&Definition, &Status),

@@ -1,6 +1,7 @@
 //! What two failing targets must share to have one cause.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use model::{Network, Reason, Scope, Zones};
@@ -21,7 +22,9 @@ pub(super) enum Tie {
     Target(Arc<str>),
     /// The host in the probe's address, if the check has not resolved it.
     Host(Box<str>, Option<Zones>),
-    /// Two sites may use the same private subnet, so this includes the target's `from`.
+    /// Two sites may use the same private addresses, so this includes the target's `from`.
+    Address(IpAddr, Option<Zones>),
+    /// The network of that address.
     Subnet(Network, Option<Zones>),
     /// A domain, and one of the [`DOMAIN_FAILURES`].
     Domain(Box<str>, Arc<str>),
@@ -30,6 +33,11 @@ pub(super) enum Tie {
 }
 
 impl Tie {
+    /// Whether the tie says little, because a host that responds proves that its subnet works.
+    pub(super) fn is_weak(&self, subject: &Subject) -> bool {
+        matches!(self, Self::Subnet(..)) && !subject.is_silent()
+    }
+
     /// A dependency explains nothing unless it is down, because all targets may depend on one router.
     pub(super) fn may_be_cause(&self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> bool {
         let Self::Target(name) = self else {
@@ -65,6 +73,7 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
     if let Some(address) = subject.onset.and_then(|it| it.address) {
         let is_public = Scope::of(address) == Scope::Public;
         let zones = subject.zones.clone().filter(|_| !is_public);
+        ties.push(Tie::Address(address, zones.clone()));
         ties.push(Tie::Subnet(Network::of(address), zones));
     } else if let Some(host) = subject.host().filter(|_| subject.address.contains(':')) {
         // Without a scheme or a port, the address may be a plugin that checks many hosts.

@@ -112,6 +112,43 @@ fn a_shared_dependency_is_a_cause_only_while_it_is_down() {
 }
 
 #[test]
+fn a_neighbour_that_responds_joins_only_if_it_has_not_passed_since_the_first_failure() {
+    for (host, reason, has_passed, is_one_cause) in [
+        (14, Reason::Status(503), true, false),
+        (14, Reason::Refused, true, false),
+        (14, Reason::Timeout(model::Phase::Processing), true, false),
+        (14, Reason::Refused, false, true),
+        (14, Reason::Timeout(model::Phase::Connect), true, true),
+        (13, Reason::Status(503), true, true),
+    ] {
+        let mut harness = Harness::new();
+        let start = harness.wall();
+        harness.run_minutes(1);
+        let passed_at = if has_passed { harness.wall() } else { start };
+        harness.run_minutes(1);
+        harness.set_state_with("mail", State::Down, |it| {
+            it.onset = Some(Onset {
+                passed_at: start,
+                failed_at: start,
+                address: Some([10, 0, 0, 13].into()),
+            });
+        });
+        harness.run_minutes(2);
+        let failed_at = harness.wall();
+        harness.set_state_with("wiki", State::Down, |it| {
+            it.reason = reason.description().into();
+            it.onset = Some(Onset {
+                passed_at,
+                failed_at,
+                address: Some([10, 0, 0, host].into()),
+            });
+        });
+        harness.run_minutes(2);
+        assert_eq!(harness.has_one_key(), is_one_cause, "{host} {reason:?}");
+    }
+}
+
+#[test]
 fn a_gap_joins_another_only_within_its_interval() {
     for (minutes, is_one_cause) in [(1, true), (10, false)] {
         let mut harness = Harness::new();
