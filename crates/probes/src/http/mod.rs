@@ -44,9 +44,6 @@ use crate::profile::{Address, Scheme, Transport};
 use crate::{Discovered, Preparer, ProbeKind, Run};
 
 /// An HTTP request and the conditions on its response.
-//!
-//! Requests are written directly, and responses parsed with `httparse`. An HTTP client library costs about 20% more
-//! CPU for each new connection, and hides the phase timings.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Http {
     /// An `http://` or `https://` URL. May contain `${…}`.
