@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::alerting::{Item, Kind, Subject};
-use model::{Detail, Network, Phase, Reason, Scope};
+use model::{Network, Reason, Scope};
 
 use crate::layout::is_link;
 use crate::wording::{first_detail, has_reason};

@@ -13,7 +13,7 @@ use service::edits::{hosts, targets};
 use tokio::task::JoinSet;
 
 use super::prefill;
-use crate::state::submissions::Effect;
+use crate::state::submissions;
 use crate::ui::common::form::Field;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer, import};
@@ -70,7 +70,7 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
         (preview(&list, "added"))
         p.buttons { a.button.primary #done href="/" { "All targets" } }
     };
-    Effect::Done.of(viewer.page(form.status(), "Targets from a list", &content))
+    submissions::Effect::Done.of(viewer.page(form.status(), "Targets from a list", &content))
 }
 
 /// The list, and the definition of each new target.
