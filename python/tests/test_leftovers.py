@@ -263,7 +263,7 @@ def test_a_subprocess_that_may_be_shared_outlives_the_other_resources(trial: Tri
         async def begin(work):
             global helper
             if work.resource == "a":
-                helper = await asyncio.create_subprocess_exec("cat", "-", "/data/a-1", stdin=-1, stdout=-1)
+                helper = await asyncio.create_subprocess_exec("cat", "-", "/srv/a/input", stdin=-1, stdout=-1)
                 note("opened")
             else:
                 await work.wait()
@@ -285,7 +285,7 @@ def test_a_subprocess_that_may_be_shared_outlives_the_other_resources(trial: Tri
 @pytest.mark.parametrize(
     "statement",
     [
-        'await spawn("sh", "-c", "exec sleep 100", "/queues/a.log")',
+        'await spawn("sh", "-c", "exec sleep 100", work.resource)',
         'await (await spawn("true")).wait()',
         '(await spawn("sleep", "100")).kill()',
     ],

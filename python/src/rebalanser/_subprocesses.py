@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
-import re
 import signal
 import sys
 from collections.abc import Callable, Coroutine
@@ -24,11 +23,11 @@ _CHECK_INTERVAL_S = 0.1
 class Subprocess:
     """A process with its group."""
 
-    def __init__(self, transport: asyncio.SubprocessTransport, command: list[str], resource: str) -> None:
+    def __init__(self, transport: asyncio.SubprocessTransport, arguments: tuple[object, ...], resource: str) -> None:
         self._transport = transport
         self.pid = transport.get_pid()
-        #: The command line names the resource, and not merely as a part of a word, a number or an address.
-        self.is_own = bool(re.search(rf"(?<![\w.-]){re.escape(resource)}(?![\w-]|\.\d)", " ".join(command)))
+        #: It was given the very object that names the resource. Equal digits can be one object by accident.
+        self.is_own = not resource.isdigit() and any(argument is resource for argument in arguments)
 
     def is_running(self) -> bool:
         return self._transport.get_returncode() is None or _group_exists(self.pid)
@@ -77,8 +76,7 @@ def _record(job: Job, starting: asyncio.Task[_Started], arguments: tuple[object,
     job.calls.remove(starting)
     if starting.cancelled() or starting.exception() is not None:
         return
-    command = [os.fsdecode(it) for it in arguments if isinstance(it, (str, bytes, os.PathLike))]
-    process = Subprocess(starting.result()[0], command, job.resource)
+    process = Subprocess(starting.result()[0], arguments, job.resource)
 
     def check() -> None:
         if process.is_running():

@@ -134,7 +134,7 @@ class _Ending:
         # The function or a cancelled task may have sent a signal without awaiting the exit.
         if now < max(self._halfway, self._settles_at):
             return False
-        job.restart_process(f"has left the subprocess {shared[0].pid} running", "the resource's name as an argument")
+        job.restart_process(f"has left the subprocess {shared[0].pid} running", "`work.resource` as an argument")
         return now >= job.cancel_at
 
     def _wait_for(self, tasks: set[asyncio.Task[Any]]) -> None:
