@@ -434,6 +434,18 @@ def test_a_handler_is_awaited_by_the_work_that_it_was_given(trial: Trial, sandbo
     assert sandbox.events("handled")
 
 
+def test_a_handler_of_a_shared_client_is_awaited_beyond_the_grace_period(trial: Trial, sandbox: Sandbox) -> None:
+    worker = trial.run(CALLBACK.format(argument="work", opener="rebalanser.create_shared_task"), "a")
+    sandbox.open_gate("deliver")
+    until(lambda: sandbox.events("delivered"))
+    trial.stop()
+    trial.skip_to(500)
+    trial.expect_no_release_or_restart()
+    sandbox.open_gate("finish")
+    assert worker.receive() == stopped()
+    assert sandbox.events("handled")
+
+
 def test_a_late_task_of_an_unknown_resource_restarts_the_process(trial: Trial, sandbox: Sandbox) -> None:
     worker = trial.run(CALLBACK.format(argument="", opener=""), "a", "b")
     worker.stop()

@@ -67,7 +67,7 @@ class Job:
         self.tasks_elsewhere: set[asyncio.Task[Any]] = set()
         #: Its tasks that have used the work of another job.
         self.tasks_serving_others: WeakSet[asyncio.Task[Any]] = WeakSet()
-        #: The tasks of no job that were given the work. They get the grace period, but are never cancelled.
+        #: The tasks of no job that were given the work. They are awaited, but never cancelled.
         self.shared_handlers: set[asyncio.Task[Any]] = set()
         #: The tasks that were started while its function ran, but refer to another work. They outlive neither.
         self.tasks_given_away: set[asyncio.Task[Any]] = set()

@@ -114,8 +114,8 @@ class _Ending:
         job.is_closed = True
         for process in job.subprocesses:
             process.kill()
-        # The threads of a process with one resource end with it.
-        if job.shares_process and threads:
+        # These cannot be cancelled. In a process with one resource, they end with it.
+        if job.shares_process and (threads or job.shared_handlers):
             return False
         return not job.subprocesses and not job.calls
 
