@@ -22,9 +22,12 @@ use tokio::runtime::Handle;
 use super::{outages, unreadable};
 use crate::error::Error;
 use maintenance::Maintenance;
-use periods::{Evidence, SLACK};
-use plan::{Plan, span_of};
-use summaries::summaries;
+use periods::SLACK;
+use plan::span_of;
+
+pub use periods::Evidence;
+pub use plan::Plan;
+pub use summaries::summaries;
 
 /// The targets whose history is in memory at once.
 const BATCH: usize = 500;

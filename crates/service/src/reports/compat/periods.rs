@@ -14,17 +14,17 @@ pub(super) const SLACK: i64 = 5_000;
 
 /// What is known about a target.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Evidence<'a> {
+pub struct Evidence<'a> {
     /// The result of a query for [`Plan::slices`].
-    pub(crate) history: &'a TargetHistory,
+    pub history: &'a TargetHistory,
     /// The incidents, none of them empty. An ongoing one ends now.
-    pub(crate) incidents: &'a [Span],
+    pub incidents: &'a [Span],
     /// The occurrences of the maintenance windows that cover the target.
-    pub(crate) maintenance: &'a Spans,
+    pub maintenance: &'a Spans,
     /// The time of the oldest transition in its status.
-    pub(crate) checked_at: Option<Wall>,
+    pub checked_at: Option<Wall>,
     /// The milliseconds by which the history may lag behind the windows, because it follows the checks.
-    pub(crate) lag_ms: i64,
+    pub lag_ms: i64,
 }
 
 /// The totals of the part of a period that is in the range.

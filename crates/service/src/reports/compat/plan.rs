@@ -10,7 +10,7 @@ use health::history::{Ring, Slice, TargetHistory};
 /// already existed. Those after it are as coarse as possible, and are needed because the history marks a gap
 /// only in the period in which the gap ends.
 #[derive(Clone, Debug)]
-pub(super) struct Plan {
+pub struct Plan {
     pub(crate) range: Span,
     pub(crate) periods: Vec<(Ring, u32)>,
 }
@@ -18,7 +18,7 @@ pub(super) struct Plan {
 impl Plan {
     /// Plans a range that begins no later than `now`.
     #[must_use]
-    pub(crate) fn new(range: Span, now: Wall) -> Self {
+    pub fn new(range: Span, now: Wall) -> Self {
         let first = span_of(finest(range.from, now));
         let mut at = (first.from - 1).max(kept_from(now));
         let mut periods = Vec::new();
@@ -38,7 +38,7 @@ impl Plan {
     /// A query that may lack data marks the last period of each slice. Each slice therefore has one spare
     /// period, which keeps these marks apart from those of gaps.
     #[must_use]
-    pub(crate) fn slices(&self) -> Vec<Slice> {
+    pub fn slices(&self) -> Vec<Slice> {
         let runs = self.periods.chunk_by(|a, b| a.0 == b.0);
         let slice = |run: &[(Ring, u32)]| (run[0].0, run[0].1, run[run.len() - 1].1 + 1);
         runs.map(slice).collect()

@@ -46,7 +46,7 @@ type Part = (Span, Kind, Summary);
 
 /// Returns a target's summaries for the plan's range. They follow each other from its first check on.
 #[must_use]
-pub(super) fn summaries(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Vec<(Span, Summary)> {
+pub fn summaries(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Vec<(Span, Summary)> {
     let outages = Spans::from_iter(evidence.incidents.iter().copied());
     let mut all: Vec<(Span, Summary)> = Vec::new();
     for period in measure(plan, evidence, &outages, now) {
