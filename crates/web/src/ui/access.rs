@@ -253,7 +253,7 @@ pub(super) async fn confirm(viewer: Viewer, query: Query) -> Response {
         .iter()
         .find(|it| it.name == name && it.source == "api")
     else {
-        return viewer.error(&named::not_found(name));
+        return viewer.error(named::not_found(name));
     };
     let fields = html! {
         input type="hidden" name="name" value=(name);
