@@ -61,6 +61,8 @@ pub(super) struct Delivery {
     pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
     /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
     pub(super) explained: BTreeSet<Arc<str>>,
+    /// When this node first saw that a target can be checked again, while that recovery waits for its group.
+    pub(super) gaps_ended: BTreeMap<Arc<str>, Wall>,
     /// Since when new alerts have waited for others to be batched with them.
     pub(super) begins_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.

@@ -184,12 +184,17 @@ impl Alerts {
         };
         let is_outage = record.kind == Kind::Outage;
         // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
-        // but ends without a state change, so use the current time as the end of a gap.
+        // but ends without a state change, so use the time at which this node noticed its end.
         let start = subject.outage_start(record.began, record.level);
         let is_gap = is_outage && start.is_none();
         let has_turned = is_outage && !is_gap && subject.since >= record.began;
         let at = match subject.incident(Kind::Outage) {
-            _ if !has_turned => wall,
+            _ if !has_turned => delivery
+                .gaps_ended
+                .get(id)
+                .copied()
+                .filter(|_| is_gap)
+                .unwrap_or(wall),
             // The target has failed again while its recovery was waiting.
             Some(next) if next.floor > record.began => next.floor,
             _ => subject.since,

@@ -133,11 +133,17 @@ impl Groups {
     pub(super) fn arrange(
         mut self,
         sink: &Sink,
-        delivery: &Delivery,
+        delivery: &mut Delivery,
         subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
         alerts: &mut Vec<Alert>,
         wall: Wall,
     ) -> Option<Wall> {
+        delivery.gaps_ended.retain(|id, _| {
+            delivery.records.contains_key(id)
+                && subjects
+                    .get(id)
+                    .is_some_and(|it| it.incident(Kind::Outage).is_none())
+        });
         // Alertmanager groups alerts by its own rules.
         if self.all.is_empty() || sink.repeat.is_some() {
             return None;
@@ -153,7 +159,12 @@ impl Groups {
                 alert.record.group = self.find(subject, subjects, sink.after, wall).unwrap_or(0);
             }
             let group = self.all.get_mut(&alert.record.group);
-            group.is_some_and(|it| it.collect(alert, subject, sink.after))
+            group.is_some_and(|group| match alert.act {
+                Act::Ends => recovered_at(alert, subject, delivery, wall)
+                    .map(|at| group.collect_recovery(subject, at))
+                    .is_some(),
+                Act::Begins | Act::Repeats => group.collect(alert, subject, sink.after),
+            })
         });
         let changes: Vec<Alert> = changes.collect();
 
@@ -205,29 +216,45 @@ impl Groups {
     }
 }
 
+/// When the target of a due recovery was found to be up. `None` if it has failed again, because its next alert
+/// must follow this recovery.
+fn recovered_at(
+    alert: &Alert,
+    subject: &Subject,
+    delivery: &mut Delivery,
+    wall: Wall,
+) -> Option<Wall> {
+    if subject.state != State::Up || subject.is_gone {
+        return None;
+    }
+    if subject.since >= alert.record.began {
+        return Some(subject.since);
+    }
+    // A gap ends without a change of state.
+    let has_ended = subject.incident(Kind::Outage).is_none();
+    has_ended.then(|| {
+        *delivery
+            .gaps_ended
+            .entry(Arc::clone(&alert.id))
+            .or_insert(wall)
+    })
+}
+
 impl Group {
+    /// Notes that a member has recovered at `at`.
+    fn collect_recovery(&mut self, subject: &Subject, at: Wall) {
+        let wait = Wait {
+            last_change: at,
+            // Machines that boot together are found up to an interval apart.
+            quiet_at: after(at, subject.falls_in.clamp(GROUP_QUIET, GROUP_QUIET * 2)),
+            deadline: after(at, RECOVERIES_WAIT_MAX),
+        };
+        self.recoveries = Some(wait.and(self.recoveries));
+    }
+
     /// Notes a due alert about a member, and returns whether it may wait for others.
     fn collect(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
         let record = &alert.record;
-        if alert.act == Act::Ends {
-            // The next alert of a target that has failed again must follow this recovery.
-            let has_recovered =
-                subject.state == State::Up && !subject.is_gone && subject.since >= record.began;
-            if has_recovered {
-                let wait = Wait {
-                    last_change: subject.since,
-                    // Machines that boot together are found up to an interval apart.
-                    quiet_at: after(
-                        subject.since,
-                        subject.falls_in.clamp(GROUP_QUIET, GROUP_QUIET * 2),
-                    ),
-                    deadline: after(subject.since, RECOVERIES_WAIT_MAX),
-                };
-                self.recoveries = Some(wait.and(self.recoveries));
-            }
-            return has_recovered;
-        }
-
         let proves_down = record.times == 0 && self.has_undecided;
         let Some(onset) = subject.onset.filter(|_| alert.is_first || proves_down) else {
             return false;

@@ -162,3 +162,28 @@ fn a_gap_joins_another_only_within_its_interval() {
         assert_eq!(harness.has_one_key(), is_one_cause, "{minutes}");
     }
 }
+
+#[test]
+fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
+    let names = ["a", "b", "c", "d", "e"];
+    let mut harness = Harness::new();
+    let up_since = harness.wall();
+    harness.run_minutes(1);
+    for name in names {
+        harness.set_state_with(name, State::Down, |it| it.is_unchecked = true);
+    }
+    harness.run_minutes(3);
+    assert_eq!(harness.received.len(), 1);
+
+    let first_ended = harness.wall();
+    for name in names {
+        harness.set_state_with(name, State::Up, |it| it.since = up_since);
+        harness.seconds(20);
+    }
+    harness.run_minutes(2);
+    assert_eq!(harness.received.len(), 2);
+    let items = &harness.received[1].items;
+    assert_eq!(items.len(), 5);
+    let earliest = items.iter().filter_map(|it| Some(it.ended?.0)).min();
+    assert!(earliest.unwrap().0 - first_ended.0 < 20_000, "{earliest:?}");
+}
