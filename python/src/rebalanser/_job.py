@@ -57,7 +57,7 @@ class Job:
         #: The monotonic time by which the work must have ended. Only a `stop` request sets it.
         self.deadline: float | None = None
         self.progress_interval = None if progress_ms is None else progress_ms / 1000 / _REPORTS_PER_DEADLINE
-        #: `stopped` has been written.
+        #: `stopped` has been written, or is being written.
         self.has_ended = False
         #: It gets no new tasks or calls.
         self.is_closed = False
@@ -210,6 +210,8 @@ class Job:
     def release(self) -> None:
         """Writes `stopped`. Nothing may use the resource any more."""
         with self._lock:
+            # This comes first, so that a job whose release has been read is never found overdue.
+            self.has_ended = True
             # An error during a restart may come from the loss of a shared task, which is not this resource's failure.
             is_excused = self._channel.is_restarting and not self.failed_before_stop
             if self.error is not None and not is_excused:
@@ -218,7 +220,6 @@ class Job:
                 self._send("stopped", completed=True)
             else:
                 self._send("stopped")
-            self.has_ended = True
         self._on_change(self)
 
     def _print(self, text: str) -> None:
