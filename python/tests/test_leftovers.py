@@ -554,7 +554,7 @@ LAZY_CLIENT = """
         threading.Thread(target=rebalanser.run, args=(consume,), daemon=True).start()
         return print
 
-    rebalanser._timing._CANCEL_SHARE = 0.99
+    rebalanser._timing._CANCEL_SHARE = 0.8
 """
 
 SERVERS = {
