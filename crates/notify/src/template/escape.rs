@@ -71,7 +71,7 @@ impl Escape {
                 (Self::Form, '%') if !starts_with_hex_byte(rest) => c,
                 (Self::Xml, '&') if !is_entity(rest) && rest != "#" && rest != "#x" => c,
                 // Data may follow these, and must not become a tag or an escape sequence.
-                (Self::Xml, '<') if rest.is_empty() || rest.starts_with('%') => c,
+                (Self::Xml, '<') if lacks_tag_name(rest) => c,
                 (Self::Json, '\\') if rest.is_empty() && final_backslashes % 2 == 1 => c,
                 _ if self.special().contains(c) => protected(c),
                 _ => c,
@@ -213,6 +213,12 @@ fn is_entity(rest: &str) -> bool {
     end == Some(';') && !rest.starts_with(';')
 }
 
+/// Whether the text after a `<` leaves the name of a start or end tag to the data.
+fn lacks_tag_name(rest: &str) -> bool {
+    let name = rest.strip_prefix('/').unwrap_or(rest);
+    name.is_empty() || name.starts_with('%')
+}
+
 fn starts_with_hex_byte(text: &str) -> bool {
     let digits = text.as_bytes().get(..2);
     digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
@@ -244,7 +250,7 @@ impl Body {
 
     fn push(&mut self, text: &str) {
         for c in text.chars().map(unprotected) {
-            let is_after_equals = self.text.ends_with('=');
+            let is_after_equals = matches!(c, '"' | '\'') && self.text.trim_end().ends_with('=');
             self.text.push(c);
             match (self.escape, c) {
                 (Escape::Json | Escape::JsonText, '"') => {
