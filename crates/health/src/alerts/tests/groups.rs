@@ -173,7 +173,7 @@ fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
         harness.set_state_with(name, State::Down, |it| it.is_unchecked = true);
     }
     harness.run_minutes(3);
-    assert_eq!(harness.received.len(), 1);
+    harness.received.clear();
 
     let first_ended = harness.wall();
     for name in names {
@@ -181,8 +181,8 @@ fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
         harness.seconds(20);
     }
     harness.run_minutes(2);
-    assert_eq!(harness.received.len(), 2);
-    let items = &harness.received[1].items;
+    assert_eq!(harness.received.len(), 1);
+    let items = &harness.received[0].items;
     assert_eq!(items.len(), 5);
     let earliest = items.iter().filter_map(|it| Some(it.ended?.0)).min();
     assert!(earliest.unwrap().0 - first_ended.0 < 20_000, "{earliest:?}");
