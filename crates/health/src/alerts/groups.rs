@@ -206,12 +206,9 @@ impl Groups {
                 && wall <= after(opened, delay + JOIN_WITHIN);
             let is_resumed = subject.resumed > Some(opened);
             // A database and the applications behind it fail together, unlike two mere neighbours.
-            let latest_pass = if tie.is_weak(subject) {
-                group.failed_at?
-            } else {
-                after(opened, margin)
-            };
-            (is_recent && !is_resumed && failing_from <= latest_pass).then_some(id)
+            let is_too_late = tie.is_weak(subject) && Some(failing_from) > group.failed_at;
+            let has_passed = failing_from > after(opened, margin);
+            (is_recent && !is_resumed && !has_passed && !is_too_late).then_some(id)
         })
     }
 }
