@@ -170,7 +170,10 @@ fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
     let up_since = harness.wall();
     harness.run_minutes(1);
     for name in names {
-        harness.set_state_with(name, State::Down, |it| it.is_unchecked = true);
+        harness.set_state_with(name, State::Down, |it| {
+            it.is_unchecked = true;
+            it.incidents[0].level = UNCERTAIN;
+        });
     }
     harness.run_minutes(3);
     harness.received.clear();
