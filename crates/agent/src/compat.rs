@@ -8,6 +8,7 @@ use std::sync::Arc;
 use config::Config;
 use config::items::settings_of;
 use config::shared::ALERTS;
+use health::MemberState;
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Locations, MemberView, View, split_zone};
 use serde_json::Value;
@@ -61,10 +62,10 @@ fn wire_of(member: &MemberView) -> u8 {
 /// The members that lack `feature`. A dead member counts, because it may be behind a partition.
 pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberView> {
     let counts = |member: &&MemberView| match member.state {
-        "dead" => !view
+        MemberState::Dead => !view
             .cluster_view()
             .is_some_and(|it| it.is_alive(&member.name)),
-        state => state != "left",
+        state => state != MemberState::Left,
     };
     let members = view.members().iter();
     members
@@ -74,14 +75,17 @@ pub fn lacking(view: &View, feature: Feature) -> impl Iterator<Item = &MemberVie
 
 /// Fails if a member lacks `feature`. `subject` names its use, such as `this token`.
 pub fn require(view: &View, feature: Feature, subject: &str) -> Result<(), String> {
-    let Some(member) = lacking(view, feature).min_by_key(|it| (wire_of(it), it.state == "dead"))
+    let Some(member) =
+        lacking(view, feature).min_by_key(|it| (wire_of(it), it.state == MemberState::Dead))
     else {
         return Ok(());
     };
     let name = &member.name;
     let wire = wire_of(member);
     let remedy = match member.state {
-        "dead" => format!(", or run `roundsman forget {name}` if that node is gone for good"),
+        MemberState::Dead => {
+            format!(", or run `roundsman forget {name}` if that node is gone for good")
+        }
         _ => String::new(),
     };
     Err(format!(

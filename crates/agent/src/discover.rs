@@ -15,6 +15,7 @@ use config::shared::DISCOVER;
 use config_reader::expand::process_env;
 use discovery::config::Discovery;
 use discovery::{Fetcher, Listing, Update};
+use health::MemberState;
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
@@ -88,7 +89,8 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
     // Any node can delete the targets of a list that was removed.
     let item = handle.applied.get(DISCOVER, list);
     let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
-    let eligible = members.filter(|member| member.state == "alive" && can_read(&member.name));
+    let eligible =
+        members.filter(|member| member.state == MemberState::Alive && can_read(&member.name));
     let members: Vec<Member> = eligible
         .map(|member| Member {
             name: Arc::clone(&member.name),

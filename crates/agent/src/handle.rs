@@ -23,6 +23,7 @@ pub mod running;
 mod settings;
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
@@ -100,6 +101,8 @@ pub struct NodeHandle {
     /// Set while a new data directory receives the cluster's data, which may begin long after the start.
     /// It is the time at which reads stop waiting for that.
     pub sync_deadline: ArcSwapOption<Time>,
+    /// See [`health::Node::settled`]. `None` until the first turn.
+    pub settled: Mutex<Option<Range<Time>>>,
     /// Startup progress and stall detection.
     pub liveness: LivenessMonitor,
     /// The log queue, for counting dropped lines.
@@ -228,6 +231,7 @@ impl NodeHandle {
             ready: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
             sync_deadline: ArcSwapOption::empty(),
+            settled: Mutex::default(),
             liveness: LivenessMonitor::default(),
             log: None,
             supervisor: Supervisor::default(),

@@ -115,3 +115,8 @@ pub struct KeyChange {
     /// The new value. It equals the current one if only a hidden part differs.
     pub new: Value,
 }
+
+/// Begins a line in the first comment of an export. The CLI repeats these lines, so the text is a format.
+pub const EXPORT_OMITTED: &str = "Not exported: ";
+/// Like [`EXPORT_OMITTED`].
+pub const EXPORT_WARNING: &str = "Warning: ";

@@ -14,7 +14,7 @@ use crate::{Env, regexes};
 
 /// The error for a secret that was copied from redacted output.
 pub const PLACEHOLDER_ERROR: &str =
-    "'***' is the placeholder for a hidden secret; use the real value or ${NAME}";
+    "'***' is the placeholder for a hidden secret; use the real value";
 
 /// A validation of expanded text. Feature crates define their own next to the keys that use them.
 #[derive(Clone, Copy, Debug)]
@@ -87,8 +87,7 @@ fn url(text: &str) -> Result<(), String> {
     }
     if url.username() == HIDDEN || url.password() == Some(HIDDEN) {
         return Err(
-            "'***' is the placeholder for hidden credentials; use the real values or ${NAME}"
-                .to_owned(),
+            "'***' is the placeholder for hidden credentials; use the real values".to_owned(),
         );
     }
     if text

@@ -16,7 +16,7 @@ use base::Duration;
 use crate::error::Errors;
 use crate::regexes::TARGET_SIZE_MAX;
 use crate::stand_in::StandIns;
-use crate::{Check, Key, Kind, Node, Position, quantity, quote, quote_key};
+use crate::{Check, Diagnostic, ErrorKind, Key, Kind, Node, Position, quantity, quote, quote_key};
 
 /// Looks up an environment variable.
 pub type Env<'e> = &'e dyn Fn(&str) -> Option<String>;
@@ -37,7 +37,7 @@ pub struct Decoder<'e> {
     stand_ins: Option<&'e StandIns>,
     /// The keys and names of the variables in typed values.
     substituted: BTreeSet<(String, String)>,
-    checked: HashMap<(&'static str, Box<str>), Result<usize, String>>,
+    checked: HashMap<(&'static str, Box<str>), Result<usize, Diagnostic>>,
     /// The estimated size of the patterns of the target that is being read.
     pub compiled: Option<usize>,
     interned: HashSet<Arc<str>>,
@@ -73,16 +73,17 @@ impl<'e> Decoder<'e> {
     }
 
     /// Records an error.
-    pub fn error(&mut self, at: Position, message: impl Into<String>) {
-        match self.stand_ins.is_some_and(|it| it.reject(at)) {
-            true => self.errors.unreported += 1,
-            false => self.errors.push(at, message.into()),
+    pub fn error(&mut self, at: Position, error: impl Into<Diagnostic>) {
+        if self.stand_ins.is_some_and(|it| it.reject(at)) {
+            self.errors.unreported += 1;
+        } else {
+            self.errors.push(at, error);
         }
     }
 
     /// Records an error and returns `None`.
-    pub fn fail<T>(&mut self, at: Position, message: impl Into<String>) -> Option<T> {
-        self.error(at, message);
+    pub fn fail<T>(&mut self, at: Position, error: impl Into<Diagnostic>) -> Option<T> {
+        self.error(at, error);
         None
     }
 
@@ -100,8 +101,12 @@ impl<'e> Decoder<'e> {
     }
 
     /// Returns the value of `result`, or records its error.
-    pub fn value<T>(&mut self, at: Position, result: Result<T, String>) -> Option<T> {
-        result.map_err(|message| self.error(at, message)).ok()
+    pub fn value<T>(
+        &mut self,
+        at: Position,
+        result: Result<T, impl Into<Diagnostic>>,
+    ) -> Option<T> {
+        result.map_err(|error| self.error(at, error)).ok()
     }
 
     /// Returns a shared copy of `text`, because many targets have the same labels.
@@ -155,7 +160,7 @@ impl<'e> Decoder<'e> {
     /// Expands and validates `written`, recording any error.
     pub fn passes(&mut self, at: Position, written: &str, check: Check) -> Option<()> {
         if matches!(check, Check::File(..)) && !self.reads_files {
-            return self.value(at, Err(NO_FILES.to_owned()));
+            return self.fail(at, Diagnostic::needs_file(NO_FILES));
         }
         let before = self.errors.count();
         if matches!(check, Check::File(..)) && self.skips_file(at, written) {
@@ -384,12 +389,10 @@ impl<'a> Fields<'a> {
     }
 
     /// Records an error if `key` is missing. Call it before reading the key.
-    pub fn require(&mut self, decoder: &mut Decoder<'_>, key: &str) -> &mut Self {
+    pub fn require(&mut self, decoder: &mut Decoder<'_>, key: &'static str) -> &mut Self {
         if !self.has(key) {
-            decoder.error(
-                self.at,
-                format!("{} is missing the required key '{key}'", self.place),
-            );
+            let message = format!("{} is missing the required key '{key}'", self.place);
+            decoder.error(self.at, Diagnostic::missing(key, message));
         }
         self
     }
@@ -423,7 +426,7 @@ impl<'a> Fields<'a> {
                 &key.text
             };
             let message = unknown_key(name, &self.place, &self.known, later);
-            decoder.error(key.at, message);
+            decoder.error(key.at, Diagnostic::new(ErrorKind::UnknownKey, message));
         }
     }
 }

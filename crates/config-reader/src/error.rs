@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use model::redact;
 
+use crate::{Diagnostic, ErrorKind, Remedy};
+
 /// The maximum number of errors to report. Further errors are only counted.
 pub const ERRORS_MAX: usize = 100;
 
@@ -21,16 +23,37 @@ pub struct ConfigError {
     pub column: u32,
     /// The problem and, if known, its remedy. Never contains a secret.
     pub message: String,
+    /// See [`Diagnostic::kind`].
+    pub kind: ErrorKind,
+    /// See [`Diagnostic::key`].
+    pub key: &'static str,
+    /// See [`Diagnostic::remedy`].
+    pub remedy: Option<Remedy>,
 }
 
 impl ConfigError {
     /// An error at a position in `file`.
-    pub fn new(file: impl Into<Arc<str>>, at: Position, message: impl Into<String>) -> Self {
+    pub fn new(file: impl Into<Arc<str>>, at: Position, error: impl Into<Diagnostic>) -> Self {
+        let error = error.into();
         Self {
             file: file.into(),
             line: at.line,
             column: at.column,
-            message: message.into(),
+            message: error.message,
+            kind: error.kind,
+            key: error.key,
+            remedy: error.remedy,
+        }
+    }
+}
+
+impl From<ConfigError> for Diagnostic {
+    fn from(error: ConfigError) -> Self {
+        Self {
+            kind: error.kind,
+            key: error.key,
+            remedy: error.remedy,
+            message: error.message,
         }
     }
 }
@@ -85,7 +108,7 @@ impl fmt::Display for Position {
 /// The errors found so far.
 #[derive(Debug, Default)]
 pub struct Errors {
-    kept: Vec<(Position, String)>,
+    kept: Vec<(Position, Diagnostic)>,
     more: usize,
     /// Errors that a stand-in caused. They are counted to suppress follow-up errors.
     pub(crate) unreported: usize,
@@ -93,9 +116,9 @@ pub struct Errors {
 
 impl Errors {
     /// Records an error, or only counts it if [`ERRORS_MAX`] are already recorded.
-    pub fn push(&mut self, at: Position, message: String) {
+    pub fn push(&mut self, at: Position, error: impl Into<Diagnostic>) {
         if self.kept.len() < ERRORS_MAX {
-            self.kept.push((at, message));
+            self.kept.push((at, error.into()));
         } else {
             self.more += 1;
         }
@@ -112,7 +135,8 @@ impl Errors {
         self.kept.sort_by_key(|&(at, _)| at);
         let end = self.kept.last().map_or(Position::START, |&(at, _)| at);
         if self.more > 0 {
-            self.kept.push((end, format!("… and {} more", self.more)));
+            let omitted = format!("… and {} more", self.more);
+            self.kept.push((end, omitted.into()));
         }
         let error = |(at, message)| ConfigError::new(Arc::clone(&file), at, message);
         self.kept.into_iter().map(error).collect()

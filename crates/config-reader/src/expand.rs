@@ -8,6 +8,8 @@ use std::borrow::Cow;
 
 use thiserror::Error;
 
+use crate::{Diagnostic, ErrorKind};
+
 /// An expansion error. Messages name the variable, never its value.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum ExpandError {
@@ -22,6 +24,16 @@ pub enum ExpandError {
         "invalid variable name in '${{…}}'; use letters, digits and '_', as in ${{NAME}} or ${{NAME:-default}}, or '$$' for a literal dollar sign"
     )]
     NotAName,
+}
+
+impl From<ExpandError> for Diagnostic {
+    fn from(error: ExpandError) -> Self {
+        let kind = match error {
+            ExpandError::Unknown(_) => ErrorKind::UnsetVariable,
+            ExpandError::Unclosed | ExpandError::NotAName => ErrorKind::Invalid,
+        };
+        Self::new(kind, error.to_string())
+    }
 }
 
 /// A part of unexpanded text.

@@ -6,6 +6,7 @@
 pub mod check;
 pub mod cron;
 pub mod decode;
+pub mod diagnostic;
 pub mod encoding;
 pub mod error;
 pub mod expand;
@@ -28,6 +29,7 @@ pub mod yaml;
 
 pub use check::{Check, is_token};
 pub use decode::{Decoder, Env, Fields, is_empty, narrow, one_of};
+pub use diagnostic::{Diagnostic, ErrorKind, Remedy};
 pub use error::{ConfigError, Position, quote, quote_key};
 pub use expand::{escape, expand_env, process_env};
 pub use export::{Object, choice_name, hide_sent, put, put_duration, put_if, put_object, put_some};

@@ -12,6 +12,7 @@ use std::{fmt, fs};
 use model::SecretSource;
 use thiserror::Error;
 
+use crate::Diagnostic;
 use crate::expand::{ExpandError, expand};
 use crate::files::read_with_timeout;
 
@@ -133,6 +134,15 @@ fn read_now(path: &str, limit: u64) -> Result<Vec<u8>, SecretError> {
         return Err(SecretError::TooLong(path.to_owned()));
     }
     Ok(bytes)
+}
+
+impl From<SecretError> for Diagnostic {
+    fn from(error: SecretError) -> Self {
+        match error {
+            SecretError::Expand(error) => error.into(),
+            other => other.to_string().into(),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 mod mapping;
 mod node;
 mod size;
+pub mod write;
 
 use std::collections::HashMap;
 

@@ -259,7 +259,8 @@ impl<'a> Builder<'a> {
                 false => format!(
                     "'{name}' is already defined in {}; remove one",
                     self.files[file].0
-                ),
+                )
+                .into(),
             };
             errors.push(key.at, message);
             return reader.node(errors).map(drop);

@@ -56,6 +56,7 @@ pub use lint::covers;
 pub use oidc::Oidc;
 pub use outline::Outline;
 pub use schema::schema;
+pub use secrets::hide_credentials;
 pub use sections::{check_cluster_node, host_name};
 pub use shared::SharedSections;
 pub use startup::{DeferredTargets, load_at_startup};

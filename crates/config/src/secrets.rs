@@ -12,6 +12,8 @@
 //!
 //! The probe of a target is stored in binary form, and its kind hides the secrets in `to_json`.
 
+use config_reader::secret::is_public_header;
+use model::redact::HIDDEN;
 use serde_json::Value;
 
 use crate::schema;
@@ -119,6 +121,13 @@ impl Place<'_> {
         }
     }
 
+    /// Whether `key` is the user of a login, or a secret that a file may hold instead.
+    fn has_credential(self, key: &str) -> bool {
+        let own = self.child(key);
+        let has_file = self.child(&format!("{key}_file")).mark == Mark::File;
+        own.mark == Mark::User || own.mark == Mark::Secret && !own.kind.is_empty() && has_file
+    }
+
     /// Whether a sink, source or page has no secret here, whatever the value is.
     pub(crate) fn is_public(self) -> bool {
         const HEADERS: [&str; 3] = ["accept", "content-type", "user-agent"];
@@ -184,6 +193,33 @@ pub(crate) fn walk<T: Nested>(
             for (key, inner) in fields {
                 walk(place.child(key), inner, visit);
             }
+        }
+    }
+}
+
+/// Replaces each credential of a probe with the placeholder, also one that a variable or a file holds, so that
+/// a copy of a file's target asks for it.
+pub fn hide_credentials(kind: &str, probe: &mut Value) {
+    hide_credentials_at(Place::section("targets").child(kind), probe);
+}
+
+fn hide_credentials_at(place: Place<'_>, value: &mut Value) {
+    if let Value::Array(items) = value {
+        items
+            .iter_mut()
+            .for_each(|item| hide_credentials_at(place, item));
+    }
+    let Value::Object(fields) = value else { return };
+    for (key, mut inner) in std::mem::take(fields) {
+        let name = key.strip_suffix("_file").unwrap_or(&key);
+        let is_header = place.mark == Mark::Headers;
+        if is_header && !is_public_header(&key) {
+            fields.insert(key, HIDDEN.into());
+        } else if !is_header && place.has_credential(name) {
+            fields.insert(name.to_owned(), HIDDEN.into());
+        } else {
+            hide_credentials_at(place.child(&key), &mut inner);
+            fields.insert(key, inner);
         }
     }
 }

@@ -450,7 +450,7 @@ impl Cluster {
             id: m.id,
             name: Arc::clone(&m.name),
             address: m.address,
-            state: state_name(m.state),
+            state: m.state,
             incarnation: m.incarnation.0,
             zone: Arc::clone(&m.meta.zone),
             weight: m.meta.weight,
@@ -472,7 +472,7 @@ impl Cluster {
                 id: NodeId(0),
                 name: Arc::clone(&other.name),
                 address: other.address,
-                state: "dead",
+                state: State::Dead,
                 incarnation: 0,
                 zone: "".into(),
                 weight: 1,
@@ -559,13 +559,3 @@ const RANKING_COST: usize = 500;
 
 /// Capacity that the effect queue keeps once it is drained.
 const EFFECTS_CAPACITY: usize = 64;
-
-/// A member's state as logs and the API spell it.
-pub(crate) const fn state_name(state: State) -> &'static str {
-    match state {
-        State::Alive => "alive",
-        State::Suspect => "suspect",
-        State::Dead => "dead",
-        State::Left => "left",
-    }
-}

@@ -55,6 +55,7 @@ pub use defect::{Defect, HAS_DEFECTS};
 pub use explain::requests::StatsQuery;
 pub use heartbeats::{Heartbeat, RunId, Signal};
 pub use history::journal;
+pub use membership::State as MemberState;
 pub use model::*;
 pub use node::input::{Input, Output};
 pub use node::recorder::Recorder;

@@ -23,6 +23,7 @@ mod targets;
 mod turn;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::{Slot, Time};
@@ -503,6 +504,12 @@ impl Node {
     #[must_use]
     pub fn is_syncing(&self) -> bool {
         self.shared.cluster.is_syncing()
+    }
+
+    /// The time in which this node is known to have read what its peers have written. Each turn extends it.
+    #[must_use]
+    pub fn settled(&self) -> Range<Time> {
+        self.shared.continuity.settled()
     }
 
     /// Counters of the messages from other nodes that were dropped.

@@ -207,3 +207,24 @@ pub(crate) const SLOW_SINK: Duration = Duration::from_secs(2);
 pub(crate) const RESULT_GRACE: Duration = Duration::from_secs(5);
 /// After a restore from backup, each open incident is sent again once its last notification is this old.
 pub(crate) const RESTORED_AFTER: Duration = Duration::from_mins(1);
+/// The first and the longest delay before an alert is sent again after a temporary error.
+pub(crate) const RETRY_TEMPORARY: (Duration, Duration) =
+    (Duration::from_secs(2), Duration::from_mins(1));
+/// The same after a sink has rejected it, which usually needs a person.
+pub(crate) const RETRY_REJECTED: (Duration, Duration) =
+    (Duration::from_secs(15), Duration::from_mins(5));
+
+// Bulletins of status pages
+
+/// An older update of a notice is no longer news.
+pub(crate) const BULLETIN_AGE_MAX: Duration = Duration::from_hours(6);
+/// The wait before an update is sent, in which a node learns that a peer has sent it.
+pub(crate) const BULLETIN_DELAY: Duration = TICK;
+/// Lets an edit in several steps finish, and the records of a returning node's peers arrive.
+pub(crate) const BULLETIN_SETTLE: Duration = STARTUP;
+/// The time for the record of a delivery to reach the next node, beyond the sink's timeout.
+pub(crate) const BULLETIN_TAKEOVER: Duration = Duration::from_secs(15);
+/// The longest delay before a bulletin is sent again.
+pub(crate) const BULLETIN_RETRY_MAX: Duration = RETRY_REJECTED.1;
+/// The interval between writes of a record that the store does not show.
+pub(crate) const BULLETIN_REWRITE: Duration = STARTUP;

@@ -20,6 +20,7 @@ mod upload;
 
 use std::path::{Path, PathBuf};
 
+use config_reader::ErrorKind;
 use config_reader::error::ConfigError;
 use config_reader::error::Errors;
 use config_reader::source;
@@ -142,7 +143,7 @@ fn tree(path: &Path) -> Result<Value, Vec<ConfigError>> {
 
 fn tree_of(file: &str, text: &str) -> Result<Value, Vec<ConfigError>> {
     let json = serde_json::from_str(text.trim_start_matches('\u{feff}'));
-    let is_duplicate = |error: &ConfigError| error.message.starts_with("duplicate key");
+    let is_duplicate = |error: &ConfigError| error.kind == ErrorKind::DuplicateKey;
     match (json, yaml(file, text)) {
         // The JSON parser keeps only the last value of a duplicate key.
         (Ok(_), Err(errors)) if errors.iter().any(is_duplicate) => Err(errors),

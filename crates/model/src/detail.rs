@@ -95,6 +95,12 @@ impl<'a> Detail<'a> {
     }
 }
 
+/// Splits a detail or an error into its finding and the advice after it, which may be empty.
+#[must_use]
+pub fn split_advice(text: &str) -> (&str, &str) {
+    text.split_once("; ").unwrap_or((text, ""))
+}
+
 fn parse_id(hex: &str) -> Option<u128> {
     u128::from_str_radix(hex, 16)
         .ok()

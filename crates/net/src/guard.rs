@@ -7,12 +7,15 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use base::Duration;
+use config_reader::Diagnostic;
 use ipnet::IpNet;
 
 use crate::resolver::lookup_host;
 
 /// How long [`Guard::check_host`] waits for a name server.
 const LOOKUP_MAX: Duration = Duration::from_secs(2);
+/// The start of the YAML that allows an address.
+const CONFIG_LINE: &str = "api: { allow_targets: [";
 
 /// The origin of a target, which determines the addresses that it may reach.
 #[derive(Clone, Debug)]
@@ -79,7 +82,7 @@ impl Guard {
     }
 
     /// Like [`Self::denies`]. The error ends with the config line that also allows `address`.
-    pub fn check(&self, address: IpAddr) -> Result<(), String> {
+    pub fn check(&self, address: IpAddr) -> Result<(), Diagnostic> {
         let Some(range) = self.denies(address) else {
             return Ok(());
         };
@@ -88,25 +91,34 @@ impl Guard {
             IpNet::V4(_) => net.to_string(),
             IpNet::V6(_) => format!("\"{net}\""),
         });
-        Err(format!(
+        let networks = Vec::from_iter(networks).join(", ");
+        Err(Diagnostic::needs_file(format!(
             "{address} is a restricted address ({range}); to allow it, set this in the config file \
-             and reload: api: {{ allow_targets: [{}] }}",
-            Vec::from_iter(networks).join(", ")
-        ))
+             and reload: {CONFIG_LINE}{networks}] }}"
+        )))
+    }
+
+    /// Splits off the config line at the end of an error of [`Self::check`]. A sink's errors are stored as text.
+    #[must_use]
+    pub fn split_config_line(error: &str) -> Option<(&str, &str)> {
+        error.find(CONFIG_LINE).map(|start| error.split_at(start))
     }
 
     /// Fails like [`Self::check`] if `host`, a name or an IP address, has only denied addresses.
     ///
     /// This reports a mistake early, but does not replace the check of each connection: a name
     /// that cannot be resolved passes.
-    pub async fn check_host(&self, host: &str) -> Result<(), String> {
+    pub async fn check_host(&self, host: &str) -> Result<(), Diagnostic> {
         let found = tokio::time::timeout(LOOKUP_MAX, lookup_host(host, 0)).await;
         let found = found.ok().and_then(Result::ok).unwrap_or_default();
         self.allowed_of(found).map(drop)
     }
 
     /// Removes the denied addresses. Fails if that leaves none.
-    pub(crate) fn allowed_of(&self, mut all: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
+    pub(crate) fn allowed_of(
+        &self,
+        mut all: Vec<SocketAddr>,
+    ) -> Result<Vec<SocketAddr>, Diagnostic> {
         // Local servers are more likely to listen on IPv4.
         let preferred = all.iter().map(SocketAddr::ip).min_by_key(IpAddr::is_ipv6);
         all.retain(|it| self.denies(it.ip()).is_none());
@@ -198,7 +210,7 @@ mod tests {
         let guard = Guard::opening(vec!["fe80::/10".parse().unwrap()]);
         let error = guard.check("::ffff:127.0.0.1".parse().unwrap());
         let line = r#"api: { allow_targets: ["fe80::/10", 127.0.0.1/32] }"#;
-        assert!(error.unwrap_err().ends_with(line));
+        assert!(error.unwrap_err().message.ends_with(line));
     }
 
     #[test]

@@ -215,12 +215,12 @@ impl HttpClient {
         let found = found.map_err(|why| {
             format!("{why}; if only the proxy can resolve it, define the sink in the config file")
         })?;
-        found.iter().try_for_each(|it| guard.check(it.ip()))
+        Ok(found.iter().try_for_each(|it| guard.check(it.ip()))?)
     }
 
     fn allowed_of(&self, addresses: Vec<SocketAddr>) -> Result<Vec<SocketAddr>, String> {
         match &self.guard {
-            Some(guard) => guard.allowed_of(addresses),
+            Some(guard) => Ok(guard.allowed_of(addresses)?),
             None => Ok(addresses),
         }
     }

@@ -1,6 +1,7 @@
 //! An HTTP endpoint of a sink, and what its responses mean for delivery.
 
 use base::Duration;
+use config_reader::Diagnostic;
 use config_reader::decode::{Decoder, Fields};
 use config_reader::secret::Secret;
 use config_reader::yaml::{Kind, Node};
@@ -86,6 +87,7 @@ impl Endpoint {
         let mut fields = decoder.fields("the sink's settings", node)?;
         let headers = fields.take("headers");
         let url = fields.read(decoder, "url", url).or(default_url);
+        let key = if url.is_none() { "url" } else { "" };
         let parsed = url.ok_or("a 'url'").and_then(|url| {
             let mut endpoint = Self::new(url, &parser.route);
             let headers = headers.and_then(|node| decoder.pairs("'headers'", node));
@@ -101,7 +103,8 @@ impl Endpoint {
             Ok((endpoint, rest))
         });
         fields.finish(decoder, &[]);
-        let parsed = parsed.map_err(|missing| format!("'{kind}' needs {missing}"));
+        let parsed =
+            parsed.map_err(|missing| Diagnostic::missing(key, format!("'{kind}' needs {missing}")));
         let (endpoint, rest) = decoder.value(parser.at, parsed)?;
         decoder.value(parser.at, endpoint.check_headers())?;
         parser.connects_to(&endpoint);

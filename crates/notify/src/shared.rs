@@ -5,6 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::alerting::{Item, Kind, Subject};
+use model::split_advice;
 use model::{Network, Reason, Scope};
 
 use crate::layout::is_link;
@@ -105,7 +106,7 @@ fn certificate(subjects: &[&Subject]) -> Option<String> {
     }
     let reason = common_reason(subjects)?;
     // The detail identifies the certificate or its issuer. Advice follows after a semicolon.
-    let finding = common(subjects, |it| first_detail(it)?.split("; ").next())?;
+    let finding = common(subjects, |it| Some(split_advice(first_detail(it)?).0))?;
     Some(format!("{reason}, {}", finding.trim()))
 }
 
@@ -216,7 +217,7 @@ fn failed_socket(subject: &Subject) -> Option<SocketAddr> {
 
 /// The connection that the reason is about. After a redirect, it differs from the definition.
 fn socket_in_detail(subject: &Subject) -> Option<SocketAddr> {
-    let finding = first_detail(subject)?.split("; ").next()?;
+    let (finding, _) = split_advice(first_detail(subject)?);
     finding
         .split(' ')
         .find_map(|word| word.trim_end_matches(':').parse().ok())

@@ -4,7 +4,7 @@ use std::fmt;
 
 use agent::handle::RequestError;
 use api::ValidationError;
-use config_reader::ConfigError;
+use config_reader::{ConfigError, Diagnostic, Remedy};
 
 /// What a client can do about an [`Error`]. Clients decide by this, and never by the wording.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,8 +42,18 @@ pub enum ErrorKind {
 pub struct Error {
     kind: ErrorKind,
     detail: String,
-    invalid_parts: Vec<ValidationError>,
+    remedy: Option<Remedy>,
+    invalid_parts: Vec<InvalidPart>,
     unknown_target: Option<Box<str>>,
+}
+
+/// One of the errors in a definition or a config.
+#[derive(Clone, Debug)]
+pub struct InvalidPart {
+    /// The position and the message.
+    pub error: ValidationError,
+    /// What the client must add to the message.
+    pub remedy: Option<Remedy>,
 }
 
 impl Error {
@@ -52,6 +62,7 @@ impl Error {
         Self {
             kind,
             detail: detail.into(),
+            remedy: None,
             invalid_parts: Vec::new(),
             unknown_target: None,
         }
@@ -70,6 +81,18 @@ impl Error {
         Self::new(ErrorKind::Conflict, detail)
     }
 
+    /// A config file defines the subject of the request, and overrides the API.
+    pub fn defined_in_file(detail: impl Into<String>) -> Self {
+        Self::conflict(detail).with_remedy(Remedy::ChangeFile)
+    }
+
+    /// The same error, for which clients add the steps of `remedy`.
+    #[must_use]
+    pub const fn with_remedy(mut self, remedy: Remedy) -> Self {
+        self.remedy = Some(remedy);
+        self
+    }
+
     /// An error of the kind [`ErrorKind::Unavailable`].
     pub fn unavailable(detail: impl Into<String>) -> Self {
         Self::new(ErrorKind::Unavailable, detail)
@@ -86,37 +109,61 @@ impl Error {
 
     /// The errors in a definition that is not in a file.
     pub(crate) fn invalid_definition(errors: &[ConfigError]) -> Self {
-        Self::invalid(errors.iter().map(|error| ValidationError {
-            file: None,
-            ..located(error)
-        }))
+        let part = |error: &ConfigError| InvalidPart {
+            error: ValidationError {
+                file: None,
+                ..located(error)
+            },
+            remedy: error.remedy,
+        };
+        Self::invalid(errors.iter().map(part))
     }
 
     /// The errors in a config file.
     #[must_use]
     pub fn invalid_config(errors: &[ConfigError]) -> Self {
-        Self::invalid(errors.iter().map(located))
+        let part = |error: &ConfigError| InvalidPart {
+            error: located(error),
+            remedy: error.remedy,
+        };
+        Self::invalid(errors.iter().map(part))
     }
 
     /// Errors that have no position.
     #[must_use]
-    pub fn refused(messages: Vec<String>) -> Self {
-        Self::invalid(messages.into_iter().map(|message| ValidationError {
-            message,
-            ..ValidationError::default()
-        }))
+    pub fn refused(errors: Vec<impl Into<Diagnostic>>) -> Self {
+        let part = |Diagnostic {
+                        message, remedy, ..
+                    }| InvalidPart {
+            error: ValidationError {
+                message,
+                ..ValidationError::default()
+            },
+            remedy,
+        };
+        Self::invalid(errors.into_iter().map(Into::into).map(part))
     }
 
-    fn invalid(parts: impl Iterator<Item = ValidationError>) -> Self {
+    fn invalid(parts: impl Iterator<Item = InvalidPart>) -> Self {
         let invalid_parts = Vec::from_iter(parts);
-        let detail = match invalid_parts.as_slice() {
-            [one] => one.message.clone(),
-            several => format!("{} errors; nothing was changed", several.len()),
+        let (detail, remedy) = match invalid_parts.as_slice() {
+            [one] => (one.error.message.clone(), one.remedy),
+            several => (
+                format!("{} errors; nothing was changed", several.len()),
+                None,
+            ),
         };
         Self {
+            remedy,
             invalid_parts,
             ..Self::new(ErrorKind::Invalid, detail)
         }
+    }
+
+    /// What the client must add to [`Self::detail`].
+    #[must_use]
+    pub const fn remedy(&self) -> Option<Remedy> {
+        self.remedy
     }
 
     /// The class of the failure.
@@ -133,7 +180,7 @@ impl Error {
 
     /// The single errors, if a definition or a config is invalid.
     #[must_use]
-    pub fn invalid_parts(&self) -> &[ValidationError] {
+    pub fn invalid_parts(&self) -> &[InvalidPart] {
         &self.invalid_parts
     }
 
@@ -164,6 +211,15 @@ impl From<RequestError> for Error {
             RequestError::Timeout => ErrorKind::Timeout,
         };
         Self::new(kind, why.to_string())
+    }
+}
+
+impl From<Error> for Diagnostic {
+    fn from(error: Error) -> Self {
+        Self {
+            remedy: error.remedy,
+            ..error.detail.into()
+        }
     }
 }
 

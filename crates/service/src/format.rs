@@ -1,7 +1,5 @@
 //! Converts the values of a node to the types of the API.
 
-pub mod yaml;
-
 use std::sync::Arc;
 
 use base::Wall;

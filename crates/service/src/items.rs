@@ -160,7 +160,7 @@ impl Section {
     /// Fails if the config file defines the item, because a change would have no effect.
     pub fn reject_from_file(self, handle: &NodeHandle, name: &str) -> Result<(), Error> {
         match self.get(handle, name) {
-            Ok(item) if item.source == "file" => Err(Error::conflict(format!(
+            Ok(item) if item.source == "file" => Err(Error::defined_in_file(format!(
                 "this {} is defined in the config file, which overrides the API; change '{}' there and reload",
                 self.noun, self.key
             ))),

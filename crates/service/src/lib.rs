@@ -19,6 +19,6 @@ pub mod state;
 pub mod status_pages;
 pub mod targets;
 
-pub use error::{Error, ErrorKind};
+pub use error::{Error, ErrorKind, InvalidPart};
 pub use parameters::Parameters;
 pub use state::Service;

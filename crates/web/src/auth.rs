@@ -16,6 +16,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::status_page::Access;
+use config_reader::Remedy;
 use service::access::reads;
 use service::access::tokens::Tokens;
 use service::published::public_name;
@@ -232,7 +233,8 @@ fn refusal(
             StatusCode::FORBIDDEN,
             "writes are disabled because the node has no token; set api.token_file in the config, \
              because another member has disabled the generated token",
-        ),
+        )
+        .with_remedy(Remedy::AddToFile),
         None if bearer_token(headers).is_some() => unauthorized("invalid token", BEARER),
         None => unauthorized(
             "writes require the node's token in the header 'Authorization: Bearer TOKEN'",

@@ -2,20 +2,22 @@
 
 use agent::handle::RequestError;
 use agent::telemetry::liveness::Liveness;
-use api::{Missing, ValidationError};
+use api::Missing;
 use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
 use config_reader::text::thousands;
-use service::{Error, ErrorKind};
+use config_reader::{Diagnostic, Remedy};
+use service::{Error, ErrorKind, InvalidPart};
 
 /// Why a request failed. Unless the detail states otherwise, nothing was changed.
 #[derive(Clone, Debug)]
 pub(crate) struct Problem {
     status: StatusCode,
     detail: String,
-    errors: Vec<ValidationError>,
+    remedy: Option<Remedy>,
+    errors: Vec<InvalidPart>,
     missing: Option<Box<Missing>>,
     /// The target that does not exist.
     unknown: Option<Box<str>>,
@@ -32,6 +34,7 @@ impl Problem {
         Self {
             status,
             detail: detail.into(),
+            remedy: None,
             errors: Vec::new(),
             missing: None,
             unknown: None,
@@ -64,12 +67,24 @@ impl Problem {
         self.unknown.as_deref()
     }
 
-    /// Appends to each message the hint that `hint` returns for it. Returns `None` if there is none.
-    pub(crate) fn with_hints(mut self, hint: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let errors = self.errors.iter_mut().map(|it| &mut it.message);
+    /// The same problem, whose reader gets the steps of `remedy`.
+    pub(crate) const fn with_remedy(mut self, remedy: Remedy) -> Self {
+        self.remedy = Some(remedy);
+        self
+    }
+
+    /// Appends to each message the hint that `hint` returns for its remedy. Returns `None` if there is none.
+    pub(crate) fn with_hints(
+        mut self,
+        hint: impl Fn(Option<Remedy>) -> Option<String>,
+    ) -> Option<Self> {
+        let errors = self
+            .errors
+            .iter_mut()
+            .map(|it| (&mut it.error.message, it.remedy));
         let mut has_hint = false;
-        for message in errors.chain([&mut self.detail]) {
-            if let Some(hint) = hint(message) {
+        for (message, remedy) in errors.chain([(&mut self.detail, self.remedy)]) {
+            if let Some(hint) = hint(remedy) {
                 *message += &format!("; {hint}");
                 has_hint = true;
             }
@@ -112,6 +127,13 @@ impl Problem {
     pub(crate) fn detail(&self) -> &str {
         &self.detail
     }
+
+    pub(crate) fn diagnostic(&self) -> Diagnostic {
+        Diagnostic {
+            remedy: self.remedy,
+            ..self.detail().into()
+        }
+    }
 }
 
 const fn status_of(kind: ErrorKind) -> StatusCode {
@@ -136,6 +158,7 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         let is_temporary = error.kind() == ErrorKind::Unavailable;
         Self {
+            remedy: error.remedy(),
             errors: error.invalid_parts().to_vec(),
             unknown: error.unknown_target().map(Box::from),
             header: is_temporary.then_some(("retry-after", "1")),
@@ -171,7 +194,7 @@ impl IntoResponse for Problem {
             title: self.status.canonical_reason().unwrap_or("Error").into(),
             status: self.status.as_u16(),
             detail: self.detail,
-            errors: self.errors,
+            errors: self.errors.into_iter().map(|it| it.error).collect(),
             missing: self.missing.map(|it| *it),
         };
         let text = serde_json::to_string(&body).expect("plain text and numbers serialize");

@@ -5,6 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot, Time, Wall};
+use health::MemberState;
 use health::{CheckResult, Input, MemberView, Recorder, Row};
 
 use super::{DRAIN, Driver};
@@ -53,7 +54,9 @@ impl Driver {
         let members = cluster_view
             .into_iter()
             .flat_map(|cluster_view| cluster_view.members.iter());
-        let live = members.filter(|member_view| matches!(member_view.state, "alive" | "suspect"));
+        let live = members.filter(|member_view| {
+            matches!(member_view.state, MemberState::Alive | MemberState::Suspect)
+        });
         // A draining node keeps only targets that no other node can take, as in a one-node zone.
         let is_drained = |member_view: &MemberView| {
             member_view.name == self.handle.identity.name && member_view.is_draining

@@ -20,6 +20,7 @@ impl Driver {
             self.execute(output);
         }
         self.handle.set_syncing(self.node.is_syncing());
+        self.handle.set_settled(self.node.settled());
     }
 
     fn execute(&mut self, output: Output) {

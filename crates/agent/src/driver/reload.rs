@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use config::Config;
+use config_reader::Position;
 use config_reader::error::ConfigError;
 use config_reader::secret::SecretFiles;
 use health::{Cause, Diff, File, Input, View};
@@ -315,10 +316,5 @@ const READER_PANICKED: &str = "internal error while reading the config; please r
 
 /// An error that concerns the whole file.
 fn file_error(path: &Path, message: &str) -> ConfigError {
-    ConfigError {
-        file: path.display().to_string().into(),
-        line: 1,
-        column: 1,
-        message: message.to_owned(),
-    }
+    ConfigError::new(path.display().to_string(), Position::START, message)
 }

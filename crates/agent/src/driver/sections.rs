@@ -406,7 +406,7 @@ fn log_availability(
                 section,
                 name,
                 error,
-                remedy = source.advice(error, true),
+                remedy = source.instructions(true),
                 "this node cannot use a config item and leaves it to other nodes"
             ),
             None => tracing::info!(

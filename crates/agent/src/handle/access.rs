@@ -2,9 +2,11 @@
 //!
 //! The file and the replicated item are combined at each use, so a reload cannot drop the item for a moment.
 
+use std::ops::Range;
 use std::sync::Arc;
+use std::sync::PoisonError;
 
-use base::Duration;
+use base::{Duration, Time};
 use serde_json::Value;
 
 use super::items::ApiItems;
@@ -65,6 +67,19 @@ impl NodeHandle {
     /// Whether the node may have some of its peers' targets, but not yet their settings.
     pub fn is_syncing(&self) -> bool {
         (self.sync_deadline.load().as_deref()).is_some_and(|it| self.clock.now() < *it)
+    }
+
+    /// Publishes [`health::Node::settled`].
+    pub(crate) fn set_settled(&self, settled: Range<Time>) {
+        *self.settled.lock().unwrap_or_else(PoisonError::into_inner) = Some(settled);
+    }
+
+    /// Whether the node has just been interrupted, so that its peers' latest writes may be missing.
+    pub fn is_unsettled(&self) -> bool {
+        let settled = self.settled.lock().unwrap_or_else(PoisonError::into_inner);
+        settled
+            .as_ref()
+            .is_some_and(|it| !it.contains(&self.clock.now()))
     }
 
     /// The address at which browsers reach the web UI, if one is set.

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use config_reader::Remedy;
+
 /// How the node was started.
 #[derive(Clone, Debug)]
 pub enum ConfigSource {
@@ -10,21 +12,6 @@ pub enum ConfigSource {
     /// Without a file. A restart must repeat these flags, which are quoted for a shell.
     Flags(String),
 }
-
-/// The words with which the messages of all crates ask for a new setting in the file.
-const ADDITIONS: [&str; 9] = [
-    "this in the config file",
-    "it in the config file",
-    "target in the config file",
-    "sink in the config file",
-    "only in config files",
-    "only for targets of the config file",
-    "this node's config file",
-    "'probe_modules' in the config",
-    "api.token_file in",
-];
-/// The words with which they ask for a change of an item that some node's file defines.
-const CHANGE: &str = "there and reload";
 
 impl ConfigSource {
     /// The command that starts this node with a config file. Only administrators may see its paths.
@@ -53,19 +40,15 @@ impl ConfigSource {
         }
     }
 
-    /// The instructions that must follow `message`, if that sends its reader to the config file.
+    /// The steps of `remedy` on this node. `None` if the message with that remedy says enough.
     #[must_use]
-    pub fn advice(&self, message: &str, is_admin: bool) -> Option<String> {
-        if ADDITIONS.iter().any(|it| message.contains(it)) {
-            return self.instructions(is_admin);
-        }
-        match self {
-            _ if !message.contains(CHANGE) => None,
-            Self::File(_) => self.instructions(is_admin),
-            Self::Flags(_) => Some(
+    pub fn advice(&self, remedy: Remedy, is_admin: bool) -> Option<String> {
+        match (remedy, self) {
+            (Remedy::ChangeFile, Self::Flags(_)) => Some(
                 "this node runs without a config file, so edit and reload that of another node"
                     .to_owned(),
             ),
+            _ => self.instructions(is_admin),
         }
     }
 }

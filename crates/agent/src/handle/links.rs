@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Time};
+use health::MemberState;
 use health::{ClusterView, MemberView};
 use tokio::sync::Notify;
 use transport::Route;
@@ -70,7 +71,7 @@ impl MemberLink {
 }
 
 fn is_live(member_view: &MemberView) -> bool {
-    matches!(member_view.state, "alive" | "suspect")
+    matches!(member_view.state, MemberState::Alive | MemberState::Suspect)
 }
 
 /// What one node reports about another.
@@ -111,7 +112,7 @@ fn own<'a>(
 ) -> impl Iterator<Item = (&'a Arc<str>, Reach)> {
     cluster.members.iter().filter_map(|member| {
         let reach = match member.state {
-            "dead" => Reach::Unreachable,
+            MemberState::Dead => Reach::Unreachable,
             _ => Reach::Link(MemberLink::of(handle, cluster, member)?),
         };
         Some((&member.name, reach))

@@ -10,8 +10,8 @@ pub(crate) fn export(node: &Client, has_secrets: bool) -> Result<(), Failure> {
     out::bytes(text.as_bytes());
     // The output usually goes to a file, where its first comment would not be noticed.
     let comment = text.lines().map_while(|line| line.strip_prefix("# "));
-    let notes =
-        comment.filter(|it| it.starts_with("Not exported: ") || it.starts_with("Warning: "));
+    let notes = comment
+        .filter(|it| it.starts_with(api::EXPORT_OMITTED) || it.starts_with(api::EXPORT_WARNING));
     notes.map(plain).for_each(out::eprint_line);
     Ok(())
 }

@@ -138,10 +138,10 @@ fn hint(node: &Client, targets: &[String]) -> String {
     let get = |name: &String| node.get::<api::Target>(&format!("/v1/targets/{}", segment(name)));
     let error = targets.first().and_then(|name| get(name).err());
     let error = error.map(|it| it.to_string()).unwrap_or_default();
-    let start = error.find("did you mean");
-    start
-        .map_or("check the spelling", |at| &error[at..])
-        .to_owned()
+    match health::split_advice(&error) {
+        (_, "") => "check the spelling".to_owned(),
+        (_, advice) => advice.to_owned(),
+    }
 }
 
 /// Escapes `text` for use in a regular expression.

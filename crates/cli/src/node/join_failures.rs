@@ -8,6 +8,7 @@ use agent::handle::NodeHandle;
 use agent::handle::joining::{JoinFailure, Joining};
 use base::{Duration, Time};
 use health::ClusterView;
+use health::MemberState;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use transport::{JoinCause, Sender};
@@ -71,7 +72,9 @@ impl Members {
             .iter()
             .filter(|member_view| member_view.name != cluster_view.me);
         Self {
-            has_peers: others.any(|member_view| matches!(member_view.state, "alive" | "suspect")),
+            has_peers: others.any(|member_view| {
+                matches!(member_view.state, MemberState::Alive | MemberState::Suspect)
+            }),
             addresses: cluster_view
                 .members
                 .iter()

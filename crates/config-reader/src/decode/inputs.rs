@@ -9,7 +9,7 @@ use super::Decoder;
 use crate::expand::{Piece, Pieces, expand};
 use crate::secret::resolve;
 use crate::stand_in::{self, Input, StandIns};
-use crate::{Check, Env, Node, Position, Secret};
+use crate::{Check, Diagnostic, Env, Node, Position, Secret};
 
 impl<'e> Decoder<'e> {
     /// A decoder that, with `stand_ins`, accepts unknown variables and opens no files.
@@ -49,7 +49,7 @@ impl<'e> Decoder<'e> {
             }
             _ => resolve(source, self.env),
         };
-        self.value(at, result.map_err(|error| error.to_string()))
+        self.value(at, result)
     }
 
     /// Whether the expansion of `written` starts with `prefix`, ignoring case. An unknown variable
@@ -90,13 +90,18 @@ impl<'e> Decoder<'e> {
             Some(stand_ins) => stand_ins.value(node.at, (key, written), names, self.env),
             None => expand(written, self.env),
         };
-        self.value(node.at, result.map_err(|error| error.to_string()))
+        self.value(node.at, result)
     }
 
-    pub(super) fn run(&self, at: Position, written: &str, check: Check) -> Result<usize, String> {
+    pub(super) fn run(
+        &self,
+        at: Position,
+        written: &str,
+        check: Check,
+    ) -> Result<usize, Diagnostic> {
         match self.has_unknown(at, written) {
-            true => stand_in::run(check, written, self.env),
-            false => check.run(written, self.env),
+            true => stand_in::run(check, written, self.env).map_err(Into::into),
+            false => Ok(check.validate(&expand(written, self.env)?)?),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use super::{Key, Kind, Node};
 use crate::error::Errors;
+use crate::{Diagnostic, ErrorKind};
 use crate::{Position, quote};
 
 /// Merges the mappings under `<<` into `pairs`. Existing keys take precedence.
@@ -48,11 +49,12 @@ pub(super) fn remove_duplicates(pairs: &mut Vec<(Key<'_>, Node<'_>)>, errors: &m
 }
 
 /// The error for a duplicate key.
-pub fn duplicate_key(key: &str, first: Position) -> String {
+pub fn duplicate_key(key: &str, first: Position) -> Diagnostic {
     let remedy = match key {
         "<<" => "list both in one, as in <<: [*a, *b]",
         _ => "remove one",
     };
     let key = quote(key);
-    format!("duplicate key {key} (first defined at {first}); {remedy}")
+    let message = format!("duplicate key {key} (first defined at {first}); {remedy}");
+    Diagnostic::new(ErrorKind::DuplicateKey, message)
 }

@@ -4,6 +4,7 @@
 
 pub mod secrets;
 
+use config_reader::Diagnostic;
 use config_reader::expand::{Piece, Pieces};
 use config_reader::warning::BARE_VARIABLE;
 use config_reader::{ConfigError, Decoder, Key, Kind, Node, process_env, quote_key};
@@ -68,7 +69,7 @@ fn restrict(decoder: &mut Decoder<'_>, parent: &str, node: &Node<'_>) {
     let forbid = |decoder: &mut Decoder<'_>, at, key: &str, what: &str| {
         let key = quote_key(key);
         let message = format!("{key}: a sink from the API or the web UI cannot {what}, {REMEDY}");
-        decoder.error(at, message);
+        decoder.error(at, Diagnostic::needs_file(message));
     };
     match &node.kind {
         Kind::Scalar { text, .. } => {

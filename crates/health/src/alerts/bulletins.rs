@@ -16,16 +16,13 @@ use model::alerting::Answer;
 pub use record::Record;
 use record::{Announcement, Attempt};
 
+use crate::timing::{
+    BULLETIN_AGE_MAX, BULLETIN_DELAY, BULLETIN_RETRY_MAX, BULLETIN_REWRITE, BULLETIN_SETTLE,
+    BULLETIN_TAKEOVER,
+};
+
 /// An older update is no longer news.
-pub const AGE_MAX_MS: i64 = 6 * 3_600_000;
-const UPDATE_DELAY: Duration = Duration::from_secs(1);
-/// Lets an edit in several steps finish, and the records of a returning node's peers arrive.
-const SETTLE: Duration = Duration::from_secs(5);
-/// The time for a record to reach the next node, beyond the sink's timeout.
-const TAKEOVER: Duration = Duration::from_secs(15);
-const PAUSE_MAX: Duration = Duration::from_mins(5);
-/// The interval between writes of a record that the store does not show.
-const REWRITE: Duration = Duration::from_secs(5);
+pub const AGE_MAX_MS: i64 = BULLETIN_AGE_MAX.as_millis() as i64;
 const PARTIAL_ATTEMPTS: u32 = 8;
 const MESSAGES_PER_PERIOD: u32 = 8;
 
@@ -71,6 +68,8 @@ pub struct Snapshot {
     pub nodes: Vec<Arc<str>>,
     /// The sink's timeout; `None` if this node cannot send.
     pub timeout: Option<Duration>,
+    /// The node was interrupted, so the record of a peer that has taken over may not have arrived yet.
+    pub is_unsettled: bool,
 }
 
 /// What a bulletin reports.
@@ -181,7 +180,7 @@ impl Subscription {
         }
         if self.nodes != seen.nodes {
             let is_alone = self.nodes.is_empty() && seen.nodes == [Arc::clone(&self.node)];
-            self.settled = if is_alone { now } else { now + SETTLE };
+            self.settled = if is_alone { now } else { now + BULLETIN_SETTLE };
             self.nodes.clone_from(&seen.nodes);
         }
         self.send(now, seen);
@@ -190,7 +189,7 @@ impl Subscription {
     fn store(&mut self, now: Time) {
         let Some(record) = &self.record else { return };
         if (self.written.as_ref()).is_none_or(|(last, again)| last != record || now >= *again) {
-            self.written = Some((record.clone(), now + REWRITE));
+            self.written = Some((record.clone(), now + BULLETIN_REWRITE));
             self.outputs.push_back(Output::Store(record.clone().into()));
         }
     }
@@ -209,8 +208,8 @@ impl Subscription {
         self.waiting = Some((key, since));
         let attempt = record.attempt.of(id);
         let delay = match news {
-            News::Post(_) => UPDATE_DELAY,
-            News::Planned(..) | News::Withdrawn(_) => SETTLE,
+            News::Post(_) => BULLETIN_DELAY,
+            News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
         };
         let count = self.nodes.len() as u32;
         let rank = match self.nodes.iter().position(|it| *it == self.node) {
@@ -218,9 +217,12 @@ impl Subscription {
             None => count,
         };
         let first = (since + delay.max(attempt.pause)).max(self.settled);
-        let at = first + (timeout + TAKEOVER) * rank;
+        let at = first + (timeout + BULLETIN_TAKEOVER) * rank;
         if now < at {
             self.deadline = Some(at);
+            return;
+        }
+        if seen.is_unsettled {
             return;
         }
         self.in_flight = Some((id, news));
@@ -268,7 +270,7 @@ fn conclude(record: &mut Record, (id, news): (u64, News), wall: Wall, answer: An
         ..record.attempt.of(id)
     };
     attempt.failures += 1;
-    attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(PAUSE_MAX);
+    attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(BULLETIN_RETRY_MAX);
     let (is_over, why) = match answer {
         Answer::Delivered => (true, None),
         Answer::Rejected(why) => (true, Some(why)),

@@ -14,10 +14,8 @@ use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, AlertKey, Batch, Priority};
 use super::{Act, Answer, Kind, Sink};
+use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
 
-/// The first and the longest retry delay after temporary errors. `PERMANENT` is the same for rejections.
-const TEMPORARY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_mins(1));
-const PERMANENT: (Duration, Duration) = (Duration::from_secs(15), Duration::from_mins(5));
 /// How many messages may fail in a row before back-off begins. This is enough to split the largest message in
 /// half repeatedly until a single alert is left.
 const BURST: u32 = 16;
@@ -192,16 +190,16 @@ impl Retries {
         let continues = splits || self.alerts.values().any(is_untried);
         let (diagnosis, pause) = match is_message {
             true if continues && self.streak <= BURST => (Diagnosis::Splitting, Duration::ZERO),
-            true => (Diagnosis::Message, TEMPORARY.0),
-            false => (Diagnosis::Sink, delay(TEMPORARY, retry.failures)),
+            true => (Diagnosis::Message, RETRY_TEMPORARY.0),
+            false => (Diagnosis::Sink, delay(RETRY_TEMPORARY, retry.failures)),
         };
         if is_message && splits {
             retry.failures = 0;
         } else if is_permanent {
             retry.rejections += 1;
-            retry.not_before = now + delay(PERMANENT, retry.rejections);
+            retry.not_before = now + delay(RETRY_REJECTED, retry.rejections);
         } else if is_message {
-            retry.not_before = now + delay(TEMPORARY, retry.failures);
+            retry.not_before = now + delay(RETRY_TEMPORARY, retry.failures);
         }
         // Some messages, such as first attempts, are sent during a back-off. Their failure must not extend
         // the back-off, so keep the earlier end time.

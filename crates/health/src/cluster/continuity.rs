@@ -4,6 +4,7 @@
 //! an interruption. Every component reads that here, so that all agree on when the interruption ended.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use base::{Duration, Time, hash64};
@@ -185,7 +186,13 @@ impl Continuity {
 
     /// Whether this node has had the time to read what was sent to it, or to a peer, before `now`.
     pub(crate) fn is_settled(&self, now: Time) -> bool {
-        self.disturbed.is_none_or(|at| now >= at + CATCH_UP)
+        now >= self.settled().start
+    }
+
+    /// When [`Self::is_settled`] holds, for a reader outside the turns. It ends when the next turn is overdue.
+    pub(crate) fn settled(&self) -> Range<Time> {
+        let start = self.disturbed.map_or(Time::ZERO, |at| at + CATCH_UP);
+        start..self.last_turn + STALL
     }
 
     /// Whether the writes of most peers arrive promptly, so that one that arrives now was just made.

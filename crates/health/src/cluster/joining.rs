@@ -12,7 +12,7 @@ use membership::{Member, Standing, State};
 use super::freshness::DIRECT_MAX;
 use super::roster::Roster;
 use super::view::Accusation;
-use super::{Cluster, Effect, LogEvent, Section, state_name, status_key};
+use super::{Cluster, Effect, LogEvent, Section, status_key};
 use crate::defect::Defect;
 
 /// A joining node proceeds alone if no peer responds within this time.
@@ -369,7 +369,7 @@ impl Cluster {
         if change.state {
             let log_event = LogEvent::Member {
                 member: Arc::clone(&member.name),
-                state: state_name(state),
+                state: state.name(),
                 incarnation: member.incarnation.0,
             };
             self.effects.push_back(Effect::Log(log_event));

@@ -1,11 +1,12 @@
 //! Fixtures for the tests of this crate.
 
 use base::NodeId;
+use membership::State as MemberState;
 
 use super::MemberView;
 
 /// A member without a zone or targets.
-pub(crate) fn member(id: u64, name: &str, state: &'static str) -> MemberView {
+pub(crate) fn member(id: u64, name: &str, state: MemberState) -> MemberView {
     MemberView {
         id: NodeId(id),
         name: name.into(),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, NodeId, Time, Version, hash64};
+use membership::State as MemberState;
 use model::{CheckResult, Reason, State};
 
 use crate::timing::STALE_MARGIN;
@@ -21,8 +22,8 @@ pub struct MemberView {
     pub name: Arc<str>,
     /// The address of the member's cluster port.
     pub address: SocketAddr,
-    /// The member's state: `alive`, `suspect`, `dead` or `left`.
-    pub state: &'static str,
+    /// The member's state.
+    pub state: MemberState,
     /// The member's highest known incarnation number.
     pub incarnation: u64,
     /// The member's failure zone.
@@ -288,16 +289,19 @@ impl ClusterView {
     #[must_use]
     pub fn is_alive(&self, name: &str) -> bool {
         self.states_of(name)
-            .any(|state| matches!(state, "alive" | "suspect"))
+            .any(|state| matches!(state, MemberState::Alive | MemberState::Suspect))
     }
 
     /// Whether a target's owner has stopped responding, so that another node is about to take over.
     pub(crate) fn awaits_takeover(&self, owned: Owned) -> bool {
         let owner = self.name(owned.three[0]);
-        owner.is_some_and(|name| self.states_of(name).all(|state| state != "alive"))
+        owner.is_some_and(|name| {
+            self.states_of(name)
+                .all(|state| state != MemberState::Alive)
+        })
     }
 
-    fn states_of(&self, name: &str) -> impl Iterator<Item = &'static str> {
+    fn states_of(&self, name: &str) -> impl Iterator<Item = MemberState> {
         let from = self.members.partition_point(|member| &*member.name < name);
         let members = self.members[from..].iter();
         let members = members.take_while(move |member| &*member.name == name);
@@ -307,8 +311,13 @@ impl ClusterView {
     /// The number of alive members and of all members, both excluding those that have left.
     #[must_use]
     pub fn seen_of_known(&self) -> (usize, usize) {
-        let known = self.members.iter().filter(|member| member.state != "left");
-        let seen = known.clone().filter(|member| member.state == "alive");
+        let known = self
+            .members
+            .iter()
+            .filter(|member| member.state != MemberState::Left);
+        let seen = known
+            .clone()
+            .filter(|member| member.state == MemberState::Alive);
         (seen.count(), known.count())
     }
 
@@ -394,10 +403,10 @@ mod tests {
     fn a_node_that_returned_under_another_id_counts_as_alive() {
         let cluster_view = ClusterView {
             members: vec![
-                member(9, "a", "dead"),
-                member(2, "b", "dead"),
-                member(5, "b", "alive"),
-                member(1, "c", "suspect"),
+                member(9, "a", MemberState::Dead),
+                member(2, "b", MemberState::Dead),
+                member(5, "b", MemberState::Alive),
+                member(1, "c", MemberState::Suspect),
             ]
             .into(),
             ..ClusterView::default()

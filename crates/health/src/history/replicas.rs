@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use base::Wall;
+use membership::State as MemberState;
 use model::Locations;
 use ownership::{Member, Standing, TOP, order};
 
@@ -31,7 +32,8 @@ impl<'a> Replicas<'a> {
             .cluster_view()
             .into_iter()
             .flat_map(|cluster_view| cluster_view.members.iter());
-        let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
+        let live = all_members
+            .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
         let members = live
             .filter(|member| member.wire >= Locations::WIRE)
             .map(|member| Member {
@@ -51,7 +53,7 @@ impl<'a> Replicas<'a> {
             may_be_lost: view.cluster_view().is_some_and(|cluster_view| {
                 let all_members = cluster_view.members.iter();
                 let dead = all_members.filter(|member| {
-                    member.state == "dead" && !cluster_view.is_alive(&member.name)
+                    member.state == MemberState::Dead && !cluster_view.is_alive(&member.name)
                 });
                 dead.count() >= TOP
             }),
@@ -84,7 +86,8 @@ impl<'a> Replicas<'a> {
         let all_members = cluster_view
             .into_iter()
             .flat_map(|cluster_view| cluster_view.members.iter());
-        let live = all_members.filter(|member| matches!(member.state, "alive" | "suspect"));
+        let live = all_members
+            .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
         let peers = live.map(|member| Arc::clone(&member.name)).collect();
         let is_joined =
             is_checking && cluster_view.is_none_or(|cluster_view| cluster_view.is_ready);

@@ -47,6 +47,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Origin, Ticket, Version, Wall, Way};
+use membership::State as MemberState;
 use model::outcome::Probed;
 use model::{Cause, CheckResult, Definition, InconclusiveReason, Phase, Reason, Source, State};
 
@@ -246,7 +247,7 @@ fn a_graceful_leave_misses_no_check() {
     assert!(gap < Duration::from_millis(1_100), "{gap:?}");
     let mut members = cluster.cluster_view(0).members.iter();
     let member = members.find(|it| &*it.name == "n1").unwrap();
-    assert_eq!(member.state, "left");
+    assert_eq!(member.state, MemberState::Left);
 }
 
 #[test]

@@ -34,7 +34,7 @@ pub fn rejection(error: &io::Error) -> Option<String> {
     };
     let problem = other.0.downcast_ref::<CertificateProblem>()?;
     // The rest is a remedy for the config of a target.
-    let cause = problem.detail.split("; ").next()?;
+    let (cause, _) = model::split_advice(&problem.detail);
     Some(match problem.reason {
         Reason::CertUntrusted | Reason::CertIncompleteChain => format!(
             "the server's certificate is not signed by a trusted CA ({cause}); set SSL_CERT_FILE \

@@ -179,7 +179,7 @@ fn command(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Box<[Box<str>]>>
     if arguments == Some(HIDDEN) || texts.iter().any(|part| **part == *HIDDEN) {
         return decoder.fail(
             at,
-            "'***' is the placeholder for hidden arguments; use the real values or ${NAME}",
+            "'***' is the placeholder for hidden arguments; use the real values",
         );
     }
     Some(texts)

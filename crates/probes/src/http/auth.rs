@@ -1,6 +1,7 @@
 //! The `auth` option of HTTP requests.
 
 use base::wire::{DecodeError, Reader, Writer};
+use config_reader::Diagnostic;
 use config_reader::{Check, Decoder, Node, values};
 use model::redact::hide;
 use model::{SecretSource, get_source, put_source};
@@ -28,7 +29,8 @@ pub fn auth(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
         (Some(node), None) => basic(decoder, node),
         (None, Some(node)) => bearer(decoder, node),
         (Some(_), Some(_)) | (None, None) => {
-            decoder.fail(at, "'auth' requires exactly one of 'basic' and 'bearer'")
+            let message = "'auth' requires exactly one of 'basic' and 'bearer'";
+            decoder.fail(at, Diagnostic::conflict("auth", message))
         }
     }
 }
@@ -48,7 +50,7 @@ pub(super) fn auth_or_oauth2(
         [None, None, Some(node)] => Some((None, OAuth2::parse(decoder, node).map(Box::new))),
         _ => {
             let message = "'auth' requires exactly one of 'basic', 'bearer' and 'oauth2'";
-            decoder.fail(at, message)
+            decoder.fail(at, Diagnostic::conflict("auth", message))
         }
     }
 }
@@ -57,14 +59,17 @@ pub(super) fn auth_or_oauth2(
 pub fn basic(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let mut fields = decoder.fields("'basic'", node)?;
     let at = fields.at;
-    let complete =
-        fields.has("username") && (fields.has("password") || fields.has("password_file"));
+    let missing = if fields.has("username") {
+        (!fields.has("password") && !fields.has("password_file")).then_some("basic.password")
+    } else {
+        Some("basic.username")
+    };
     let username = fields.text(decoder, "username", Check::USERNAME);
     let password = values::secret_source(decoder, &mut fields, "password", "password_file");
     fields.finish(decoder, &[]);
-    if !complete {
+    if let Some(key) = missing {
         let message = "'basic' requires 'username' and either 'password' or 'password_file'";
-        decoder.error(at, message);
+        decoder.error(at, Diagnostic::missing(key, message));
     }
     Some(Auth::Basic(username?, password?.0))
 }
@@ -76,7 +81,8 @@ fn bearer(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Auth> {
     let token = values::secret_source(decoder, &mut fields, "token", "token_file");
     fields.finish(decoder, &[]);
     if !complete {
-        decoder.error(at, "'bearer' requires 'token' or 'token_file'");
+        let message = "'bearer' requires 'token' or 'token_file'";
+        decoder.error(at, Diagnostic::missing("bearer.token", message));
     }
     Some(Auth::Bearer(token?.0))
 }

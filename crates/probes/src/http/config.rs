@@ -277,8 +277,7 @@ pub(crate) fn check_proxy(text: &str) -> Result<(), String> {
     let (login, place) = rest.rsplit_once('@').unwrap_or(("", rest));
     if login.split(':').any(|part| part == HIDDEN) {
         return Err(
-            "'***' is the placeholder for hidden credentials; use the real values or ${NAME}"
-                .to_owned(),
+            "'***' is the placeholder for hidden credentials; use the real values".to_owned(),
         );
     }
     check_address(place).map_err(|_| example.to_owned())

@@ -5,6 +5,7 @@ pub(crate) mod grant;
 pub(crate) mod rejections;
 
 use base::wire::{DecodeError, Reader, Writer};
+use config_reader::Diagnostic;
 use config_reader::export::pair;
 use config_reader::{
     Check, Decoder, Node, Object, escape, put, put_object, quote, sent_text, values,
@@ -78,7 +79,7 @@ impl OAuth2 {
         if !has_secret && tls.client.is_none() {
             let message = "'oauth2' requires 'client_secret', 'client_secret_file' or a client \
                  certificate in 'tls'";
-            decoder.error(at, message);
+            decoder.error(at, Diagnostic::missing("oauth2.client_secret", message));
         }
         Some(Self {
             token_url,

@@ -217,7 +217,7 @@ impl Parameters {
 
     fn session(&self) -> Result<Config, String> {
         let user = self.get("user");
-        let user = user.ok_or("a user is required; use postgres://USER@HOST or the key 'user'")?;
+        let user = user.ok_or("a user is required; use postgres://USER@HOST or set 'user'")?;
         let binding = self.choice("channel_binding", &CHANNEL_BINDINGS)?;
         let mut session = Config::new();
         session

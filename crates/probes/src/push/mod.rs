@@ -2,6 +2,7 @@
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
+use config_reader::Diagnostic;
 use config_reader::cron::Cron;
 use config_reader::{Decoder, Fields, Kind, Node, Object, duration_text, put, values};
 use jiff::Timestamp;
@@ -38,7 +39,7 @@ impl ProbeKind for Push {
         if fields.has("every") == fields.has("cron") {
             let message = "'push' requires exactly one of 'every' (such as 1d) and 'cron' (such as \"0 \
                  3 * * 1-5\")";
-            decoder.error(fields.at, message);
+            decoder.error(fields.at, Diagnostic::conflict("push.every", message));
         }
         let every = fields.read(decoder, "every", every);
         let schedule = schedule(decoder, &mut fields);
@@ -131,7 +132,10 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
     });
     let Some((text, cron)) = cron else {
         if let Some((_, at)) = zone {
-            decoder.error(at, "'zone' requires 'cron'");
+            decoder.error(
+                at,
+                Diagnostic::missing("push.cron", "'zone' requires 'cron'"),
+            );
         }
         return None;
     };

@@ -5,6 +5,7 @@ mod run;
 mod tests;
 
 use base::wire::{DecodeError, Reader, Writer};
+use config_reader::Diagnostic;
 use config_reader::{Check, Decoder, Node, Object, choice_name, put, put_if};
 use net::{ConnectOptions, FAMILIES, Family, ProbeError, choice_number, get_family, options};
 
@@ -48,7 +49,8 @@ impl ProbeKind for Udp {
         let sends_first =
             |steps: &[Step]| matches!(steps.first(), Some(Step::Send(_) | Step::Bytes(_)));
         if steps.as_deref().is_some_and(|steps| !sends_first(steps)) {
-            decoder.error(at, "'udp.dialogue' must start with 'send' or 'send_hex'");
+            let message = "'udp.dialogue' must start with 'send' or 'send_hex'";
+            decoder.error(at, Diagnostic::conflict("dialogue", message));
         }
         Some(Self {
             address: address?,

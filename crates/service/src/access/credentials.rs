@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use agent::handle::items::{ApiItems, StoredItem};
+use health::MemberState;
 use health::MemberView;
 
 use super::named::{OWNER, revoke};
@@ -55,7 +56,7 @@ fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
     let view = handle.view.load();
     let cluster = view.cluster_view()?;
     let member = cluster.members.iter().find(|it| {
-        let is_starting = it.state == "alive" && it.is_draining;
+        let is_starting = it.state == MemberState::Alive && it.is_draining;
         it.name != cluster.me && !is_starting && !DECLARATIONS.has(items, &it.name)
     });
     member.map(|it| Arc::clone(&it.name))

@@ -11,6 +11,7 @@ use agent::handle::NodeHandle;
 use agent::telemetry::liveness::Liveness;
 use base::Duration;
 use config_reader::Secret;
+use health::MemberState;
 use tokio::time::Instant;
 
 use super::links::{self, Kind};
@@ -167,7 +168,7 @@ async fn wait_for_turn(handle: &NodeHandle) {
     let exists = || owner(handle).is_some();
     let rank = handle.view.load().cluster_view().map_or(0, |cluster| {
         let members = cluster.members.iter();
-        let earlier = members.filter(|it| it.state == "alive" && it.name < cluster.me);
+        let earlier = members.filter(|it| it.state == MemberState::Alive && it.name < cluster.me);
         earlier.take(3).count()
     });
     for _ in 0..rank {
@@ -179,7 +180,7 @@ fn has_peer(handle: &NodeHandle) -> bool {
     let view = handle.view.load();
     view.cluster_view().is_some_and(|cluster| {
         let mut members = cluster.members.iter();
-        members.any(|it| it.state == "alive" && it.name != cluster.me)
+        members.any(|it| it.state == MemberState::Alive && it.name != cluster.me)
     })
 }
 

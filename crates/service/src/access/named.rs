@@ -96,14 +96,14 @@ pub async fn revoke(handle: &NodeHandle, name: &str, by: &str) -> Result<(), Err
         return Ok(());
     }
     let local = list(handle).into_iter().find(|it| it.name == name);
-    let detail = match local.ok_or_else(|| not_found(name))?.source.as_str() {
-        "generated" => {
-            "the data directory; delete the file 'token' there, restart the node and revoke 'owner'"
-        }
-        _ => "the config file; remove it there and reload",
-    };
-    Err(Error::conflict(format!(
-        "the token '{name}' is defined in {detail}"
+    if local.ok_or_else(|| not_found(name))?.source == "generated" {
+        return Err(Error::conflict(format!(
+            "the token '{name}' is defined in the data directory; delete the file 'token' there, \
+             restart the node and revoke 'owner'"
+        )));
+    }
+    Err(Error::defined_in_file(format!(
+        "the token '{name}' is defined in the config file; remove it there and reload"
     )))
 }
 

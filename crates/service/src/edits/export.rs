@@ -8,9 +8,11 @@ mod secrets;
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, SELF_CHECK, found_by};
+use api::{EXPORT_OMITTED, EXPORT_WARNING};
 use config::items::without_secrets;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::escape;
+use config_reader::yaml;
 use health::redact::split_userinfo;
 use health::section::MAINTENANCE;
 use health::{Row, Selector, Source, View};
@@ -18,13 +20,9 @@ use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Map, Value, json};
 
 use crate::access::named::{self, OWNER};
-use crate::format::yaml;
 use crate::state::Service;
 use secrets::Secrets;
 
-/// The CLI repeats the lines of the first comment that begin like these.
-const OMITTED: &str = "Not exported: ";
-const WARNING: &str = "Warning: ";
 const ALWAYS_OMITTED: &str = "history, notices, silences, tokens, and the names, addresses and \
     certificates of nodes";
 
@@ -58,17 +56,17 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
     for section in [ALERTS, MAINTENANCE, STATUS_PAGE, STATUS_PAGES, DISCOVER] {
         let items = export.items(section);
         parts.extend(items.first().map(|first| match section {
-            STATUS_PAGE => yaml::write(&json!({ section: first })),
-            _ => yaml::write(&json!({ section: items })),
+            STATUS_PAGE => yaml::write::block(&json!({ section: first })),
+            _ => yaml::write::block(&json!({ section: items })),
         }));
     }
     parts.push(export.targets(&handle.view.load_full()));
     let body = parts.join("\n");
     let mut lines = vec!["Written by `roundsman export`.".to_owned()];
     let omitted = export.omitted.iter().chain(&export.secrets.omitted);
-    lines.extend(omitted.map(|it| format!("{OMITTED}{it}")));
+    lines.extend(omitted.map(|it| format!("{EXPORT_OMITTED}{it}")));
     let warnings = warnings(&body).into_iter().chain(export.secrets.warning());
-    lines.extend(warnings.map(|it| format!("{WARNING}{it}")));
+    lines.extend(warnings.map(|it| format!("{EXPORT_WARNING}{it}")));
     lines.extend(export.secrets.variables.iter().map(|it| format!("  {it}")));
     let ends_comment =
         |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
@@ -134,7 +132,7 @@ impl Export<'_> {
         ];
         let sections = sections.into_iter().filter(|(_, value)| !value.is_null());
         sections
-            .map(|(key, value)| yaml::write(&json!({ key: value })))
+            .map(|(key, value)| yaml::write::block(&json!({ key: value })))
             .collect()
     }
 
@@ -244,7 +242,7 @@ impl Export<'_> {
             if view.pauses().of(row).any(|(_, it)| it.until.is_none()) {
                 target["paused"] = true.into();
             }
-            for line in yaml::write(&json!([target])).lines() {
+            for line in yaml::write::block(&json!([target])).lines() {
                 text.extend(["  ", line, "\n"]);
             }
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use config_reader::Diagnostic;
 use config_reader::expand::expand;
 use health::Definition;
 use net::{Guard, Host};
@@ -14,7 +15,7 @@ use url::Url;
 pub const LOOKUPS_MAX: Duration = Duration::from_secs(4);
 
 /// The position of each definition with a restricted address, and the reason.
-pub async fn restricted(guard: &Guard, all: &[Definition]) -> Vec<(usize, String)> {
+pub async fn restricted(guard: &Guard, all: &[Definition]) -> Vec<(usize, Diagnostic)> {
     let deadline = Instant::now() + LOOKUPS_MAX;
     let mut found = Vec::new();
     for (at, definition) in all.iter().enumerate() {

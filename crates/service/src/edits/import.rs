@@ -10,7 +10,7 @@ use api::{ImportItem, ImportOutcome, ImportRequest};
 use base::Duration;
 use config::items::node_of;
 use config::shared::{ALERTS, Resolved, STATUS_PAGE};
-use config_reader::ConfigError;
+use config_reader::{Diagnostic, Remedy};
 use health::{ApiItem, Definition};
 use net::Guard;
 use notify::MaintenanceWindow;
@@ -52,7 +52,7 @@ pub async fn import(
     turn: Turn,
     request: ImportRequest,
     author: Author,
-) -> Result<Vec<ImportOutcome>, Error> {
+) -> Result<Outcomes, Error> {
     if request.items.len() > ITEMS_MAX {
         let detail = format!(
             "too many items (limit: {ITEMS_MAX}); split the file, or convert it to a config file with `roundsman import`"
@@ -76,10 +76,37 @@ pub async fn import(
     Ok(task.await.expect("an import does not panic"))
 }
 
+/// What became of the items of an import.
+#[derive(Debug, Default)]
+pub struct Outcomes {
+    /// In the order of the request.
+    pub items: Vec<ImportOutcome>,
+    /// The position of the first item whose error has a remedy. Its steps are long, and the same for all.
+    pub remedy: Option<(usize, Remedy)>,
+}
+
+impl Outcomes {
+    fn settle(&mut self, at: usize, is_new: Result<bool, Diagnostic>) {
+        let outcome = match is_new {
+            Ok(true) => ImportOutcome::ADDED,
+            Ok(false) => ImportOutcome::EXISTS,
+            Err(_) => ImportOutcome::FAILED,
+        };
+        let error = is_new.err();
+        if let Some(remedy) = error.as_ref().and_then(|it| it.remedy)
+            && self.remedy.is_none_or(|(first, _)| at < first)
+        {
+            self.remedy = Some((at, remedy));
+        }
+        self.items[at].outcome = outcome.to_owned();
+        self.items[at].error = error.map(String::from);
+    }
+}
+
 /// The outcome of each item so far, and the new items with their positions among those.
 #[derive(Default)]
 struct Plan {
-    outcomes: Vec<ImportOutcome>,
+    outcomes: Outcomes,
     targets: Vec<(usize, Definition)>,
     others: Vec<(usize, Section, Value)>,
     /// The sections and names of the new items, including the titles of targets.
@@ -104,12 +131,13 @@ impl Plan {
             };
             let is_new = match sections.get(&*outcome.section) {
                 None if outcome.section == TARGETS => plan.target(handle, &mut outcome, &settings),
-                None => Err(format!("there is no section '{}'", outcome.section)),
+                None => Err(format!("there is no section '{}'", outcome.section).into()),
                 Some((_, names)) if names.contains(key_of(&outcome)) => Ok(false),
                 Some((section, _)) => plan.other(handle, author, *section, &outcome, settings),
             };
-            settle(&mut outcome, is_new);
-            plan.outcomes.push(outcome);
+            let at = plan.outcomes.items.len();
+            plan.outcomes.items.push(outcome);
+            plan.outcomes.settle(at, is_new);
         }
         plan
     }
@@ -120,28 +148,30 @@ impl Plan {
         handle: &NodeHandle,
         outcome: &mut ImportOutcome,
         settings: &Value,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Diagnostic> {
         let view = handle.view.load();
         if view.resolve(&outcome.name).is_some() {
             return Ok(false);
         }
         // API clients must not read the node's environment, so no variable is defined.
         let parsed = probes::target::parse_target_node(&outcome.name, node_of(settings), &|_| None);
-        let definition = parsed.map_err(reasons)?;
+        let definition = parsed.map_err(Diagnostic::join)?;
         let address = probes::safe_address(&definition.probe);
         if !address.is_empty() {
             outcome.description = format!("{} {address}", outcome.description);
         }
-        targets::reject_reserved_label(&definition).map_err(reason)?;
-        titles::admit(&view, &definition).map_err(reason)?;
+        targets::reject_reserved_label(&definition)?;
+        titles::admit(&view, &definition)?;
         if probes::kind_of(definition.probe.tag()) == "exec" {
-            return Err("only a target in the config file can run a program".to_owned());
+            return Err(Diagnostic::needs_file(
+                "only a target in the config file can run a program",
+            ));
         }
         self.take(TARGETS, &definition.name)?;
         if let Some(title) = &definition.title {
             self.take(TARGETS, title)?;
         }
-        self.targets.push((self.outcomes.len(), definition));
+        self.targets.push((self.outcomes.items.len(), definition));
         Ok(true)
     }
 
@@ -153,34 +183,35 @@ impl Plan {
         section: Section,
         outcome: &ImportOutcome,
         settings: Value,
-    ) -> Result<bool, String> {
+    ) -> Result<bool, Diagnostic> {
         let name = key_of(outcome);
         let planned = self.others.iter().filter(|it| it.1.key == section.key);
         if planned.count() + handle.items.load().section(section.key).count() >= section.limit {
-            return Err(format!("there are too many (limit: {})", section.limit));
+            return Err(format!("there are too many (limit: {})", section.limit).into());
         }
         if settings.to_string().len() > ApiItem::CONTENT_MAX {
             let limit = ApiItem::CONTENT_MAX >> 10;
-            return Err(format!("the settings are too large (limit: {limit} KiB)"));
+            return Err(format!("the settings are too large (limit: {limit} KiB)").into());
         }
-        compat::require_item(handle, section, name, &settings).map_err(reason)?;
-        match config::items::parse(section.key, name, node_of(&settings)).map_err(reasons)? {
+        compat::require_item(handle, section, name, &settings)?;
+        match config::items::parse(section.key, name, node_of(&settings))
+            .map_err(Diagnostic::join)?
+        {
             Resolved::Window(it) if is_scheduled(handle, &it) => return Ok(false),
-            Resolved::Window(it) => {
-                windows::reject_over(&it, handle.clock.wall()).map_err(reason)?
-            }
-            Resolved::Page(page) => pages::admit(handle, author, &page).map_err(reason)?,
+            Resolved::Window(it) => windows::reject_over(&it, handle.clock.wall())?,
+            Resolved::Page(page) => pages::admit(handle, author, &page)?,
             Resolved::Sink(_) | Resolved::List(_) => {}
         }
         self.take(section.key, name)?;
-        self.others.push((self.outcomes.len(), section, settings));
+        self.others
+            .push((self.outcomes.items.len(), section, settings));
         Ok(true)
     }
 
-    fn take(&mut self, section: &'static str, name: &str) -> Result<(), String> {
+    fn take(&mut self, section: &'static str, name: &str) -> Result<(), Diagnostic> {
         match self.taken.insert((section, name.to_owned())) {
             true => Ok(()),
-            false => Err(format!("an earlier item has the name '{name}' too")),
+            false => Err(format!("an earlier item has the name '{name}' too").into()),
         }
     }
 
@@ -191,11 +222,11 @@ impl Plan {
             let at = *at;
             let handle = Arc::clone(handle);
             let node = node_of(settings);
-            let name = self.outcomes[at].name.clone();
+            let name = self.outcomes.items[at].name.clone();
             checks.spawn(async move {
                 let why = match sinks::parse(&handle, &name, node).await {
-                    Ok((sink, _)) => reason(sinks::check_addresses(&handle, &sink).await.err()?),
-                    Err(errors) => reasons(errors),
+                    Ok((sink, _)) => sinks::check_addresses(&handle, &sink).await.err()?.into(),
+                    Err(errors) => Diagnostic::join(errors),
                 };
                 Some((at, why))
             });
@@ -205,24 +236,25 @@ impl Plan {
         let denied = hosts::restricted(&guard, &definitions).await.into_iter();
         let denied = denied.map(|(at, why)| (self.targets[at].0, why));
         for (at, why) in checks.join_all().await.into_iter().flatten().chain(denied) {
-            settle(&mut self.outcomes[at], Err(why));
+            self.outcomes.settle(at, Err(why));
         }
         self.targets
-            .retain(|it| self.outcomes[it.0].error.is_none());
-        self.others.retain(|it| self.outcomes[it.0].error.is_none());
+            .retain(|it| self.outcomes.items[it.0].error.is_none());
+        self.others
+            .retain(|it| self.outcomes.items[it.0].error.is_none());
     }
 
     /// Another write may have taken a name during the lookups, so each is checked again.
-    async fn save(mut self, editor: &Editor) -> Vec<ImportOutcome> {
+    async fn save(mut self, editor: &Editor) -> Outcomes {
         let handle = editor.handle();
         // A window or a sink must be there before the first check of its targets.
         for (at, section, settings) in self.others {
-            let name = key_of(&self.outcomes[at]);
+            let name = key_of(&self.outcomes.items[at]);
             let is_new = match section.get(handle, name) {
                 Ok(_) => Ok(false),
                 Err(_) => editor.put_item(section, name, settings).await.map(|_| true),
             };
-            settle(&mut self.outcomes[at], is_new.map_err(reason));
+            self.outcomes.settle(at, is_new.map_err(Into::into));
         }
         for batch in self.targets.chunks(BATCH) {
             let writes = batch.iter().cloned().map(|(at, definition)| {
@@ -241,7 +273,7 @@ impl Plan {
                 }
             });
             for (at, is_new) in JoinSet::from_iter(writes).join_all().await {
-                settle(&mut self.outcomes[at], is_new.map_err(reason));
+                self.outcomes.settle(at, is_new.map_err(Into::into));
             }
         }
         self.outcomes
@@ -281,21 +313,4 @@ fn noun(section: &str, settings: &Value) -> String {
         _ => ("", "item"),
     };
     format!("{kind} {noun}").trim_start().to_owned()
-}
-
-fn settle(item: &mut ImportOutcome, is_new: Result<bool, String>) {
-    let outcome = match is_new {
-        Ok(true) => ImportOutcome::ADDED,
-        Ok(false) => ImportOutcome::EXISTS,
-        Err(_) => ImportOutcome::FAILED,
-    };
-    (item.outcome, item.error) = (outcome.to_owned(), is_new.err());
-}
-
-fn reason(error: Error) -> String {
-    error.detail().to_owned()
-}
-
-fn reasons(errors: Vec<ConfigError>) -> String {
-    Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; ")
 }

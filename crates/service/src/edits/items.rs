@@ -99,6 +99,5 @@ impl Editor {
 }
 
 fn resolve(section: Section, name: &str, settings: &Value) -> Result<Resolved, Error> {
-    parse(section.key, name, node_of(settings))
-        .map_err(|errors| Error::refused(errors.into_iter().map(|it| it.message).collect()))
+    parse(section.key, name, node_of(settings)).map_err(Error::refused)
 }

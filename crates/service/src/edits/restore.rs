@@ -204,8 +204,8 @@ async fn target(
 ) -> Result<Option<String>, Error> {
     let handle = editor.handle();
     let by = editor.by();
-    let definition = probes::target::parse_target(name, settings, &|_| None)
-        .map_err(|errors| Error::refused(errors.into_iter().map(|it| it.message).collect()))?;
+    let definition =
+        probes::target::parse_target(name, settings, &|_| None).map_err(Error::refused)?;
     // The usual advice, to choose another name, does not apply here.
     titles::admit(&handle.view.load(), &definition).map_err(|_| {
         Error::conflict(format!(

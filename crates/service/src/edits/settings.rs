@@ -59,7 +59,7 @@ pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, E
         let is_changed = after.get(key) != before.get(key) && after.contains_key(key);
         let is_opened = key == READ && settings[READ] == "open" && handle.are_reads_closed();
         if (is_changed || is_opened) && is_in_file(handle, key) {
-            return Err(Error::conflict(format!(
+            return Err(Error::defined_in_file(format!(
                 "'api.{key}' is set in the config file, which overrides the API; change it there and reload"
             )));
         }

@@ -52,8 +52,7 @@ pub async fn validate(
     settings: &Value,
 ) -> Result<(SinkConfig, Value), Error> {
     let parsed = parse(handle, name, node_of(settings)).await;
-    let (sink, settings) = parsed
-        .map_err(|errors| Error::refused(errors.into_iter().map(|it| it.message).collect()))?;
+    let (sink, settings) = parsed.map_err(Error::refused)?;
     check_addresses(handle, &sink).await?;
     Ok((sink, settings))
 }

@@ -173,7 +173,7 @@ impl Editor {
 
 /// The error for a change to a target of the config file.
 pub fn from_file(name: &str) -> Error {
-    Error::conflict(format!(
+    Error::defined_in_file(format!(
         "'{name}' is defined in the config file, which overrides the API; change it \
                  there and reload"
     ))

@@ -11,6 +11,7 @@ use agent::handle::bulletins::{SECTION, Subscriber, Subscriptions};
 use base::{Duration, Time};
 use config::shared::ALERTS;
 use config::status_page::Access;
+use health::MemberState;
 use health::alerting::Answer;
 use health::alerting::bulletins::{Input, Output, Snapshot, Subscription};
 use notify::Bulletin;
@@ -24,10 +25,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const PAUSE_FACTOR: u32 = 30;
 /// The limit of that pause, because a look also seems slow if the process was stopped during it.
 const PAUSE_MAX: Duration = Duration::from_secs(10);
-/// A timer that is this late means that the process was stopped.
-const FROZEN: Duration = Duration::from_secs(2);
-/// The time after that for the records of a peer that has taken over to arrive.
-const CATCH_UP: Duration = Duration::from_secs(5);
 /// A record of an unknown subscription is kept at least this long, because the page may arrive after it.
 const SWEEP_EVERY: Duration = Duration::from_mins(1);
 
@@ -59,20 +56,14 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
         let deadlines = driver.running.values().filter_map(Subscription::deadline);
         let wait = deadlines.fold(now + LOOK_EVERY, Time::min).since(now);
         let pause = (now.since(began) * PAUSE_FACTOR).min(PAUSE_MAX);
-        let mut next = Instant::now() + wait.max(pause);
-        loop {
-            // A result is stored at once, because a crash before that repeats the bulletin.
-            while let Ok(Some(ended)) = timeout_at(next, deliveries.join_next()).await {
-                if let Ok((subscriber, answer)) = ended {
-                    driver.answered(&subscriber, answer);
-                }
+        let next = Instant::now() + wait.max(pause);
+        // A result is stored at once, because a crash before that repeats the bulletin.
+        while let Ok(Some(ended)) = timeout_at(next, deliveries.join_next()).await {
+            if let Ok((subscriber, answer)) = ended {
+                driver.answered(&subscriber, answer);
             }
-            sleep_until(next).await;
-            if next.elapsed() < FROZEN {
-                break;
-            }
-            next = Instant::now() + CATCH_UP;
         }
+        sleep_until(next).await;
     }
 }
 
@@ -185,7 +176,7 @@ fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Sn
     let sinks = handle.applied.sinks.load();
     let able = handle.applied.get(ALERTS, &subscriber.sink);
     let members = view.members().iter().filter(|it| {
-        matches!(it.state, "alive" | "suspect")
+        matches!(it.state, MemberState::Alive | MemberState::Suspect)
             && !it.is_draining
             && (able.as_ref()).is_none_or(|able| able.nodes.contains(&it.name))
     });
@@ -198,6 +189,7 @@ fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Sn
     let can_record = handle.meters.store_failing.get() == 0;
     let sink = sinks.iter().find(|it| it.sink.name == subscriber.sink);
     Snapshot {
+        is_unsettled: handle.is_unsettled(),
         stored: handle.bulletin_record(subscriber),
         nodes,
         timeout: sink.filter(|_| can_record).map(|it| it.sink.deadline),

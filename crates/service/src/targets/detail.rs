@@ -7,6 +7,7 @@ use agent::telemetry::statistics::Reading;
 use api::{Checks, Counters, Last, Phases, Provider, TlsFallback};
 use base::{Time, Wall};
 use config_reader::text::{millis, result_code, result_name, rfc3339, whole_millis};
+use health::MemberState;
 use health::alerting::Warning;
 use health::journal::{IncidentKind, Selection};
 use health::{
@@ -445,7 +446,9 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
     };
     let is_alive = |name: &str| {
         let mut member_views = cluster_view.members.iter();
-        member_views.any(|member_view| &*member_view.name == name && member_view.state == "alive")
+        member_views.any(|member_view| {
+            &*member_view.name == name && member_view.state == MemberState::Alive
+        })
     };
     let order: Vec<&Arc<str>> = view.owners(row.slot).collect();
     let matters = |name: &Arc<str>| order.contains(&name) || !is_alive(name);

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time, Wall};
+use health::MemberState;
 use health::alerting::AlertStatus;
 use health::history::LastRun;
 use health::{LogEvent, Observer, Reach, Reason, Recency, Row, split_zone};
@@ -176,7 +177,7 @@ impl Cluster {
         if !Arc::ptr_eq(&polls.members, &members) {
             let live = members
                 .iter()
-                .filter(|it| matches!(it.state, "alive" | "suspect"));
+                .filter(|it| matches!(it.state, MemberState::Alive | MemberState::Suspect));
             let live = live
                 .filter_map(|it| env.node(&it.name))
                 .filter(|&it| it != node);

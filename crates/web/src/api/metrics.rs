@@ -17,6 +17,7 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use base::Slot;
+use health::MemberState;
 use health::{Flags, Row};
 
 use crate::extract::App;
@@ -89,7 +90,7 @@ impl Exposition {
                 let first = cluster_view
                     .members
                     .iter()
-                    .find(|member_view| member_view.state == "alive");
+                    .find(|member_view| member_view.state == MemberState::Alive);
                 first.is_none_or(|member_view| member_view.name == cluster_view.me)
             })
     }

@@ -110,7 +110,7 @@ fn member(view: &MemberView, link: Option<MemberLink>, (owned, zone_checks): (u3
     Member {
         name: view.name.to_string(),
         address: view.address.to_string(),
-        state: view.state.into(),
+        state: view.state.name().into(),
         incarnation: view.incarnation,
         zone: view.zone.to_string(),
         weight: view.weight.into(),

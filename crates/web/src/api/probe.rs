@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use config_reader::Remedy;
 use probes::blackbox::modules::{Module, Modules, PROBERS};
 use probes::blackbox::{Found, ProbeRequest};
 use url::form_urlencoded;
@@ -28,7 +29,9 @@ pub(super) async fn probe(
     let settings = app.handle.settings.load_full();
     let Some(modules) = &settings.modules else {
         let detail = "/probe is disabled; set 'probe_modules' in the config".to_owned();
-        return Problem::not_found(detail).into_response();
+        return Problem::not_found(detail)
+            .with_remedy(Remedy::AddToFile)
+            .into_response();
     };
     let query = query.unwrap_or_default();
     let parameter = |name: &str| {

@@ -4,6 +4,7 @@
 use agent::handle::NodeHandle;
 use axum::response::{IntoResponse, Response};
 use config::Role;
+use config_reader::Remedy;
 use service::targets::nearest::nearest;
 
 use crate::caller::Caller;
@@ -15,10 +16,12 @@ pub(super) fn add(handle: &NodeHandle, caller: &Caller, mut response: Response) 
         return response;
     };
     let unknown = problem.unknown_target().map(str::to_owned);
-    let hint = |message: &str| match &unknown {
+    let hint = |remedy: Option<Remedy>| match &unknown {
         Some(_) if !caller.may(Role::Read) => None,
         Some(name) => nearest(&handle.view.load(), name).map(|it| format!("did you mean '{it}'?")),
-        None => (handle.config_source).advice(message, caller.may(Role::Admin)),
+        None => handle
+            .config_source
+            .advice(remedy?, caller.may(Role::Admin)),
     };
     let replacement = problem.with_hints(hint);
     replacement.map_or(response, IntoResponse::into_response)

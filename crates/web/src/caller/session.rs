@@ -15,13 +15,14 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use agent::handle::NodeHandle;
-use axum::http::{HeaderMap, header};
+use axum::http::HeaderMap;
 use base::Wall;
 use config::{Oidc, Token};
 use service::access::tokens::Tokens;
 use service::access::{constant_time_eq, sign};
 use service::random::fresh_id;
 
+use super::cookies::{Scope, cookies};
 use super::user::{User, signer};
 
 const LEFT_MAX_MS: i64 = Lifetime::Month.millis() + Lifetime::Day.millis();
@@ -34,7 +35,6 @@ const RENEW_AFTER_MS: i64 = 3_600_000;
 const MONTH: &str = "m";
 /// The end of the ID of a session that began over HTTPS. The request that renews it may not show its scheme.
 const HTTPS: &str = "s";
-const SECURE: &str = "; Secure";
 
 /// How long a session lasts without use.
 #[derive(Clone, Copy, Debug)]
@@ -105,15 +105,6 @@ fn cookie_value(token: &Token, lifetime: Lifetime, is_https: bool, now: Wall) ->
     seal(token, "session", Wall(now.0 + lifetime.millis()), &id)
 }
 
-/// The names and values of a request's cookies.
-pub(crate) fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
-    // Other applications on the host may have cookies that are not ASCII.
-    let lines = headers.get_all(header::COOKIE).iter();
-    lines
-        .flat_map(|line| line.as_bytes().split(|byte| *byte == b';'))
-        .filter_map(|cookie| std::str::from_utf8(cookie).ok()?.trim().split_once('='))
-}
-
 /// The request's session cookies, which may be invalid.
 pub(crate) fn session_cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
     cookies(headers).filter(|(name, _)| name.starts_with(COOKIE_PREFIX))
@@ -129,10 +120,10 @@ impl Session {
     ) -> String {
         let name = cookie_name(token);
         let seconds = lifetime.millis() / 1_000;
-        let attributes = attributes(handle, headers);
+        let scope = Scope::of(handle, headers);
         let now = handle.clock.wall();
-        let value = cookie_value(token, lifetime, attributes.ends_with(SECURE), now);
-        format!("{name}={value}; Max-Age={seconds}; {attributes}")
+        let value = cookie_value(token, lifetime, scope.is_secure, now);
+        scope.set(&name, &value, Some(seconds))
     }
 
     /// Like [`Self::start`], for a user whom the provider has confirmed.
@@ -148,8 +139,8 @@ impl Session {
         let content = format!("{}.{}", fresh_id(), user.encode());
         let value = seal(&token, "session", expiry, &content);
         let name = cookie_name(&token);
-        let attributes = attributes(handle, headers);
-        format!("{name}={value}; Max-Age={seconds}; {attributes}")
+        let scope = Scope::of(handle, headers);
+        scope.set(&name, &value, Some(seconds.cast_signed()))
     }
 
     fn verify(token: &Token, value: &str, now: Wall) -> Option<Self> {
@@ -181,13 +172,13 @@ impl Session {
         let now = handle.clock.wall();
         let lifetime = self.lifetime(handle.clock.wall());
         let is_due = now.0 + lifetime.millis() - self.expiry.0 >= RENEW_AFTER_MS;
-        (is_due && !self.is_sso()).then(|| self.extended(now, &attributes(handle, headers)))
+        (is_due && !self.is_sso()).then(|| self.extended(now, Scope::of(handle, headers)))
     }
 
     /// The `Set-Cookie` value that keeps the session valid below any prefix.
     pub(crate) fn for_all_paths(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
-        let attributes = attributes_at("/", handle, headers);
-        (!self.is_sso()).then(|| self.extended(handle.clock.wall(), &attributes))
+        let scope = Scope::of(handle, headers).widened();
+        (!self.is_sso()).then(|| self.extended(handle.clock.wall(), scope))
     }
 
     fn lifetime(&self, now: Wall) -> Lifetime {
@@ -199,16 +190,14 @@ impl Session {
         }
     }
 
-    fn extended(&self, now: Wall, attributes: &str) -> String {
+    fn extended(&self, now: Wall, mut scope: Scope) -> String {
         let (first, id) = self.claim.split_once('.').unwrap_or_default();
         let name = &self.cookie_name;
         let millis = self.lifetime(now).millis();
         let content = format!("{id}~{first}");
         let value = seal(&self.token, "session", Wall(now.0 + millis), &content);
-        let lacks_secure = id.ends_with(HTTPS) && !attributes.ends_with(SECURE);
-        let seconds = millis / 1_000;
-        let secure = if lacks_secure { SECURE } else { "" };
-        format!("{name}={value}; Max-Age={seconds}; {attributes}{secure}")
+        scope.is_secure |= id.ends_with(HTTPS);
+        scope.set(name, &value, Some(millis / 1_000))
     }
 
     /// Whether the session still grants its user the same role. `None` without single sign-on.
@@ -229,41 +218,6 @@ impl Session {
     }
 }
 
-/// The attributes of the web UI's cookies.
-pub(crate) fn attributes(handle: &NodeHandle, headers: &HeaderMap) -> String {
-    let prefix = handle.prefix();
-    let path = if prefix.is_empty() { "/" } else { &prefix };
-    attributes_at(path, handle, headers)
-}
-
-/// Whether the browser uses a public address with HTTPS.
-///
-/// One from the Access page may be wrong, and a `Secure` cookie over HTTP would keep the administrator from
-/// correcting it. Browsers send `Sec-Fetch-Site` only where they accept such a cookie.
-fn has_https_address(handle: &NodeHandle, headers: &HeaderMap) -> bool {
-    let page = handle.page();
-    let host = page
-        .strip_prefix("https://")
-        .and_then(|it| it.split('/').next());
-    host.is_some_and(|host| {
-        handle.settings.load().url.is_some()
-            || headers.contains_key("sec-fetch-site")
-            || headers.get(header::HOST).is_some_and(|it| it == host)
-    })
-}
-
-fn attributes_at(path: &str, handle: &NodeHandle, headers: &HeaderMap) -> String {
-    // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
-    // After a redirect from another site, the origin may be `null`.
-    let is_https = match headers.get(header::ORIGIN).filter(|it| *it != "null") {
-        Some(origin) => origin.as_bytes().starts_with(b"https://"),
-        None => handle.settings.load().secured.is_some() || has_https_address(handle, headers),
-    };
-    let secure = if is_https { SECURE } else { "" };
-    // With `Strict`, a link in a notification would open the page signed out.
-    format!("Path={path}; HttpOnly; SameSite=Lax{secure}")
-}
-
 impl Sessions {
     /// The request's session. Of several, the one with the highest role.
     pub(crate) fn find(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<Session> {
@@ -276,12 +230,11 @@ impl Sessions {
         let mut cookies = Vec::new();
         for session in self.all(handle, headers) {
             let name = &session.cookie_name;
-            let attributes = attributes(handle, headers);
-            cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
+            let scope = Scope::of(handle, headers);
+            cookies.push(scope.remove(name));
             // The session may be older than the prefix.
             if !handle.prefix().is_empty() {
-                let attributes = attributes_at("/", handle, headers);
-                cookies.push(format!("{name}=; Max-Age=0; {attributes}"));
+                cookies.push(scope.widened().remove(name));
             }
             let mut ended = self.ended();
             ended.truncate(ENDED_MAX - 1);

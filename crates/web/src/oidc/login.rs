@@ -8,7 +8,9 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Oidc;
 use service::random::random;
 
-use crate::caller::session::{attributes, cookies, open, seal};
+use crate::caller::cookies::Scope;
+use crate::caller::cookies::cookies;
+use crate::caller::session::{open, seal};
 use crate::caller::user::signer;
 
 const COOKIE_PREFIX: &str = "roundsman_login_";
@@ -44,18 +46,21 @@ impl Login {
         handle: &NodeHandle,
         headers: &HeaderMap,
     ) -> Vec<String> {
-        let attributes = attributes(handle, headers);
+        let scope = Scope::of(handle, headers);
         let state = &self.state;
         let next = URL_SAFE_NO_PAD.encode(&self.next);
         let content = format!("{state}.{}.{}.{next}", self.nonce, self.verifier);
         let expiry = Wall(handle.clock.wall().0 + LIFETIME_SECONDS * 1_000);
         let value = seal(&signer(oidc), PURPOSE, expiry, &content);
-        let own =
-            format!("{COOKIE_PREFIX}{state}={value}; Max-Age={LIFETIME_SECONDS}; {attributes}");
+        let own = scope.set(
+            &format!("{COOKIE_PREFIX}{state}"),
+            &value,
+            Some(LIFETIME_SECONDS),
+        );
         // Browsers send the oldest cookie first.
         let others = Vec::from_iter(cookies(headers).filter(|it| is_cookie_name(it.0)));
         let excess = others.iter().rev().skip(PENDING_MAX - 1).take(PENDING_MAX);
-        let removals = excess.map(|(name, _)| format!("{name}=; Max-Age=0; {attributes}"));
+        let removals = excess.map(|(name, _)| scope.remove(name));
         removals.chain([own]).collect()
     }
 
@@ -83,8 +88,7 @@ impl Login {
 
     /// The `Set-Cookie` value that removes this login.
     pub(crate) fn removal(&self, handle: &NodeHandle, headers: &HeaderMap) -> String {
-        let attributes = attributes(handle, headers);
-        format!("{COOKIE_PREFIX}{}=; Max-Age=0; {attributes}", self.state)
+        Scope::of(handle, headers).remove(&format!("{COOKIE_PREFIX}{}", self.state))
     }
 }
 

@@ -14,6 +14,7 @@ use config_reader::{ConfigError, Position};
 use import::{Cause, Items};
 use maud::{Markup, html};
 use service::access::sign;
+use service::edits::import::Outcomes;
 use service::edits::import::{JSON_MAX, Turn, import, turn};
 
 use super::common::form::Field;
@@ -106,7 +107,7 @@ async fn preview(viewer: &Viewer, upload: Upload) -> Result<Response, Problem> {
         dry_run: true,
     };
     let outcomes = import(&viewer.app.service, turn, request, viewer.as_author()).await?;
-    let counts = counts(&outcomes);
+    let counts = counts(&outcomes.items);
     let fields = html! {
         input type="hidden" name=(ITEMS) value=(kept::seal(&key(viewer), PATH, &json));
         p.buttons {
@@ -118,7 +119,7 @@ async fn preview(viewer: &Viewer, upload: Upload) -> Result<Response, Problem> {
         (summary(counts, false))
         (warnings(&causes))
         (column_report(&columns))
-        (table(&outcomes, false))
+        (table(viewer, &outcomes, false))
         (multipart_form(viewer, &fields))
     };
     Ok(viewer.page(Form::default().status(), TITLE, &content))
@@ -145,14 +146,14 @@ async fn save(viewer: &Viewer, sealed: &[u8], turn: Turn) -> Result<Response, Pr
         dry_run: false,
     };
     let outcomes = import(&viewer.app.service, turn, request, viewer.as_author()).await?;
-    let counts @ [added, existing, failed] = counts(&outcomes);
+    let counts @ [added, existing, failed] = counts(&outcomes.items);
     if failed == 0 {
         return Ok(viewer.redirect(&format!("{PATH}?added={added}&existing={existing}")));
     }
     let content = html! {
         (summary(counts, true))
         p { "Once you have removed the causes, import the file again to add the rest." }
-        (table(&outcomes, true))
+        (table(viewer, &outcomes, true))
         (done())
     };
     Ok(Effect::Done.of(viewer.page(Form::default().status(), TITLE, &content)))
@@ -215,8 +216,8 @@ pub(super) fn warnings(causes: &[Cause]) -> Markup {
     }
 }
 
-fn table(outcomes: &[ImportOutcome], is_saved: bool) -> Markup {
-    let mut rows = Vec::from_iter(outcomes);
+fn table(viewer: &Viewer, outcomes: &Outcomes, is_saved: bool) -> Markup {
+    let mut rows = Vec::from_iter(&outcomes.items);
     // The many targets must not push failures and the other items out of sight.
     rows.sort_by_key(|it| (it.error.is_none(), it.section == "targets"));
     html! {
@@ -229,6 +230,9 @@ fn table(outcomes: &[ImportOutcome], is_saved: bool) -> Markup {
                 }
             }
             @if rows.len() > ROWS_MAX { p.hint { "And " (rows.len() - ROWS_MAX) " more." } }
+            @if let Some((at, remedy)) = outcomes.remedy {
+                p.hint { (outcomes.items[at].name) " needs a change of the config file." (viewer.steps(remedy)) }
+            }
         }
     }
 }

@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 
 use agent::handle::{NodeHandle, links};
 use axum::response::Response;
+use config_reader::Remedy;
+use health::MemberState;
 use health::{ClusterView, MemberView, Overview};
 use maud::{Markup, html};
 use service::state::overview::Freshness;
@@ -35,7 +37,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let overview = viewer.app.overview(Freshness::ThisView);
     let content = match overview.view.cluster_view() {
         Some(cluster) => clustered(handle, &overview, cluster).await,
-        None => standalone(handle, &overview),
+        None => standalone(&viewer, &overview),
     };
     let content = html! { div data-live="nodes" { (content) } };
     viewer.live_page("Nodes", &content, query.get("fragment").is_some())
@@ -43,7 +45,11 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
 
 async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterView) -> Markup {
     let mut sites = Sites::new();
-    for member in cluster.members.iter().filter(|it| it.state != "left") {
+    for member in cluster
+        .members
+        .iter()
+        .filter(|it| it.state != MemberState::Left)
+    {
         sites.entry(&member.zone).or_default().push(member);
     }
     let reports = links::all(handle, cluster).await;
@@ -64,7 +70,7 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
         div.sites {
             @for (zone, members) in &sites {
                 section.card {
-                    @let alive = members.iter().filter(|it| it.state == "alive").count();
+                    @let alive = members.iter().filter(|it| it.state == MemberState::Alive).count();
                     h2 { (site_name(zone)) " " small { (alive) " of " (members.len()) " reachable" } }
                     ul.rows { @for member in members { (node(member, &cluster.me, overview, members.len())) } }
                 }
@@ -80,12 +86,12 @@ const fn site_name(zone: &str) -> &str {
 fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -> Markup {
     let (targets, zone_checks) = owned(member, overview);
     let (look, state) = match member.state {
-        "alive" if member.is_draining => ("paused", "draining"),
-        "alive" => ("up", "alive"),
-        "suspect" => ("unknown", "suspect"),
-        other => ("down", other),
+        MemberState::Alive if member.is_draining => ("paused", "draining"),
+        MemberState::Alive => ("up", "alive"),
+        MemberState::Suspect => ("unknown", "suspect"),
+        other => ("down", other.name()),
     };
-    let is_alive = member.state == "alive";
+    let is_alive = member.state == MemberState::Alive;
     html! {
         li.brief[neighbours > matrix::NODES_MAX] data-key=(member.name) {
             div {
@@ -111,7 +117,8 @@ fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -
     }
 }
 
-fn standalone(handle: &NodeHandle, overview: &Overview) -> Markup {
+fn standalone(viewer: &Viewer, overview: &Overview) -> Markup {
+    let handle = &viewer.app.handle;
     html! {
         header.page {
             h1 { "Nodes" }
@@ -129,7 +136,7 @@ fn standalone(handle: &NodeHandle, overview: &Overview) -> Markup {
                 li {
                     p {
                         "Add this section to this node's config file and to that of the new node, with your own addresses. Set "
-                        code { "node.zone" } " to the name of the node's site."
+                        code { "node.zone" } " to the name of the node's site." (viewer.steps(Remedy::AddToFile))
                     }
                     (parts::copyable("Copy as YAML", CLUSTER))
                 }

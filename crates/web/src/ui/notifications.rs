@@ -12,9 +12,11 @@ use config::Role;
 use config::items::sink::{filter_of, kind_of};
 use config::shared::ALERTS;
 use config_reader::text::encode_target;
+use config_reader::{Diagnostic, Remedy};
 use health::alerting::Sink;
 use health::{Audience, OpenRow};
 use maud::{Markup, html};
+use net::Guard;
 use notify::config::listed_values;
 use serde_json::Value;
 use service::edits::sinks;
@@ -25,6 +27,7 @@ use service::targets::survey::Survey;
 use super::Viewer;
 use super::common::{format, parts};
 use crate::extract::{Name, Query};
+use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use services::{SERVICES, SWITCH};
 
@@ -183,7 +186,7 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
                     a.button href=(path(name, "delete")) aria-label=(label("Delete")) { "Delete" }
                 }
             }
-            @if let Some(error) = error { (failure(&error)) }
+            @if let Some(error) = error { (failure(viewer, &error.into())) }
             @if has_token { (export::show(name, &sink.settings)) }
         }
     }
@@ -286,16 +289,15 @@ fn state(
 }
 
 /// An error. A config line at its end can be copied.
-fn failure(message: &str) -> Markup {
-    let line = message.find("api: { allow_targets: [");
+fn failure(viewer: &Viewer, error: &Diagnostic) -> Markup {
     html! {
         div.why.down.failure {
-            @match line.map(|at| message.split_at(at)) {
+            @match Guard::split_config_line(&error.message) {
                 Some((text, line)) => {
-                    p { (format::sentence(text).trim_end_matches(['.', ' '])) }
+                    p { (format::sentence(text).trim_end_matches(['.', ' '])) (viewer.steps(Remedy::AddToFile)) }
                     (parts::copyable("Copy", line))
                 }
-                None => p { (format::sentence(message)) },
+                None => p { (format::sentence(&error.message)) (viewer.steps(error.remedy)) },
             }
         }
     }
@@ -309,6 +311,7 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
         let next = format!("{PATH}?tested={}", String::from_iter(name));
         return Effect::Tested.of(viewer.redirect(&next));
     };
+    let problem = Problem::from(problem);
     let sink = SINKS
         .get(handle, &name)
         .ok()
@@ -316,15 +319,11 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
     let is_editable = sink.is_some();
     let kind = sink.map_or("", |it| kind_of(&it.settings.into()));
     let content = html! {
-        div role="alert" { (failure(&editor::reworded(kind, problem.detail()))) }
+        div role="alert" { (failure(&viewer, &editor::reworded(kind, &problem))) }
         p.buttons {
             @if is_editable && viewer.may(Role::Admin) { a.button.primary href=(path(&name, "edit")) { "Edit" } }
             a.button href=(PATH) { "All notifications" }
         }
     };
-    viewer.page(
-        editor::page_status(&problem.into()),
-        "The test failed",
-        &content,
-    )
+    viewer.page(editor::page_status(&problem), "The test failed", &content)
 }

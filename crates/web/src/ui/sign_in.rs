@@ -7,6 +7,7 @@ pub(super) mod oidc;
 use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
 use config::Token;
+use config_reader::Remedy;
 use config_reader::text::encode_segment;
 use maud::{Markup, html};
 use service::access::keys;
@@ -219,7 +220,7 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
             section.way { (oidc::button(viewer, form.get("next"))) }
             section.way { h2 { "Or use a token" } (with_token) }
         } @else if tokens.signers().next().is_none() {
-            p { "This node has no token. Set api.token_file in its config." }
+            p { "This node has no token. Set api.token_file in its config." (viewer.steps(Remedy::AddToFile)) }
         } @else if !tokens.settings.allows_generated_token() {
             section.way { (with_token) }
             section.way { h2 { "Or use a link" } (with_link("roundsman sign-in --token-file FILE")) }

@@ -125,7 +125,7 @@ async fn a_session_in_use_is_renewed_and_keeps_its_forms_and_its_sign_out() {
         let old = aged(&user, hours - 1);
         assert_eq!(old.get("/status").await.header("set-cookie"), "");
         let (reply, mut renewed) = (old.get("/").await, old.clone());
-        let age = format!("Max-Age={};", hours * 3_600);
+        let age = format!("Max-Age={}", hours * 3_600);
         assert!(reply.header("set-cookie").contains(&age));
         follow(&mut renewed, reply).await;
         assert_eq!(aged(&renewed, hours - 1).get("/").await.status, 200);
@@ -145,7 +145,7 @@ async fn a_renewal_keeps_a_cookie_secure_behind_a_proxy_that_has_no_public_addre
         follow(&mut user, reply).await;
         let reply = aged(&user, 2).get("/").await;
         let cookie = reply.header("set-cookie");
-        assert!(cookie.contains("Max-Age=86400;"));
+        assert!(cookie.ends_with("Max-Age=86400"));
         assert_eq!(cookie.ends_with("; Secure"), is_secure);
     }
 }

@@ -450,12 +450,9 @@ impl Driver {
     /// Every second reload fails.
     fn reload(&self) -> Result<Diff, Vec<ConfigError>> {
         if self.version().seq.is_multiple_of(2) {
-            return Err(vec![ConfigError {
-                file: "roundsman.yaml".into(),
-                line: 3,
-                column: 5,
-                message: "unknown key 'intervall'; the nearest known is 'interval'".to_owned(),
-            }]);
+            let at = config_reader::Position { line: 3, column: 5 };
+            let message = "unknown key 'intervall'; the nearest known is 'interval'";
+            return Err(vec![ConfigError::new("roundsman.yaml", at, message)]);
         }
         Ok(Diff {
             added: vec!["new".into()],

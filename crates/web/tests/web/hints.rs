@@ -81,3 +81,26 @@ async fn instructions_for_the_config_file_fit_the_node_and_show_paths_only_to_ad
         }
     }
 }
+
+#[tokio::test]
+async fn a_users_text_about_the_config_file_gets_no_instructions() {
+    let source = ConfigSource::File("/srv/private.yaml".into());
+    let handle = fake::started_with(source, vec![fake::row(0, "shop")]);
+    configure(&handle, |_| {});
+    let router = web::router(handle);
+    let comment = "will fix it in the config file";
+    let body = format!(r#"{{"targets": ["shop"], "comment": "{comment}"}}"#);
+    send(&router, "POST", "/v1/pauses", &body).await;
+    let admin = User::sign_in(&router, "ada-token").await;
+    let page = admin.get("/targets/shop").await.text;
+    assert_text(&page, &[comment], &["/srv/private.yaml"]);
+
+    let reply = send(
+        &router,
+        "GET",
+        "/v1/targets/fix%20it%20in%20the%20config%20file",
+        "",
+    )
+    .await;
+    assert_text(&reply.text, &["no target"], &["/srv/private.yaml"]);
+}

@@ -39,7 +39,10 @@ async fn signing_out_removes_the_cookie_and_rejects_a_copy() {
     let user = User::sign_in(&router, "reader").await;
     let other = User::sign_in(&router, "reader").await;
     let reply = user.post("/sign-out", &[]).await;
-    let removed = format!("{}=; Max-Age=0;", between(&user.cookie, "", "="));
+    let removed = format!(
+        "{}=; HttpOnly; SameSite=Lax; Path=/; Max-Age=0",
+        between(&user.cookie, "", "=")
+    );
     assert!(reply.header("set-cookie").starts_with(&removed));
     assert_eq!(user.get("/").await.status, 401);
     assert_eq!(other.get("/").await.status, 200);
@@ -74,7 +77,7 @@ async fn the_cookie_and_the_redirect_follow_the_external_url() {
     };
     let proxied = sign_in("https://ops.example", "/targets/a%2Fb?over=7d").await;
     assert_eq!(proxied.header("location"), "/up/targets/a%2Fb?over=7d");
-    let attributes = "; Max-Age=86400; Path=/up; HttpOnly; SameSite=Lax; Secure";
+    let attributes = "; HttpOnly; SameSite=Lax; Secure; Path=/up; Max-Age=86400";
     assert!(proxied.header("set-cookie").ends_with(attributes));
     for next in [
         "//other.example",
@@ -84,7 +87,7 @@ async fn the_cookie_and_the_redirect_follow_the_external_url() {
     ] {
         let direct = sign_in("http://node:7717", next).await;
         assert_eq!(direct.header("location"), "/up/");
-        assert!(direct.header("set-cookie").ends_with("SameSite=Lax"));
+        assert!(direct.header("set-cookie").contains("SameSite=Lax; Path="));
     }
     user.assert_sees("/sign-in", "action=\"/up/sign-in\"").await;
 }

@@ -71,7 +71,7 @@ async fn the_public_address_applies_wherever_api_url_does() {
     assert_eq!(reply.header("location"), "/up/");
     let mut cookies = reply.headers.get_all("set-cookie").iter();
     let cookie = cookies.next_back().unwrap().to_str().unwrap();
-    assert!(cookie.ends_with("Path=/up; HttpOnly; SameSite=Lax; Secure"));
+    assert!(cookie.contains("HttpOnly; SameSite=Lax; Secure; Path=/up;"));
 
     assert_eq!(call(&router, "DELETE", API, "").await.status, 204);
     assert_eq!(&*handle.origin().page, "http://127.0.0.1:7717");
@@ -241,7 +241,7 @@ async fn a_wrong_address_can_be_corrected_behind_a_proxy_that_replaces_the_host(
     let link = send(&router, "POST", "/v1/sign-in-links", "").await.text;
     let link = between(&link, "wrong.example/x", "\"");
     let reply = User::anonymous(&router).get(link).await;
-    assert!(reply.header("set-cookie").ends_with("SameSite=Lax"));
+    assert!(reply.header("set-cookie").contains("SameSite=Lax; Path="));
 
     let origin = [("origin", "http://ops.example")];
     let post = async |user: &User, url| user.send("POST", FORM, &origin, &[("url", url)]).await;

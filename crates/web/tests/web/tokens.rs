@@ -186,7 +186,7 @@ async fn a_sign_in_link_works_once_and_only_as_it_was_issued() {
 
     let first = user.get(&link).await;
     assert_eq!(first.header("location"), "/");
-    assert!(first.header("set-cookie").contains("Max-Age=2592000;"));
+    assert!(first.header("set-cookie").ends_with("Max-Age=2592000"));
     let signed_in = after(&user, &first);
     assert_eq!(signed_in.get("/notices").await.status, 200);
     assert_eq!(signed_in.get("/access").await.status, 403);

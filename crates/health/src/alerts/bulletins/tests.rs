@@ -12,6 +12,7 @@ struct Host {
     /// The time and the content of the last write.
     item: Option<(u64, Vec<u8>)>,
     is_cut_off: bool,
+    is_unsettled: bool,
     answer: Option<Answer>,
 }
 
@@ -33,6 +34,7 @@ impl Cluster {
                 subscription: Some(Subscription::new(name.into(), START)),
                 item: None,
                 is_cut_off: false,
+                is_unsettled: false,
                 answer: None,
             }),
             posts: Vec::new(),
@@ -89,6 +91,7 @@ impl Cluster {
             stored: host.item.as_ref().map(decode),
             nodes: peers.iter().map(|&it| NAMES[it].into()).collect(),
             timeout: Some(Duration::from_secs(10)),
+            is_unsettled: host.is_unsettled,
         };
         subscription.handle(now, Input::Seen(seen.into()));
         while let Some(output) = subscription.poll() {
@@ -193,6 +196,21 @@ fn maintenance_is_sent_when_it_appears_moves_or_is_cancelled_and_nothing_older_i
     cluster.second = 3_600;
     cluster.periods.clear();
     assert_eq!(cluster.run(100), []);
+}
+
+#[test]
+fn an_interrupted_node_sends_nothing_until_it_has_settled() {
+    let mut cluster = Cluster::new();
+    cluster.run(10);
+    for host in &mut cluster.hosts {
+        host.is_unsettled = true;
+    }
+    cluster.post();
+    assert_eq!(cluster.run(10), []);
+    for host in &mut cluster.hosts {
+        host.is_unsettled = false;
+    }
+    assert_eq!(cluster.run(100), [News::Post(cluster.posts[0])]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ fn dead(network: u8, count: u8) -> Vec<SocketAddr> {
         .collect()
 }
 
-fn resolve(cluster: &mut TestCluster, hosts: std::ops::Range<usize>, mut records: Vec<SocketAddr>) {
+fn resolve(cluster: &mut TestCluster, hosts: Range<usize>, mut records: Vec<SocketAddr>) {
     records.extend(hosts.clone().map(address));
     hosts.for_each(|at| cluster.handle(at, Input::Join(records.clone())));
 }

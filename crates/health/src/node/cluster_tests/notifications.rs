@@ -128,7 +128,7 @@ fn a_flapping_alert_is_neither_repeated_nor_resolved_by_restarts_and_takeovers()
 }
 
 /// Gives all nodes a sink whose hours are these minutes, counted from the current one.
-fn add_sink_with_hours(cluster: &mut TestCluster, minutes: std::ops::Range<i64>) {
+fn add_sink_with_hours(cluster: &mut TestCluster, minutes: Range<i64>) {
     let start = cluster.wall(0).0 / 60_000;
     let includes = move |at: Wall| minutes.contains(&(at.0 / 60_000 - start));
     let mut sink = alerts::Sink::new("office");

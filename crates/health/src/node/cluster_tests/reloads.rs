@@ -5,7 +5,7 @@ use super::*;
 type File = Vec<Arc<Definition>>;
 
 /// A file with the targets `t{n}` for all `numbers`. Changing `confirm` changes every target's definition.
-fn file(numbers: std::ops::Range<usize>, confirm: u8) -> File {
+fn file(numbers: Range<usize>, confirm: u8) -> File {
     numbers.map(|n| target(&format!("t{n}"), confirm)).collect()
 }
 

@@ -28,7 +28,7 @@ fn sites(zones: &[&'static str], file: Vec<Arc<Definition>>) -> TestCluster {
 }
 
 /// The notifications of these nodes since the last call.
-fn sent_by(cluster: &mut TestCluster, nodes: std::ops::Range<usize>) -> Vec<String> {
+fn sent_by(cluster: &mut TestCluster, nodes: Range<usize>) -> Vec<String> {
     let mut sent = Vec::new();
     let hosts = cluster.hosts[nodes].iter_mut();
     for message in hosts.flat_map(|it| it.alerts.drain(..)) {

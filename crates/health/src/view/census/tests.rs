@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use base::{Rng, Version, Wall, hash64};
+use membership::State as MemberState;
 use model::{Definition, DownIf, Locations, Reason, Source, Status};
 
 use super::*;
@@ -94,7 +95,7 @@ impl TestNode {
 
     /// Returns a cluster of three live nodes, whose watermarks are current and cover all their targets.
     fn cluster_view(&self) -> ClusterView {
-        let member = |name| crate::cluster::testing::member(1, name, "alive");
+        let member = |name| crate::cluster::testing::member(1, name, MemberState::Alive);
         let watermark = AcceptedWatermark {
             at: Dated::of(self.now),
             epoch: 1,
@@ -201,7 +202,7 @@ fn change_cluster_view(node: &mut TestNode, rng: &mut Rng) {
         watermark.except = excepted.map(|row| hash64(row.name().as_bytes())).collect();
     }
     if rng.chance(30) {
-        Arc::make_mut(&mut cluster_view.members)[1].state = "dead";
+        Arc::make_mut(&mut cluster_view.members)[1].state = MemberState::Dead;
     }
     if rng.chance(5) {
         Arc::make_mut(&mut cluster_view.names).truncate(1);

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use config_reader::{Decoder, Fields, Node, Position};
+use config_reader::{Decoder, Diagnostic, Fields, Node, Position};
 
 use super::is_bare;
 
@@ -62,7 +62,7 @@ impl<'a> Section<'a> {
     }
 
     /// Records an error at the start of the mapping.
-    pub(super) fn error(&mut self, message: impl Into<String>) {
+    pub(super) fn error(&mut self, message: impl Into<Diagnostic>) {
         self.parser.decoder.error(self.at, message);
     }
 

@@ -7,10 +7,9 @@ use std::collections::HashMap;
 use config::export::{UNSET, VARIABLE_PREFIX, is_free_text};
 use config::shared::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
+use config_reader::yaml;
 use health::redact::HIDDEN;
 use serde_json::{Value, json};
-
-use crate::format::yaml;
 
 #[derive(Default)]
 pub(super) struct Secrets {
@@ -205,7 +204,7 @@ fn at<'a>(value: &'a mut Value, path: &[String]) -> &'a mut Value {
 
 /// Drops the default of each secret that the parser refuses in `item`. Returns whether there was one.
 fn drop_refused(section: &str, item: &Value, secrets: &mut [Secret]) -> bool {
-    let text = yaml::write(&json!({ section: [item] }));
+    let text = yaml::write::block(&json!({ section: [item] }));
     let Err(errors) = config::parse_without_secrets("", &text) else {
         return false;
     };

@@ -8,6 +8,7 @@ use agent::handle::{NodeHandle, latency};
 use agent::telemetry::meters::{ALERTED, IGNORED, Meters};
 use agent::telemetry::statistics::Statistics;
 use base::Way;
+use health::MemberState;
 use health::alerting::label_name;
 use health::{Asset, CheckResult, Flags, Overview, Phase, Row, State, View};
 use transport::Reason;
@@ -311,16 +312,16 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
     out.single(name, "gauge", help, u64::from(is_in_effect));
     let name = "roundsman_members";
     out.family(name, "gauge", "Members by state, including this node.");
-    for state in ["alive", "suspect", "dead", "left"] {
+    for state in MemberState::ALL {
         let members = match view.cluster_view() {
             Some(cluster_view) => cluster_view
                 .members
                 .iter()
                 .filter(|m| m.state == state)
                 .count(),
-            None => usize::from(state == "alive"),
+            None => usize::from(state == MemberState::Alive),
         };
-        out.sample(name, &[("state", state)], members);
+        out.sample(name, &[("state", state.name())], members);
     }
     let ways = [("datagram", Way::Datagram), ("stream", Way::Stream)];
     let lanes = ways.map(|(kind, way)| (kind, meters.traffic.of(way)));

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use agent::handle::{NodeHandle, latency};
 use agent::storage::history::{Uptime, name_of, slice};
 use base::{Duration, Time};
+use health::MemberState;
 use health::{Overview, Row, View, split_zone};
 use tokio::sync::Mutex;
 
@@ -137,9 +138,10 @@ pub(super) fn live_nodes(handle: &NodeHandle, overview: &Overview, out: &mut Wri
             for member_view in cluster_view
                 .members
                 .iter()
-                .filter(|member_view| member_view.state != "left")
+                .filter(|member_view| member_view.state != MemberState::Left)
             {
-                let is_live = matches!(member_view.state, "alive" | "suspect");
+                let is_live =
+                    matches!(member_view.state, MemberState::Alive | MemberState::Suspect);
                 *zones.entry(member_view.zone.clone()).or_default() += usize::from(is_live);
             }
         }

@@ -24,13 +24,13 @@ pub(crate) async fn post(
     let body = read_large_body(body, JSON_MAX, BODY_WAIT).await?;
     let request = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid import: {why}")))?;
-    let mut items = import(&app.service, turn, request, caller.as_author(&app.handle)).await?;
-    // The instructions are long, and the same for every item.
-    for error in items.iter_mut().filter_map(|it| it.error.as_mut()) {
-        if let Some(advice) = app.handle.config_source.advice(error, true) {
-            *error = format!("{error}; {advice}");
-            break;
-        }
+    let outcomes = import(&app.service, turn, request, caller.as_author(&app.handle)).await?;
+    let mut items = outcomes.items;
+    if let Some((at, remedy)) = outcomes.remedy
+        && let Some(advice) = app.handle.config_source.advice(remedy, true)
+        && let Some(error) = &mut items[at].error
+    {
+        *error = format!("{error}; {advice}");
     }
     Ok(Json(ImportResult { items }))
 }

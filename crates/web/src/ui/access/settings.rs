@@ -8,6 +8,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use axum::response::{AppendHeaders, IntoResponse, Response};
+use config_reader::Remedy;
 use maud::{Markup, html};
 use service::Parameters;
 use service::edits::Editor;
@@ -77,22 +78,22 @@ fn fields(viewer: &Viewer, form: &Form) -> Markup {
             @if has_read {
                 (form.checkbox(READ))
                 input type="hidden" name=(WAS_READ) value=(form.get(WAS_READ));
-            } @else { (from_file(READ, if is_closed { "yes" } else { "no" })) }
+            } @else { (from_file(viewer, READ, if is_closed { "yes" } else { "no" })) }
             @if has_url {
                 (form.input(URL))
                 input type="hidden" name=(WAS_URL) value=(form.get(WAS_URL));
-            } @else { (from_file(URL, &handle.url().unwrap_or_default())) }
+            } @else { (from_file(viewer, URL, &handle.url().unwrap_or_default())) }
             @if has_read || has_url { p.buttons { button #save-settings { "Save" } } }
         }
     };
     viewer.form(ACTION, &content)
 }
 
-fn from_file(field: Field, value: &str) -> Markup {
+fn from_file(viewer: &Viewer, field: Field, value: &str) -> Markup {
     html! {
         div {
             p { b { (field.label) ":" } " " (value) }
-            p.quiet { "This node's config file sets " code { "api." (field.name) } ", which overrides this page. Change it there and reload." }
+            p.quiet { "This node's config file sets " code { "api." (field.name) } ", which overrides this page. Change it there and reload." (viewer.steps(Remedy::ChangeFile)) }
         }
     }
 }

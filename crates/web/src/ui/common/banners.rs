@@ -3,6 +3,7 @@
 use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
 use config::status_page::Access;
+use health::MemberState;
 use health::{Audience, ClusterView, Private, View};
 use maud::{Markup, html};
 use service::edits::settings::{READ, stored};
@@ -49,8 +50,8 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
     let mut differing = Vec::new();
     for member in cluster.members.iter() {
         match (member.state, member.file) {
-            ("dead", _) => dead.push(&*member.name),
-            ("alive", Some(false)) => differing.push(&*member.name),
+            (MemberState::Dead, _) => dead.push(&*member.name),
+            (MemberState::Alive, Some(false)) => differing.push(&*member.name),
             _ => {}
         }
     }
@@ -76,7 +77,8 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
 /// The members that have joined or were rolled back after settings that restrict access were saved.
 fn older(handle: &NodeHandle, view: &View) -> Markup {
     let settings = stored(handle);
-    let older = compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != "dead");
+    let older =
+        compat::lacking(view, Feature::AccessSettings).filter(|it| it.state != MemberState::Dead);
     let older = Vec::from_iter(older.map(|it| &*it.name));
     let text = html! {
         b { "An older release on " (some(&older)) " ignores the settings of the Access page." }

@@ -1,28 +1,33 @@
-//! Follows a message that sends its reader to the config file with the instructions for this node.
-//!
-//! Such messages come from crates that know neither the node nor the reader, and any page may show them.
+//! Shows the steps of a [`Remedy`], which depend on how the node was started and on who is reading.
 
+use agent::handle::{ConfigSource, NodeHandle};
 use config::Role;
-use maud::{Markup, PreEscaped, html};
+use config_reader::Remedy;
+use maud::{Markup, html};
 
 use super::format::sentence;
-use crate::ui::Viewer;
+use crate::caller::Caller;
 
-/// Adds the instructions to the first paragraph of `content` that needs them.
-pub(crate) fn add(viewer: &Viewer, content: &Markup) -> Markup {
-    let source = &viewer.app.handle.config_source;
-    let text = &content.0;
-    let mut from = 0;
-    // User text cannot contain these tags, because it is escaped.
-    for (end, _) in text.match_indices("</p>") {
-        let paragraph = text[from..end].rsplit("<p").next().unwrap_or_default();
-        if let Some(advice) = source.advice(paragraph, viewer.may(Role::Admin)) {
-            let (before, after) = text.split_at(end);
-            return html! { (PreEscaped(before)) br; (with_code(&advice)) (PreEscaped(after)) };
+/// What one reader may know about this node's config file.
+#[derive(Clone, Debug)]
+pub(crate) struct ConfigAdvice {
+    source: ConfigSource,
+    is_admin: bool,
+}
+
+impl ConfigAdvice {
+    pub(crate) fn new(handle: &NodeHandle, caller: &Caller) -> Self {
+        Self {
+            source: handle.config_source.clone(),
+            is_admin: caller.may(Role::Admin),
         }
-        from = end;
     }
-    content.clone()
+
+    /// A further line for the paragraph that has the remedy; empty if there is nothing to add.
+    pub(crate) fn show(&self, remedy: Option<Remedy>) -> Markup {
+        let advice = remedy.and_then(|it| self.source.advice(it, self.is_admin));
+        html! { @if let Some(advice) = advice { br; (with_code(&advice)) } }
+    }
 }
 
 /// A sentence whose parts between backticks are code.

@@ -7,12 +7,14 @@
 use config_reader::error::Errors;
 use config_reader::expand::expand;
 use config_reader::yaml::Reader;
-use config_reader::{ConfigError, Key, Kind, Node, Position, escape, is_empty};
+use config_reader::{
+    ConfigError, Diagnostic, ErrorKind, Key, Kind, Node, Position, escape, is_empty,
+};
 use maud::Markup;
 use serde_json::Value;
 
 use super::form::{Field, Form};
-use super::labels::{Labels, without_files};
+use super::labels::Labels;
 
 /// The first artificial line number. No form has this many lines.
 const FIELD_LINES: u32 = 1 << 24;
@@ -207,7 +209,7 @@ impl Document {
                 "'{}' conflicts with another value in this form; remove one",
                 keys.join(".")
             );
-            form.fail(field.name, self.labels.reword(field.name, &message));
+            form.fail(field.name, self.labels.reword(field.name, "", &message));
         }
     }
 
@@ -238,43 +240,49 @@ impl Document {
     /// Records the errors of a parser at their fields.
     pub(crate) fn fail_all(&self, form: &mut Form, errors: &[ConfigError]) {
         // After an invalid URL, a sink's parser misses the URL and reads no further keys.
-        let is_consequence = |it: &ConfigError| {
-            it.message.ends_with("needs a 'url'")
-                || it.line >= FIELD_LINES && it.message.starts_with("unknown key")
+        let is_consequence = |it: &ConfigError| match it.kind {
+            ErrorKind::Missing => it.key == "url",
+            ErrorKind::UnknownKey => it.line >= FIELD_LINES,
+            _ => false,
         };
         let has_cause = !errors.iter().all(is_consequence);
         for error in errors
             .iter()
             .filter(|it| !(has_cause && is_consequence(it)))
         {
-            self.fail(form, error.line, &error.message);
+            self.fail(form, error.line, error.clone());
         }
     }
 
     /// Records an error at the field that `line` belongs to.
-    pub(crate) fn fail(&self, form: &mut Form, line: u32, message: &str) {
-        // The parsers' remedies are for files, which can use variables.
-        let message = match message.contains("environment variable") && message.contains("not set")
-        {
-            true => {
-                "variables work only in config files; enter the value, or write '$${' for the text '${'"
-            }
-            false => message,
-        };
-        match line.checked_sub(FIELD_LINES) {
+    pub(crate) fn fail(&self, form: &mut Form, line: u32, error: impl Into<Diagnostic>) {
+        let error = without_files(error.into());
+        let message = error.message.as_str();
+        let (name, message) = match line.checked_sub(FIELD_LINES) {
             Some(index) => {
                 let name = self.fields[index as usize];
                 let message = message.trim_start_matches(&format!("'{name}': "));
-                form.fail(name, self.labels.reword(name, message));
+                (name, self.labels.reword(name, form.raw(name), message))
             }
             // An error of the whole document is usually a consequence of the field errors.
-            None if line == 0 && !form.is_valid() => {}
-            None if line == 0 => form.fail("", self.labels.reword("", message)),
-            None => form.fail(
-                self.yaml.name,
-                format!("line {line}: {}", without_files(message)),
-            ),
+            None if line == 0 && !form.is_valid() => return,
+            None if line == 0 => ("", self.labels.reword("", "", message)),
+            None => (self.yaml.name, format!("line {line}: {message}")),
+        };
+        form.fail(name, error.reworded(message));
+    }
+}
+
+/// Replaces a message that offers a variable or a file, which only a config file can read.
+fn without_files(error: Diagnostic) -> Diagnostic {
+    const NO_VARIABLES: &str =
+        "variables work only in config files; enter the value, or write '$${' for the text '${'";
+    match error.kind {
+        ErrorKind::UnsetVariable => Diagnostic::needs_file(NO_VARIABLES),
+        ErrorKind::Missing if !error.key.is_empty() => {
+            error.reworded(format!("'{}' is required", error.key))
         }
+        _ => error,
     }
 }
 

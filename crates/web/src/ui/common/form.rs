@@ -11,10 +11,13 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
 use axum::http::StatusCode;
+use config_reader::Diagnostic;
 use maud::{Markup, html};
 use url::form_urlencoded;
 
+use super::config_advice::ConfigAdvice;
 use super::format::sentence;
+use crate::caller::Caller;
 use crate::extract::read_limited;
 use crate::problem::Problem;
 use crate::state::AppState;
@@ -26,7 +29,9 @@ const BODY_MAX: usize = 256 << 10;
 pub(crate) struct Form {
     values: BTreeMap<String, String>,
     /// Field names and messages. An empty name stands for the form as a whole.
-    errors: Vec<(&'static str, String)>,
+    errors: Vec<(&'static str, Diagnostic)>,
+    /// Present in a submitted form, the only kind that has errors with a remedy.
+    advice: Option<ConfigAdvice>,
     status: Option<StatusCode>,
     /// The field that has the focus unless there are errors.
     focused: &'static str,
@@ -61,8 +66,14 @@ impl Field {
 impl FromRequest<Arc<AppState>> for Form {
     type Rejection = Problem;
 
-    async fn from_request(request: Request, _: &Arc<AppState>) -> Result<Self, Problem> {
-        Ok(Self::parse(&Self::read_body(request.into_body()).await?))
+    async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, Problem> {
+        let caller = request.extensions().get::<Caller>();
+        let advice = caller.map(|caller| ConfigAdvice::new(&app.handle, caller));
+        let body = Self::read_body(request.into_body()).await?;
+        Ok(Self {
+            advice,
+            ..Self::parse(&body)
+        })
     }
 }
 
@@ -108,15 +119,15 @@ impl Form {
     }
 
     /// Records an error at the field `name`, or above the form if `name` is empty.
-    pub(crate) fn fail(&mut self, name: &'static str, message: impl Into<String>) {
-        self.errors.push((name, message.into()));
+    pub(crate) fn fail(&mut self, name: &'static str, error: impl Into<Diagnostic>) {
+        self.errors.push((name, error.into()));
     }
 
     /// Like [`Self::fail`], but the page takes the problem's status.
     pub(crate) fn reject(&mut self, name: &'static str, problem: impl Into<Problem>) {
         let problem = problem.into();
         self.status = Some(problem.status());
-        self.fail(name, problem.detail());
+        self.fail(name, problem.diagnostic());
     }
 
     pub(crate) fn is_valid(&self) -> bool {
@@ -135,7 +146,7 @@ impl Form {
     pub(crate) fn alert(&self) -> Markup {
         html! {
             @if let Some(conflict) = &self.conflict { (conflict.show()) }
-            @for message in self.errors_of("") { p.why.down role="alert" { (sentence(message)) } }
+            @for error in self.errors_of("") { p.why.down role="alert" { (sentence(&error.message)) (self.steps(error)) } }
         }
     }
 
@@ -285,23 +296,31 @@ impl Form {
     }
 
     pub(crate) fn notes(&self, field: Field) -> Markup {
-        // The API's messages begin with the name of the value.
-        let key = format!("'{}' must ", field.name);
+        // The API's messages quote the name of the value, which is that of the field.
+        let key = format!("'{}'", field.name);
         let labelled = |message: &str| match message.strip_prefix(&key) {
-            Some(rest) => format!("'{}' must {rest}", field.label),
+            Some(rest) => format!("'{}'{rest}", field.label),
             None => message.to_owned(),
         };
         html! {
             div id={ (field.name) "-notes" } {
-                @for message in self.errors_of(field.name) { p.invalid { (sentence(&labelled(message))) } }
+                @for error in self.errors_of(field.name) { p.invalid { (sentence(&labelled(&error.message))) (self.steps(error)) } }
                 @if !field.hint.is_empty() { p.hint { (field.hint) } }
             }
         }
     }
 
-    fn errors_of(&self, name: &str) -> impl Iterator<Item = &str> {
+    /// The steps of the error's remedy. They are long, so only the first error with a remedy has them.
+    fn steps(&self, error: &Diagnostic) -> Markup {
+        let mut errors = self.errors.iter().map(|(_, error)| error);
+        let first = errors.find(|it| it.remedy.is_some());
+        let is_first = first.is_some_and(|first| std::ptr::eq(first, error));
+        html! { @if let Some(advice) = self.advice.as_ref().filter(|_| is_first) { (advice.show(error.remedy)) } }
+    }
+
+    fn errors_of(&self, name: &str) -> impl Iterator<Item = &Diagnostic> {
         let errors = self.errors.iter().filter(move |error| error.0 == name);
-        errors.map(|error| error.1.as_str())
+        errors.map(|error| &error.1)
     }
 
     pub(crate) fn invalid(&self, name: &str) -> Option<&'static str> {

@@ -2,20 +2,10 @@
 
 use super::document::{Control, Setting};
 use super::form::Field;
+use health::split_advice;
 
-/// Phrases with a remedy that needs a file, or with a key that is not quoted, and their replacements.
-#[rustfmt::skip]
-const PHRASES: [(&str, &str); 7] = [
-    ("to trust it, add its certificate to 'tls.ca_file'", "to accept it, set 'tls.verify: false'"),
-    ("'tls.verify: false' to accept any certificate", "'tls.verify: false'"),
-    ("either 'password' or 'password_file'", "'password'"),
-    (", 'client_secret_file' or a client certificate", ""),
-    (" is longer than interval ", " is longer than 'interval' "),
-    (" or ${NAME}", ""),
-    (" or the key 'user'", " or enter 'user'"),
-];
-/// After these words, quoted text is the user's own.
-const BEFORE_INPUT: &str = "not named header page pages step target key duration url regex zone";
+/// The advice on a certificate names these keys. A form cannot read a file, so it offers only the first.
+const CERTIFICATE_KEYS: [&str; 2] = ["tls.verify", "tls.ca_file"];
 
 /// The settings of one form.
 #[derive(Debug, Default)]
@@ -24,21 +14,6 @@ pub(crate) struct Labels(Vec<Setting>);
 impl FromIterator<Setting> for Labels {
     fn from_iter<T: IntoIterator<Item = Setting>>(settings: T) -> Self {
         Self(settings.into_iter().collect())
-    }
-}
-
-/// Removes the alternatives that read a file or a variable, which only a config file can do.
-pub(crate) fn without_files(message: &str) -> String {
-    let replace = |text: String, (old, new)| text.replace(old, new);
-    let mut text = PHRASES.into_iter().fold(message.to_owned(), replace);
-    for key in ["token", "key", "password"] {
-        for pattern in [" (or 'KEY_file')", " or 'KEY_file'"] {
-            text = text.replace(&pattern.replace("KEY", key), "");
-        }
-    }
-    match text.strip_prefix("timeout ") {
-        Some(rest) if rest.contains("'interval'") => format!("'timeout' {rest}"),
-        _ => text,
     }
 }
 
@@ -57,36 +32,52 @@ impl Labels {
     }
 
     /// The message with labels in place of keys. It is shown at the field `own`, whose keys come first.
-    pub(crate) fn reword(&self, own: &str, message: &str) -> String {
-        let message = without_files(message);
+    /// A quotation of a value in `typed` is the user's own text, even if it looks like a key.
+    pub(crate) fn reword(&self, own: &str, typed: &str, message: &str) -> String {
+        let is_typed = |text: &str| {
+            typed
+                .split([',', ':', '=', '\n'])
+                .any(|it| it.trim() == text)
+        };
         let mut done = String::new();
-        let mut rest = &*message;
-        while let Some((before, quoted, after)) = next_quote(rest) {
-            done += before;
-            rest = after;
-            let word = done.trim_end().rsplit(' ').next().unwrap_or_default();
-            let is_input = BEFORE_INPUT
-                .split(' ')
-                .any(|it| it.eq_ignore_ascii_case(word));
-            let inner = &quoted[1..quoted.len() - 1];
-            let (key, value) = inner.split_once(": ").unwrap_or((inner, ""));
-            match self.find(own, key).filter(|_| !is_input) {
+        let mut rest = message;
+        while let Some(quotation) = Quotation::first_of(rest) {
+            done += quotation.before;
+            rest = quotation.after;
+            let is_subject = done.is_empty();
+            let setting = self.find(own, quotation.key());
+            match setting.filter(|_| is_subject || !is_typed(quotation.inner())) {
                 // The position of the message already names its own field.
-                Some(it) if it.field.name == own && done.is_empty() && rest.starts_with(": ") => {
+                Some(it) if it.field.name == own && is_subject && rest.starts_with(": ") => {
                     rest = &rest[2..];
                 }
-                Some(setting) => name(&mut done, setting, value),
-                // A form does not show how its keys are nested.
-                None if done.ends_with(" in ") && self.0.iter().any(|it| it.keys[0] == key) => {
-                    done.truncate(done.len() - " in ".len());
-                }
-                None if done.ends_with("set ") && !is_input => {
-                    done += &format!("{quoted} in the YAML field")
-                }
-                None => done += quoted,
+                Some(setting) => done += &labelled(setting, quotation.value()),
+                None => done += quotation.text,
             }
         }
         done + rest
+    }
+
+    /// The failure of a test. If its advice names a setting, the form gives its own advice. The rest may quote
+    /// the response, which must stay as it is.
+    pub(crate) fn advise(&self, failure: &str) -> String {
+        let (finding, advice) = split_advice(failure);
+        let first = Quotation::first_of(advice);
+        let mut quotations = std::iter::successors(first, |it| Quotation::first_of(it.after));
+        let is_about_tls =
+            |it: &Quotation<'_>| it.key() == "tls" || CERTIFICATE_KEYS.contains(&it.key());
+        match quotations.find(is_about_tls).map(|it| it.key()) {
+            None => failure.to_owned(),
+            Some("tls") => format!("{finding}; {}", self.reword("", "", advice)),
+            Some(_) => match self.find("", CERTIFICATE_KEYS[0]) {
+                Some(setting) => {
+                    format!("{finding}; to accept it, select {}", labelled(setting, ""))
+                }
+                None => {
+                    format!("{finding}; to accept it, set 'tls.verify: false' in the YAML field")
+                }
+            },
+        }
     }
 
     fn find(&self, own: &str, key: &str) -> Option<&Setting> {
@@ -107,34 +98,58 @@ impl Labels {
     }
 }
 
-/// Appends a setting's label, and its `value` unless that is empty.
-fn name(text: &mut String, setting: &Setting, value: &str) {
+/// A setting's label, with its `value` unless that is empty.
+fn labelled(setting: &Setting, value: &str) -> String {
     // The rest of a long label is an explanation.
     let label = setting.field.label.split(", ").next().unwrap_or_default();
-    let is_order = text.ends_with("set ");
     let value = match setting.control {
-        Control::Flag(ticked) if is_order && value == ticked.to_string() => {
-            text.truncate(text.len() - "set ".len());
-            *text += "select ";
-            ""
-        }
         Control::Flag(_) => "",
         Control::Choice(all) if !value.is_empty() => {
             all.iter().find(|it| it.0 == value).map_or(value, |it| it.1)
         }
         _ => value,
     };
-    *text += &match (value, is_order) {
-        ("", _) => format!("'{label}'"),
-        (_, true) => format!("'{label}' to '{value}'"),
-        (_, false) => format!("'{value}' in '{label}'"),
-    };
+    match value {
+        "" => format!("'{label}'"),
+        _ => format!("'{value}' in '{label}'"),
+    }
 }
 
-/// Splits `text` around its first quotation, which keeps its quotes. An apostrophe does not begin one.
-fn next_quote(text: &str) -> Option<(&str, &str, &str)> {
-    let is_start = |at: usize| at == 0 || text[..at].ends_with([' ', '(']);
-    let (start, quote) = text.match_indices(['\'', '`']).find(|it| is_start(it.0))?;
-    let end = start + 1 + text[start + 1..].find(quote)? + 1;
-    Some((&text[..start], &text[start..end], &text[end..]))
+/// Quoted text in a message, such as `'tls.verify: false'`.
+#[derive(Clone, Copy)]
+struct Quotation<'a> {
+    before: &'a str,
+    /// With its quotes.
+    text: &'a str,
+    after: &'a str,
+}
+
+impl<'a> Quotation<'a> {
+    /// An apostrophe does not begin a quotation.
+    fn first_of(message: &'a str) -> Option<Self> {
+        let is_start = |at: usize| at == 0 || message[..at].ends_with([' ', '(']);
+        let (start, quote) = message
+            .match_indices(['\'', '`'])
+            .find(|it| is_start(it.0))?;
+        let end = start + 1 + message[start + 1..].find(quote)? + 1;
+        Some(Self {
+            before: &message[..start],
+            text: &message[start..end],
+            after: &message[end..],
+        })
+    }
+
+    fn inner(&self) -> &'a str {
+        &self.text[1..self.text.len() - 1]
+    }
+
+    fn key(&self) -> &'a str {
+        self.inner()
+            .split_once(": ")
+            .map_or(self.inner(), |(key, _)| key)
+    }
+
+    fn value(&self) -> &'a str {
+        self.inner().split_once(": ").map_or("", |(_, value)| value)
+    }
 }

@@ -49,7 +49,6 @@ impl Frame<'_> {
         };
         let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
         let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };
-        let content = super::config_advice::add(viewer, content);
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }

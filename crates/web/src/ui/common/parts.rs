@@ -2,9 +2,9 @@
 
 use base::Wall;
 use config_reader::text::{encode_target, parse_rfc3339, rfc3339};
+use config_reader::yaml;
 use health::{State, Status};
 use maud::{Markup, html};
-use service::format::yaml;
 use service::targets::nearest;
 
 use super::format;
@@ -130,7 +130,7 @@ pub(crate) fn as_yaml(file: &serde_json::Value) -> Markup {
     html! {
         details.yaml {
             summary { "Show as YAML" }
-            (copyable("Copy as YAML", &yaml::write(file)))
+            (copyable("Copy as YAML", &yaml::write::block(file)))
         }
     }
 }

@@ -7,12 +7,15 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use config::Role;
+use config_reader::Remedy;
 use health::Audience;
+use health::split_advice;
 use maud::{Markup, html};
 use service::access::sign;
 use service::edits::{Author, Editor};
 use service::random::random;
 
+use super::config_advice::ConfigAdvice;
 use super::layout::Frame;
 use super::{format, history};
 use crate::caller::Caller;
@@ -151,15 +154,19 @@ impl Viewer {
     /// A page whose heading is the problem, and whose text is the remedy.
     pub(crate) fn error(&self, problem: impl Into<Problem>) -> Response {
         let problem = problem.into();
-        let detail = problem.detail();
-        let (what, remedy) = detail.split_once("; ").unwrap_or((detail, ""));
-        let remedy = (!remedy.is_empty()).then(|| format::sentence(remedy));
-        let title = format::sentence(what);
-        self.message(
-            problem.status(),
-            title.trim_end_matches('.'),
-            &remedy.unwrap_or_default(),
-        )
+        let error = problem.diagnostic();
+        let (finding, advice) = split_advice(&error.message);
+        let title = format::sentence(finding);
+        let content = html! {
+            @if !advice.is_empty() { p { (format::sentence(advice)) (self.steps(error.remedy)) } }
+            p { a href="/" { "All targets" } }
+        };
+        self.page(problem.status(), title.trim_end_matches('.'), &content)
+    }
+
+    /// The last line of a paragraph that sends its reader to the config file.
+    pub(crate) fn steps(&self, remedy: impl Into<Option<Remedy>>) -> Markup {
+        ConfigAdvice::new(&self.app.handle, &self.caller).show(remedy.into())
     }
 
     pub(crate) fn message(&self, status: StatusCode, title: &str, text: &str) -> Response {

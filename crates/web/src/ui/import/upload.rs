@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use axum::BoxError;
 use axum::body::{Body, BodyDataStream, Bytes};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
+use multer::{Constraints, Multipart, SizeLimit};
 use service::edits::import::{Turn, turn};
 use tokio::time::timeout;
-use tokio_stream::StreamExt as _;
+use tokio_stream::{Elapsed, StreamExt as _};
 use url::form_urlencoded::Serializer;
 
 use crate::problem::Problem;
@@ -56,16 +58,8 @@ pub(crate) async fn unpack(
     }
     let length = parts.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
-    let received = receive(viewer, &mut body, length.unwrap_or(0)).await;
-    let (bytes, turn) = received.inspect_err(|_| discard(body, TIME_MAX))?;
-    let split = move || {
-        Some(Upload {
-            fields: split(&bytes, &boundary)?,
-            turn,
-        })
-    };
-    let upload = tokio::task::spawn_blocking(split).await.ok().flatten();
-    let upload = upload.ok_or_else(incomplete)?;
+    let received = receive(viewer, &mut body, boundary, length.unwrap_or(0)).await;
+    let upload = received.inspect_err(|_| discard(body, TIME_MAX))?;
     let start = |name| {
         let value = upload.get(name);
         String::from_utf8_lossy(&value[..value.len().min(256)]).into_owned()
@@ -83,10 +77,10 @@ pub(crate) async fn unpack(
 
 fn boundary(request: &Request) -> Option<String> {
     let kind = request.headers().get(header::CONTENT_TYPE)?.to_str().ok()?;
-    let mut parameters = kind.strip_prefix("multipart/form-data")?.split(';');
-    let boundary = parameters.find_map(|it| it.trim().strip_prefix("boundary="))?;
     // RFC 2046 allows 70 characters.
-    Some(boundary.trim_matches('"').to_owned()).filter(|it| it.len() <= 70)
+    multer::parse_boundary(kind)
+        .ok()
+        .filter(|it| it.len() <= 70)
 }
 
 /// A browser shows a response only after it has sent the whole request.
@@ -100,51 +94,40 @@ fn discard(mut body: BodyDataStream, time: Duration) {
 async fn receive(
     viewer: &Viewer,
     body: &mut BodyDataStream,
+    boundary: String,
     length: usize,
-) -> Result<(Bytes, Turn), Problem> {
+) -> Result<Upload, Problem> {
     if length > BODY_MAX {
         return Err(too_large());
     }
     let turn = turn(&viewer.app).await?;
-    let read = async {
-        let mut bytes = Vec::with_capacity(length);
-        while let Some(piece) = timeout(IDLE_MAX, body.next())
-            .await
-            .map_err(|_| too_slow())?
-        {
-            let piece = piece.map_err(|_| incomplete())?;
-            if bytes.len() + piece.len() > BODY_MAX {
-                return Err(too_large());
-            }
-            bytes.extend_from_slice(&piece);
-        }
-        Ok(bytes)
-    };
-    let bytes = timeout(TIME_MAX, read).await.map_err(|_| too_slow())??;
-    Ok((bytes.into(), turn))
+    let pieces = body.timeout(IDLE_MAX).map(|piece| match piece {
+        Ok(piece) => piece.map_err(BoxError::from),
+        Err(elapsed) => Err(elapsed.into()),
+    });
+    let limits = Constraints::new().size_limit(SizeLimit::new().whole_stream(BODY_MAX as u64));
+    let parts = read_parts(Multipart::with_constraints(pieces, boundary, limits));
+    let fields = timeout(TIME_MAX, parts).await.map_err(|_| too_slow())??;
+    Ok(Upload { fields, turn })
 }
 
-/// The name and content of each part; `None` unless the form is complete.
-fn split(body: &Bytes, boundary: &str) -> Option<Vec<(String, Bytes)>> {
-    let delimiter = format!("\r\n--{boundary}").into_bytes();
-    let mut rest = body.strip_prefix(&delimiter[2..])?;
+/// The name and content of each part.
+async fn read_parts(mut form: Multipart<'_>) -> Result<Vec<(String, Bytes)>, Problem> {
     let mut fields = Vec::new();
-    while !rest.starts_with(b"--") {
-        let (part, next) = split_once(rest, &delimiter).filter(|_| fields.len() < PARTS_MAX)?;
-        let (head, content) = split_once(part, b"\r\n\r\n")?;
-        let (name, _) = split_once(split_once(head, b" name=\"")?.1, b"\"")?;
-        fields.push((
-            str::from_utf8(name).ok()?.to_owned(),
-            body.slice_ref(content),
-        ));
-        rest = next;
+    while let Some(field) = form.next_field().await.map_err(problem_of)? {
+        let name = field.name().filter(|_| fields.len() < PARTS_MAX);
+        let name = name.ok_or_else(incomplete)?.to_owned();
+        fields.push((name, field.bytes().await.map_err(problem_of)?));
     }
-    Some(fields)
+    Ok(fields)
 }
 
-fn split_once<'a>(bytes: &'a [u8], mark: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = (bytes.windows(mark.len())).position(|it| it[0] == mark[0] && it == mark)?;
-    Some((&bytes[..at], &bytes[at + mark.len()..]))
+fn problem_of(error: multer::Error) -> Problem {
+    match error {
+        multer::Error::StreamSizeExceeded { .. } => too_large(),
+        multer::Error::StreamReadFailed(cause) if cause.is::<Elapsed>() => too_slow(),
+        _ => incomplete(),
+    }
 }
 
 fn too_large() -> Problem {

@@ -9,13 +9,14 @@ use agent::handle::items::StoredItem;
 use axum::http::StatusCode;
 use axum::response::Response;
 use config::shared::Resolved;
+use config_reader::Remedy;
 use config_reader::text::encode_segment;
+use config_reader::yaml;
 use health::section::MAINTENANCE;
 use maud::html;
 use notify::MaintenanceWindow;
 use serde_json::Value;
 use service::edits::windows::{self, window_of};
-use service::format::yaml;
 use service::items::WINDOWS;
 use service::state::overview::Freshness;
 
@@ -103,7 +104,7 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
             document::take(&mut rest, &["text"], text).unwrap_or_default(),
         );
     }
-    form.set(YAML.name, yaml::write(&rest));
+    form.set(YAML.name, yaml::write::block(&rest));
     form.set_revision(viewer.revision(&item.settings));
     Ok(form)
 }
@@ -133,6 +134,7 @@ fn editable(handle: &NodeHandle, name: &str) -> Result<Arc<StoredItem>, Problem>
         Problem::conflict(
             "this window is defined in the config file; change 'maintenance' there and reload",
         )
+        .with_remedy(Remedy::ChangeFile)
     })
 }
 

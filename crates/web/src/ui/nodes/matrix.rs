@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent::handle::links::{MemberLink, Pair, Reach};
 use config_reader::text;
+use health::MemberState;
 use health::MemberView;
 use maud::{Markup, html};
 
@@ -118,7 +119,9 @@ fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
 /// The last reports of a node that has died since are outdated.
 fn report<'a>(from: &MemberView, to: &MemberView, reports: &'a Reports) -> Option<&'a Reach> {
     let pair = (Arc::clone(&from.name), Arc::clone(&to.name));
-    reports.get(&pair).filter(|_| from.state != "dead")
+    reports
+        .get(&pair)
+        .filter(|_| from.state != MemberState::Dead)
 }
 
 fn route(link: &MemberLink) -> String {
@@ -134,7 +137,7 @@ fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
         nodes
             .iter()
             .map(|it| it.members[0])
-            .filter(|it| it.state != "dead")
+            .filter(|it| it.state != MemberState::Dead)
     };
     let mut found = Vec::new();
     let mut direct = 0;

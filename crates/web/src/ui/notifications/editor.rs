@@ -3,13 +3,14 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use config::items::sink::{kind_of, long_form, shorten};
+use config_reader::Diagnostic;
 use config_reader::Node;
+use config_reader::yaml;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::Value;
 use service::edits::Editor;
 use service::edits::sinks;
-use service::format::yaml;
 use service::items::SINKS;
 use service::state::overview::Freshness;
 
@@ -181,7 +182,7 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
         one => line(one),
     });
     form.set(HOURS.name, hours.unwrap_or_default());
-    form.set(REST.name, yaml::write(&rest));
+    form.set(REST.name, yaml::write::block(&rest));
 }
 
 /// The inverse of [`fill`]. Errors are recorded in the form.
@@ -270,8 +271,8 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
             return Effect::Tested.of(response);
         }
         Err(problem) => {
-            let detail = reworded(service.kind, problem.detail());
-            let result = html! { div #result role="alert" { (failure(&detail)) } };
+            let detail = reworded(service.kind, &problem);
+            let result = html! { div #result role="alert" { (failure(viewer, &detail)) } };
             (result, page_status(&problem))
         }
     };
@@ -280,13 +281,14 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
     response
 }
 
-/// The error of a test, with the labels of the form for `kind` in place of keys.
-pub(super) fn reworded(kind: &str, error: &str) -> String {
-    // Other errors quote the response, which must stay as it is.
-    match services::find(kind).filter(|_| error.contains("'tls.") || error.contains("`tls: ")) {
-        Some(service) => Labels::from_iter(service.settings().copied()).reword("", error),
-        None => error.to_owned(),
-    }
+/// The error of a test, with the advice of the form for `kind`.
+pub(super) fn reworded(kind: &str, problem: &Problem) -> Diagnostic {
+    let error = problem.diagnostic();
+    let Some(service) = services::find(kind) else {
+        return error;
+    };
+    let labels = Labels::from_iter(service.settings().copied());
+    error.reworded(labels.advise(&error.message))
 }
 
 /// A reverse proxy may replace a page with the status 502 by its own.

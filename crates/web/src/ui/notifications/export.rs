@@ -2,11 +2,11 @@
 
 use config::items::sink::kind_of;
 use config_reader::escape;
+use config_reader::yaml;
 use health::alerting::label_name;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Map, Value, json};
-use service::format::yaml;
 
 use crate::ui::common::parts;
 
@@ -28,7 +28,7 @@ pub(super) fn show(name: &str, settings: &Value) -> Markup {
     }
     let has_variables = Some(&entry) != settings.as_object();
     entry.insert("name".to_owned(), escape(name).into());
-    let text = yaml::write(&json!({ "alerts": [entry] }));
+    let text = yaml::write::block(&json!({ "alerts": [entry] }));
     html! {
         details.yaml {
             summary { "Show as YAML" }

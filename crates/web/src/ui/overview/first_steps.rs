@@ -10,12 +10,15 @@ use service::access::named::OWNER;
 use service::access::tokens::Tokens;
 use service::published::public_name;
 
+use crate::caller::cookies::{Scope, cookies};
 use crate::ui::Viewer;
 use crate::ui::common::parts;
 
 /// A node with more targets is not new, and looking for a public target would take too long.
 const TARGETS_MAX: usize = 1_000;
-const COOKIE: &str = "roundsman_first_steps=hidden";
+const COOKIE: &str = "roundsman_first_steps";
+/// Browsers keep no cookie longer than 400 days.
+const HIDDEN_SECONDS: i64 = 400 * 86_400;
 
 /// The path, title and explanation of each step.
 const STEPS: [(&str, &str, &str); 5] = [
@@ -66,8 +69,7 @@ pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup 
         ..=TARGETS_MAX => progress(&viewer.app.handle, view),
         _ => [true; 5],
     };
-    let mut cookies = headers.get_all(header::COOKIE).iter();
-    let is_hidden = cookies.any(|it| it.to_str().is_ok_and(|it| it.contains(COOKIE)));
+    let is_hidden = cookies(headers).any(|(name, _)| name == COOKIE);
     // A visitor gets to the steps by signing in.
     let may_follow = viewer.may(Role::Admin) || viewer.caller.token.is_none();
     html! {
@@ -112,6 +114,10 @@ fn steps(done: [bool; 5]) -> Markup {
 
 /// `POST /hide-first-steps`: hides the checklist in this browser.
 pub(in crate::ui) async fn hide(viewer: Viewer) -> Response {
-    let cookie = format!("{COOKIE}; Path=/; Max-Age=34560000; HttpOnly; SameSite=Lax");
+    let scope = Scope {
+        path: "/".to_owned(),
+        is_secure: false,
+    };
+    let cookie = scope.set(COOKIE, "hidden", Some(HIDDEN_SECONDS));
     ([(header::SET_COOKIE, cookie)], viewer.redirect("/")).into_response()
 }

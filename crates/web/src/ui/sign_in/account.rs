@@ -12,7 +12,8 @@ use service::access::links::{self, Kind};
 
 use super::{link, with_cookies};
 use crate::caller;
-use crate::caller::session::{attributes, cookies};
+use crate::caller::cookies::Scope;
+use crate::caller::cookies::cookies;
 use crate::ui::access::permissions;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
@@ -28,8 +29,8 @@ pub(super) fn showing(
     headers: &HeaderMap,
     secret: &str,
 ) -> (&'static str, String) {
-    let attributes = attributes(&viewer.app.handle, headers);
-    (PATH, format!("{COOKIE}={secret}; Max-Age=60; {attributes}"))
+    let scope = Scope::of(&viewer.app.handle, headers);
+    (PATH, scope.set(COOKIE, secret, Some(60)))
 }
 
 /// `POST /access/account`.
@@ -75,7 +76,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
             }
         }
     };
-    let removal = shown.map(|_| format!("{COOKIE}=; Max-Age=0; {}", attributes(handle, &headers)));
+    let removal = shown.map(|_| Scope::of(handle, &headers).remove(COOKIE));
     let page = viewer.page(StatusCode::OK, "Your account", &content);
     with_cookies(Vec::from_iter(removal), page)
 }

@@ -14,7 +14,8 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use service::random::random;
 
 use super::{reason, refused};
-use crate::caller::session::{attributes, cookies};
+use crate::caller::cookies::Scope;
+use crate::caller::cookies::cookies;
 use crate::problem::Problem;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
@@ -48,11 +49,8 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
         }
         (viewer.form(action, &fields))
     };
-    let cookie = format!(
-        "{COOKIE}={}; {}",
-        URL_SAFE_NO_PAD.encode(key),
-        attributes(&viewer.app.handle, &request.headers)
-    );
+    let scope = Scope::of(&viewer.app.handle, &request.headers);
+    let cookie = scope.set(COOKIE, &URL_SAFE_NO_PAD.encode(key), None);
     let page = viewer.page(problem.status(), "Your input is not saved yet", &content);
     let cookie = [(header::SET_COOKIE, cookie)];
     (AppendHeaders(problem.header()), cookie, page).into_response()

@@ -13,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use config::Role;
 use config::shared::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
+use config_reader::Remedy;
 use config_reader::text::encode_segment;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
@@ -229,7 +230,7 @@ fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form:
                 (form.alert())
                 @if let Some(page) = page { (summary(handle, page)) }
                 p.quiet {
-                    @if is_in_file { "Read-only: these settings are in the config file. Change " code { (section.key) } " there and reload." }
+                    @if is_in_file { "Read-only: these settings are in the config file. Change " code { (section.key) } " there and reload." (viewer.steps(Remedy::ChangeFile)) }
                     @else { "Changing these settings requires the role admin." }
                 }
             }

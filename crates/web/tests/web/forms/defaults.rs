@@ -166,7 +166,7 @@ async fn errors_name_fields_and_offer_no_files() {
         (target.with(&[("rise", "timeout")]), "not 'timeout'"),
         (
             target.with(&[("address", "postgres://127.0.0.1:9/shop")]),
-            "or enter 'User'",
+            "or set 'User'",
         ),
         (
             target.with(&[("insecure", "on"), ("no_redirects", "on")]),
@@ -174,7 +174,7 @@ async fn errors_name_fields_and_offer_no_files() {
         ),
         (
             target.with(&[("settings", "http: { auth: { bearer: {} } }")]),
-            "requires 'token'.",
+            "'bearer.token' is required.",
         ),
     ] {
         form.send(&user).await.assert_is(422, expected);
@@ -207,7 +207,7 @@ async fn errors_name_fields_and_offer_no_files() {
         .await;
     assert_text(
         &tested.text,
-        &["set 'Encryption' to 'None'."],
+        &["set 'None' in 'Encryption'."],
         &["tls: none"],
     );
 }

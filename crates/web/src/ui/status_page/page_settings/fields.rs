@@ -8,11 +8,11 @@ use config::items::without_secrets;
 use config::shared::Resolved;
 use config::status_page::StatusPage;
 use config_reader::expand::expand;
+use config_reader::yaml;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 use service::edits::pages::restore_password;
 use service::edits::{Author, pages};
-use service::format::yaml;
 use service::published::{former_name, public_name};
 
 use super::groups::{self, Groups};
@@ -183,7 +183,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
         document::take(&mut rest, &["groups"], |_| Some(String::new()));
         Groups::of(&handle.view.load(), &page, &form).fill(&mut form);
     }
-    form.set(YAML.name, yaml::write(&rest));
+    form.set(YAML.name, yaml::write::block(&rest));
     form
 }
 

@@ -15,13 +15,14 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use config_reader::Secret;
+use cookie::{Cookie, SameSite};
 use maud::html;
 use ring::hmac;
 use service::access::page_keys;
 use service::status_pages::topic::Topic;
 
 use super::{frame, link_base, visit};
-use crate::caller::session::cookies;
+use crate::caller::cookies::cookies;
 use crate::problem::Problem;
 use crate::state::AppState;
 use crate::ui::Form;
@@ -107,15 +108,19 @@ impl Lock<'_> {
             Some(origin) => origin.as_bytes().starts_with(b"https://"),
             None => self.app.handle.settings.load().secured.is_some(),
         };
-        let scope = match (is_https, self.page.embed.is_empty()) {
-            (false, _) => "SameSite=Lax",
-            (true, true) => "SameSite=Lax; Secure",
-            // Browsers keep no other cookie for a frame in another site.
-            (true, false) => "SameSite=None; Secure; Partitioned",
-        };
-        let name = self.cookie_name();
-        let seconds = LIFETIME_MS / 1_000;
-        format!("{name}={expiry}.{tag}; Max-Age={seconds}; HttpOnly; {scope}")
+        // Browsers keep only a partitioned cookie for a frame in another site.
+        let is_framed = is_https && !self.page.embed.is_empty();
+        Cookie::build((self.cookie_name(), format!("{expiry}.{tag}")))
+            .max_age(cookie::time::Duration::milliseconds(LIFETIME_MS))
+            .http_only(true)
+            .secure(is_https)
+            .same_site(if is_framed {
+                SameSite::None
+            } else {
+                SameSite::Lax
+            })
+            .partitioned(is_framed)
+            .to_string()
     }
 
     /// The refusal, unless the request has the password as Basic credentials with any user name.

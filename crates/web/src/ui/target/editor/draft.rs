@@ -1,11 +1,12 @@
 //! Converts between a definition and its form.
 
 use base::Duration;
+use config_reader::yaml;
+use config_reader::{ConfigError, ErrorKind};
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
 use probes::target::{parse_target, parse_target_node, target_to_json};
 use serde_json::{Value, json};
-use service::format::yaml;
 use service::items::submission;
 
 use super::fields::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
@@ -13,17 +14,6 @@ use super::{address, secrets};
 use crate::problem::Problem;
 use crate::ui::common::document::{Document, line, take, text};
 use crate::ui::common::form::{Field, Form};
-
-/// Errors of the parser that name keys: a part of the message, and the field and text that replace it.
-#[rustfmt::skip]
-const REWORDED: [(&str, &str, &str); 6] = [
-    ("'basic' requires 'username'", "password", "enter both a user name and a password"),
-    ("'auth' requires exactly one", "bearer", "only one kind of authentication is allowed; remove the others"),
-    ("'push' requires exactly one", "every", "enter either a period or a cron schedule"),
-    ("'zone' requires 'cron'", "zone", "a time zone needs a cron schedule; enter one, or clear this field"),
-    ("required key 'dialogue'", "send", "enter the text to send"),
-    ("'udp.dialogue' must start", "send", "enter the text to send"),
-];
 
 /// The timeout that an empty field stands for, unless the interval is shorter. A slow site is not down.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -53,7 +43,7 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
     let keys = keys_of(definition);
     let mut only_yaml = Form::default();
     only_yaml.set(KIND.name, kind);
-    only_yaml.set(SETTINGS.name, yaml::write(&keys));
+    only_yaml.set(SETTINGS.name, yaml::write::block(&keys));
     for mut form in [form_of(kind, keys), only_yaml] {
         let same = read(&mut form, &definition.name, Origin::Target(definition));
         if same.is_some_and(|it| it.with_title(definition.title()) == *definition) {
@@ -109,7 +99,7 @@ pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
         }
     }
     fields::all().for_each(|input| input.fill(kind, &mut form, &mut rest));
-    form.set(SETTINGS.name, yaml::write(&rest));
+    form.set(SETTINGS.name, yaml::write::block(&rest));
     form
 }
 
@@ -139,12 +129,9 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
     let parsed = parse_target_node(name, root, &|_| None);
     let has_field = |name| fields::all().any(|it| it.field.name == name && it.keys(kind).is_some());
     for error in parsed.as_ref().err().into_iter().flatten() {
-        match REWORDED
-            .iter()
-            .find(|it| error.message.contains(it.0) && has_field(it.1))
-        {
-            Some((_, field, message)) => form.fail(field, *message),
-            None => document.fail(form, error.line, &error.message),
+        match own_error(error).filter(|(field, _)| has_field(*field)) {
+            Some((field, message)) => form.fail(field, message),
+            None => document.fail(form, error.line, error.clone()),
         }
     }
     let mut definition = parsed.ok().filter(|_| form.is_valid())?;
@@ -155,6 +142,30 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
         });
     }
     Some(definition)
+}
+
+/// The field and the text for an error that concerns several keys, and so has no position of its own.
+fn own_error(error: &ConfigError) -> Option<(&'static str, &'static str)> {
+    Some(match (error.kind, error.key) {
+        (ErrorKind::Missing, "basic.username" | "basic.password") => {
+            ("password", "enter both a user name and a password")
+        }
+        (ErrorKind::Missing | ErrorKind::Conflict, "dialogue") => {
+            ("send", "enter the text to send")
+        }
+        (ErrorKind::Missing, "push.cron") => (
+            "zone",
+            "a time zone needs a cron schedule; enter one, or clear this field",
+        ),
+        (ErrorKind::Conflict, "auth") => (
+            "bearer",
+            "only one kind of authentication is allowed; remove the others",
+        ),
+        (ErrorKind::Conflict, "push.every") => {
+            ("every", "enter either a period or a cron schedule")
+        }
+        _ => return None,
+    })
 }
 
 /// The chosen kind, or else the one that the YAML field or the address implies.

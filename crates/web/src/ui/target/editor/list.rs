@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use ::import::Cause;
 use axum::response::Response;
-use config::list::{Effect, HEARTBEAT_NOTE, LineErrors, List};
+use config::list::{Effect, HEARTBEAT_NOTE, List};
+use config_reader::Diagnostic;
 use health::{Definition, Row, redact};
 use maud::{Markup, html};
 use net::Guard;
@@ -42,7 +43,7 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
         Ok(read) => read,
         Err(errors) => {
             for (line, why) in errors.iter().take(SHOWN) {
-                form.fail(LIST.name, format!("line {line}: {why}"));
+                form.fail(LIST.name, why.reworded(format!("line {line}: {why}")));
             }
             form.fail(
                 "",
@@ -74,14 +75,20 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
 }
 
 /// The list, and the definition of each new target.
-async fn read(viewer: &Viewer, text: &str) -> Result<(List, Vec<Definition>), LineErrors> {
+async fn read(
+    viewer: &Viewer,
+    text: &str,
+) -> Result<(List, Vec<Definition>), Vec<(usize, Diagnostic)>> {
     let handle = &*viewer.app.handle;
     let view = handle.view.load_full();
     let defaults = prefill::inherited(handle);
-    let list = config::list::read(text, LIMIT, &|name| view.resolve(name).map(Row::definition))?;
+    let list = config::list::read(text, LIMIT, &|name| view.resolve(name).map(Row::definition));
+    let list = list.map_err(|errors| {
+        Vec::from_iter(errors.into_iter().map(|(line, why)| (line, why.into())))
+    })?;
     let mut definitions = Vec::new();
     for target in &list.targets {
-        let failed = |why: &str| vec![(target.line, why.to_owned())];
+        let failed = |why: &str| vec![(target.line, why.into())];
         let definition = target.definition(&defaults).map_err(|why| failed(&why))?;
         targets::reject_reserved_label(&definition).map_err(|it| failed(it.detail()))?;
         definitions.push(definition);

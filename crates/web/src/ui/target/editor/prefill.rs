@@ -2,11 +2,10 @@
 
 use agent::handle::NodeHandle;
 use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
-use config_reader::secret::is_public_header;
+use config_reader::Remedy;
 use config_reader::{Decoder, duration_text};
 use discovery::config::FOUND_BY;
 use health::Definition;
-use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -66,7 +65,8 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
     if known_kind(kind).is_none() {
         return Err(Problem::conflict(format!(
             "a target of the kind '{kind}' cannot be added here; copy it in the config file"
-        )));
+        ))
+        .with_remedy(Remedy::AddToFile));
     }
     let original = row.definition();
     let mut keys = draft::keys_of(&original);
@@ -85,7 +85,7 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
     for place in own {
         take(&mut keys, place, |_| Some(String::new()));
     }
-    hide_references(&mut keys[kind]);
+    config::hide_credentials(kind, &mut keys[kind]);
     let note = unselect(handle, &original, &mut keys);
     let mut form = draft::form_of(kind, keys);
     form.set(NAME.name, address::unused(&view, row.title()));
@@ -126,30 +126,6 @@ fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Mar
             p.why.unknown role="status" {
                 "The " (text) " is not copied, because the status page " b { (page) } " would then show the clone."
             }
-        }
-    }
-}
-
-/// Turns the variables and files that hold a file target's secrets into placeholders.
-fn hide_references(value: &mut Value) {
-    if let Value::Array(items) = value {
-        items.iter_mut().for_each(hide_references);
-    }
-    let Value::Object(keys) = value else { return };
-    for key in ["username", "password", "token", "client_secret"] {
-        if keys.remove(&format!("{key}_file")).is_some() || keys.contains_key(key) {
-            keys.insert(key.to_owned(), HIDDEN.into());
-        }
-    }
-    for (key, inner) in keys {
-        match (&**key, inner) {
-            ("headers", Value::Object(headers)) => {
-                for (_, value) in headers.iter_mut().filter(|it| !is_public_header(it.0)) {
-                    *value = HIDDEN.into();
-                }
-            }
-            ("auth" | "basic" | "bearer" | "oauth2" | "steps", inner) => hide_references(inner),
-            _ => {}
         }
     }
 }

@@ -76,14 +76,7 @@ fn cannot_run(why: impl std::fmt::Display) -> Problem {
 }
 
 fn show(node: &str, outcome: &Outcome, labels: &Labels, is_shortened: bool) -> Markup {
-    // Other details quote the response, which must stay as it is.
-    let detail = outcome
-        .detail
-        .as_deref()
-        .map(|it| match it.contains("'tls.") {
-            true => labels.reword("", it),
-            false => it.to_owned(),
-        });
+    let detail = outcome.detail.as_deref().map(|it| labels.advise(it));
     html! {
         section.trial role="status" aria-label="Test result" {
             p.result {
