@@ -8,6 +8,7 @@ use std::sync::Arc;
 use config::Config;
 use config::items::settings_of;
 use config::shared::ALERTS;
+use config::status_page::StatusPage;
 use health::MemberState;
 use health::section::{Item, MAINTENANCE};
 use health::{Definition, Locations, MemberView, View, split_zone};
@@ -29,6 +30,10 @@ pub enum Feature {
     PageSettings,
     /// The newer keys of a sink, such as `hours`. An older member would send nothing to that sink.
     SinkSettings,
+    /// Outages that do not count. An older member would show other figures.
+    Exclusions,
+    /// The keys of a status page that release 0.3.0 lacks. It would refuse all visitors of that page.
+    PageLayout,
 }
 
 impl Feature {
@@ -41,6 +46,7 @@ impl Feature {
             Self::Pauses => 4,
             Self::Items => 5,
             Self::AccessSettings | Self::PageSettings | Self::SinkSettings => 6,
+            Self::Exclusions | Self::PageLayout => 7,
         }
     }
 }
@@ -135,9 +141,23 @@ pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), Str
     )
 }
 
-/// Fails if a member cannot read a target or a sink of a config file.
+/// Fails if a member cannot read a key of a status page.
+pub fn require_page(view: &View, page: &StatusPage) -> Result<(), String> {
+    let subject = format!("a setting of the status page '{}'", page.id());
+    if page.has_layout_settings() {
+        return require(view, Feature::PageLayout, &subject);
+    }
+    if page.has_newer_settings() {
+        return require(view, Feature::PageSettings, &subject);
+    }
+    Ok(())
+}
+
+/// Fails if a member cannot read a target, a sink or a status page of a config file.
 pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
     require_targets(view, &config.targets)?;
+    let mut pages = config.status_page.iter().chain(&config.status_pages);
+    pages.try_for_each(|page| require_page(view, page))?;
     require_sinks(view, config.shared.items(ALERTS))
 }
 

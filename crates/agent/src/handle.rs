@@ -16,6 +16,7 @@ pub mod items;
 pub mod joining;
 pub mod latency;
 pub mod links;
+mod public_host;
 pub mod recent;
 mod requests;
 mod rows;
@@ -58,6 +59,7 @@ use latency::Latencies;
 pub use applied::found_by;
 pub use config_source::ConfigSource;
 pub use inbox::Inbox;
+use public_host::is_internal;
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
 
@@ -322,15 +324,9 @@ impl NodeHandle {
         answer.await.map_err(|_| RequestError::Stopping)
     }
 
-    /// Reads the history of `rows` from this node and their replicas.
+    /// Reads the buckets of `rows` from this node and their replicas.
     pub async fn recall(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
         self.history.recall(&self.identity.name, rows, of).await
-    }
-
-    /// Like [`Self::recall`], for figures that are shown with their observed share.
-    pub async fn recall_uptime(&self, rows: (&View, &[&Row]), of: Vec<Slice>) -> HistoryResponse {
-        let me = &self.identity.name;
-        self.history.recall_uptime(me, rows, of).await
     }
 
     /// The UI's base URL, without a trailing slash.
@@ -379,6 +375,17 @@ impl NodeHandle {
             (_, None, Some(host)) => format!("https://{host}"),
             _ => format!("{}{}", self.public_page(), page.path),
         }
+    }
+
+    /// The address of a page for links that leave it, as in mails and feeds. `None` unless a configured one is
+    /// meant for visitors. That of the web UI is not if it is internal, or if pages have a listener of their own.
+    #[must_use]
+    pub fn public_url(&self, page: &StatusPage) -> Option<String> {
+        let is_stated =
+            page.host.is_some() || page.url.is_some() || self.status_page.load().url.is_some();
+        let is_shared = !self.settings.load().has_public_listener
+            && self.url().is_some_and(|url| !is_internal(&url));
+        (is_stated || is_shared).then(|| self.url_of(page))
     }
 
     /// Logs the warnings that `validate` prints for `config`, and keeps them for the response to a

@@ -17,7 +17,7 @@ pub struct Incidents {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(default)]
 pub struct Incident {
-    /// Identifies the incident when its note is set. Opaque.
+    /// Identifies the incident when its note or exclusion is set. Opaque.
     pub id: String,
     /// outage, gap (the target could not be checked), node (a lost node), zone (a lost zone) or uplink (a node
     /// lost a network path). An older node omits it, and lists only outages.
@@ -51,6 +51,24 @@ pub struct Incident {
     pub acknowledgements: Vec<IncidentAcknowledgement>,
     /// The internal note; null if there is none, or if the request has no token.
     pub note: Option<IncidentNote>,
+    /// Why the outage does not count towards uptime; null if it counts, or if the request has no token.
+    pub exclusion: Option<IncidentExclusion>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct IncidentExclusion {
+    pub reason: String,
+    pub by: String,
+    pub at: Time,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct IncidentExclusionDraft {
+    /// One line. Reports print it, including those of status pages.
+    #[schemars(length(min = 1, max = 200))]
+    pub reason: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]

@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{NoticeState, Time};
+use crate::{NoticeImpact, NoticeState, Time};
 
 /// A new notice, which requires a title, or an update. In an update, an absent field keeps its value.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -20,6 +20,15 @@ pub struct NoticeDraft {
     /// Public names, as the notice's pages show them.
     #[schemars(length(max = 50))]
     pub services: Option<Vec<String>>,
+    /// While the notice is open, its services are shown as at least this bad. The default is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<NoticeImpact>,
+    /// When the incident began. The default is the time of the first update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Time>,
+    /// When the incident ended. Only with the state resolved. The default is the time of that update.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Time>,
     /// The names of the pages that show the notice; `default` is the page at /status, and the default.
     /// An update cannot change them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -41,6 +50,15 @@ pub struct NoticeCorrection {
     /// Only for the first update, or one that sets the services.
     #[schemars(length(max = 50))]
     pub services: Option<Vec<String>>,
+    /// Only for the first update, or one that sets the impact.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub impact: Option<NoticeImpact>,
+    /// Only if no later update sets the start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Time>,
+    /// Only for a resolved update, and if no later one sets the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_at: Option<Time>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -58,6 +76,11 @@ pub struct Notice {
     pub services: Vec<String>,
     /// The names of the pages that show the notice; `default` is the page at /status.
     pub pages: Vec<String>,
+    pub impact: NoticeImpact,
+    /// When the incident began.
+    pub started_at: Time,
+    /// When the incident ended; null while the notice is open.
+    pub ended_at: Option<Time>,
     pub created_at: Time,
     /// Increases with every update and correction.
     pub updated_at: Time,

@@ -451,6 +451,28 @@ pub fn put_incident_note() -> Operation {
         .error(422, "The text is too long.")
 }
 
+pub fn put_incident_exclusion() -> Operation {
+    Operation::write(
+        "putIncidentExclusion",
+        "Leave an outage out of all figures of uptime",
+    )
+    .named("The ID of the incident.", "No incident has this ID.")
+    .body::<IncidentExclusionDraft>()
+    .empty(204, "The outage no longer counts.")
+    .error(
+        409,
+        "The incident is no outage or has not ended, or a member runs an older release.",
+    )
+    .error(422, "The reason is empty or too long.")
+    .error(507, "Too many outages are excluded.")
+}
+
+pub fn delete_incident_exclusion() -> Operation {
+    Operation::write("deleteIncidentExclusion", "Count an excluded outage again")
+        .named("The ID of the incident.", "No incident has this ID.")
+        .empty(204, "The outage counts.")
+}
+
 pub fn list_silences() -> Operation {
     Operation::read("silences", "List silences (Alertmanager API)")
         .query_of(

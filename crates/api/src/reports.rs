@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::Time;
+use crate::{NoticeImpact, Time};
 
 const MONTHS: &str =
     "January February March April May June July August September October November December";
@@ -20,7 +20,7 @@ pub struct Report {
     /// The last date, which is included.
     pub to: String,
     pub time_zone: String,
-    /// target, group or label:NAME.
+    /// target, group, label:NAME, or service for a status page.
     pub by: String,
     pub objective_percent: Option<f64>,
     pub generated_at: Time,
@@ -33,8 +33,49 @@ pub struct Report {
     pub incidents: Vec<ReportIncident>,
     /// The number of shorter incidents that are counted but not listed.
     pub incidents_omitted: u64,
-    /// Nodes that did not respond in time.
+    /// The outages that an administrator has marked as "do not count", oldest first.
+    pub exclusions: Vec<ReportExclusion>,
+    /// Null unless this is the report of a status page. Its rows and incidents then have the public names of its
+    /// services, and incidents have no causes.
+    pub page: Option<ReportPage>,
+    /// Nodes that did not respond in time. Always empty for a status page.
     pub silent: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ReportExclusion {
+    pub target: String,
+    /// The title that the target had, if that was not its name.
+    pub title: Option<String>,
+    pub began_at: Time,
+    pub ended_at: Time,
+    /// Only the part within the report's range.
+    pub duration_ms: u64,
+    pub reason: String,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ReportPage {
+    pub name: String,
+    pub title: String,
+    /// The notices that overlap the range, oldest first.
+    pub notices: Vec<ReportNotice>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ReportNotice {
+    pub title: String,
+    /// The worst impact that the notice has had.
+    pub impact: NoticeImpact,
+    pub services: Vec<String>,
+    pub started_at: Time,
+    /// Null while the notice is open.
+    pub ended_at: Option<Time>,
+    /// The Markdown of the latest update.
+    pub text: String,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -52,6 +93,8 @@ pub struct ReportRow {
     pub without_maintenance: ReportFigures,
     /// Maintenance counts as observed time, and its outages as downtime.
     pub with_maintenance: ReportFigures,
+    /// The figures without maintenance, if the excluded outages counted. Null if the row has none.
+    pub measured: Option<ReportFigures>,
     /// The observed share of the time in which results were expected. Null if none were.
     pub observed_percent: Option<f64>,
     /// The figures do not cover the whole range, or are estimates.
@@ -166,6 +209,30 @@ impl Report {
         }
     }
 
+    /// "99.93 %". It is truncated, and has more decimals only if the objective has, so it agrees with the verdict.
+    #[must_use]
+    pub fn uptime(&self, figures: &ReportFigures) -> String {
+        let Some(percent) = figures.uptime_percent.filter(|_| figures.down_ms > 0) else {
+            return figures.uptime();
+        };
+        let objective = self.objective_percent.unwrap_or_default().to_string();
+        let decimals = objective
+            .split_once('.')
+            .map_or(0, |(_, digits)| digits.len());
+        let mut text = format!("{percent:.4}");
+        text.truncate(text.len() - (4 - decimals.clamp(2, 4)));
+        text + " %"
+    }
+
+    /// "Uptime report", after the title of a status page.
+    #[must_use]
+    pub fn title(&self) -> String {
+        match &self.page {
+            Some(page) => format!("{}: uptime report", page.title),
+            None => "Uptime report".to_owned(),
+        }
+    }
+
     /// The sentence that introduces the reasons, if there are any.
     #[must_use]
     pub fn warning(&self) -> Option<&'static str> {
@@ -235,6 +302,14 @@ impl ReportIncident {
     }
 }
 
+impl ReportExclusion {
+    /// The target as it was displayed at the time.
+    #[must_use]
+    pub fn target(&self) -> &str {
+        self.title.as_ref().unwrap_or(&self.target)
+    }
+}
+
 impl ReportRow {
     /// Orders by the uptime without maintenance, lowest first. Rows without data come last.
     #[must_use]
@@ -245,12 +320,18 @@ impl ReportRow {
 
     /// "99.9312 % with maintenance", if that tells more than the figures without it.
     #[must_use]
-    pub fn maintenance(&self) -> Option<String> {
+    pub fn maintenance(&self, format: impl Fn(&ReportFigures) -> String) -> Option<String> {
         let with = &self.with_maintenance;
         let without = &self.without_maintenance;
         let is_all = without.observed_ms == 0 && with.observed_ms > 0;
         (is_all || with.down_ms > without.down_ms)
-            .then(|| format!("{} with maintenance", with.uptime()))
+            .then(|| format!("{} with maintenance", format(with)))
+    }
+
+    /// "99.9312 % as measured", if some outages do not count.
+    #[must_use]
+    pub fn as_measured(&self, format: impl Fn(&ReportFigures) -> String) -> Option<String> {
+        Some(format!("{} as measured", format(self.measured.as_ref()?)))
     }
 
     /// "97.5 % observed", if some time was not checked.

@@ -53,4 +53,6 @@ strings! {
     CheckResult,
     #[schemars(extend("enum" = ["investigating", "identified", "monitoring", "resolved"]))]
     NoticeState,
+    #[schemars(extend("enum" = ["none", "degraded", "partial_outage", "outage"]))]
+    NoticeImpact,
 }

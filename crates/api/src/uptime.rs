@@ -21,12 +21,10 @@ pub struct Uptime {
     /// 1 if every check passed within warn.latency (default: 500 ms). A check that took up to four times
     /// as long counts half.
     pub apdex: Option<f64>,
-    /// Data of this window is missing: the target went unchecked, a replica did not respond, is still
-    /// copying or has a damaged file, or an outage was not recorded in full.
+    /// Data of this window is missing: the target went unchecked, or this node may lack records.
     pub partial: bool,
-    /// The time up and down, as a percentage of the time since the target's first data, or of the whole
-    /// window if the target is older. Pauses and maintenance are left out, except near a gap. Truncated. Null
-    /// without data, and if recorded data or an outage may be missing, as when a replica did not respond.
+    /// The observed share of the time in which results were expected, as in reports. Truncated. Null without
+    /// data, and if this node may lack records.
     pub observed_percent: Option<f64>,
     /// Present if the figures are those of one zone.
     #[serde(skip_serializing_if = "Option::is_none")]

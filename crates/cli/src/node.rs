@@ -261,6 +261,9 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
     }
     let server = web::serve(listener, Arc::clone(&handle), connections);
     let server = tokio::spawn(server);
+    tokio::spawn(service::status_pages::roster::record_services(Arc::clone(
+        &handle,
+    )));
     tokio::spawn(service::status_pages::subscribers::notify_subscribers(
         Arc::clone(&handle),
     ));

@@ -85,6 +85,8 @@ status_page:
   description: text | public | Markdown below the title
   footer: text | public | Markdown at the end of the page
   support_url: text | public | An http, https or mailto URL at which visitors get help
+  subscribe_url: text | public | An http, https or mailto URL at which visitors join your mailing list
+  hide_title: boolean | public | Show only the logo, if there is one, in place of the title
   accent: text | public | The accent colour, as '#rrggbb'
   icon: text | public | The image in the browser's tab, of up to 32 KiB, as a base64 data URL. Defaults to the logo.
   icon_file: text | file | A file with the icon, of up to 256 KiB
@@ -111,7 +113,7 @@ status_page_target:
   target!: text | public | The name of the target
   name: text | public | The public name. Targets with the same public name share a row.
 status_page_group:
-  name!: text | public | The heading of the group
+  name: text | public | The heading of the group. An entry without one orders the services that have no group.
   services: some text | public | The public names of the services in the group
 
 defaults:

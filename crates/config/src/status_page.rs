@@ -74,6 +74,7 @@ pub struct StatusPage {
     /// The image beside the title.
     pub logo: Option<Logo>,
     /// The groups in display order, each with the public names of the services that it lists.
+    /// The entry with an empty name orders the services that have no group.
     pub groups: Vec<(Arc<str>, Vec<Arc<str>>)>,
     /// The days of uptime that each row shows: 30 (the default) or 90.
     pub days: u16,
@@ -85,6 +86,10 @@ pub struct StatusPage {
     pub footer: Option<Arc<str>>,
     /// An `http`, `https` or `mailto` URL at which visitors get help.
     pub support_url: Option<Arc<str>>,
+    /// The same kind of URL, at which visitors join a mailing list.
+    pub subscribe_url: Option<Arc<str>>,
+    /// Whether the logo, if there is one, takes the place of the visible title.
+    pub hides_title: bool,
     /// The red, green and blue of the accent colour.
     pub accent: Option<[u8; 3]>,
     /// The image in the browser's tab, if that is not the logo.
@@ -119,6 +124,8 @@ impl Default for StatusPage {
             description: None,
             footer: None,
             support_url: None,
+            subscribe_url: None,
+            hides_title: false,
             accent: None,
             icon: None,
             stylesheet: None,
@@ -162,7 +169,19 @@ impl StatusPage {
     pub fn has_newer_settings(&self) -> bool {
         let is_restricted =
             self.selection.is_some() || self.host.is_some() || self.access != Access::Open;
-        self.is_branded() || !self.notify.is_empty() || self.name.is_none() && is_restricted
+        self.is_branded()
+            || !self.notify.is_empty()
+            || self.name.is_none() && is_restricted
+            || self.has_layout_settings()
+    }
+
+    /// Whether the page has a setting that release 0.3.0 does not know.
+    #[must_use]
+    pub fn has_layout_settings(&self) -> bool {
+        self.subscribe_url.is_some()
+            || self.hides_title
+            || self.groups.iter().any(|(name, _)| name.is_empty())
+            || self.strings.has_layout_strings()
     }
 
     /// Stands in for the page with this [`Self::id`] if this node cannot use it. It keeps the page's
@@ -203,6 +222,7 @@ impl StatusPage {
         }
         let groups = self.groups.iter().map(|(name, services)| match &services[..] {
             [] => json!({ "name": text(name) }),
+            _ if name.is_empty() => json!({ "services": Vec::from_iter(services.iter().map(text)) }),
             _ => json!({ "name": text(name), "services": Vec::from_iter(services.iter().map(text)) }),
         });
         if !self.groups.is_empty() {
@@ -439,9 +459,13 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
         let Some(mut fields) = decoder.fields("an entry of 'groups'", item) else {
             continue;
         };
-        let group = fields
-            .require(decoder, "name")
-            .read_at(decoder, "name", name);
+        let group = if fields.has("services") && !fields.has("name") {
+            Some((Arc::default(), fields.at))
+        } else {
+            fields
+                .require(decoder, "name")
+                .read_at(decoder, "name", name)
+        };
         let nodes = fields.take("services");
         let nodes = nodes.and_then(|node| decoder.one_or_more("services", node));
         let mut services = Vec::new();

@@ -81,7 +81,7 @@ pub(crate) use pending::PendingWrites;
 use roster::Roster;
 pub(crate) use view::{
     AcceptedWatermark, Basis, Carried, ClusterView, Dated, Freshness, MemberView, NOBODY, Owned,
-    Vote, Votes, is_stale, recent_for,
+    Vote, Votes, is_stale,
 };
 
 /// This node's state as a member of the cluster.

@@ -1,11 +1,12 @@
-//! Uptime history: how long each target was up and down, and how fast it responded, for a year.
+//! The past of targets: the [`ledger`] with their uptime, and *buckets* with a year of their response times.
 //!
 //! Drive it with [`History::new`], [`History::handle`], [`History::poll`] until `None`, and
-//! [`History::deadline`]. A [`Cell`] holds one target's observations in one period. The target's owner
-//! records the cells (`record.rs`) in a file (`cell_store.rs`), and its standbys keep copies
-//! (`replication.rs`). These nodes are the target's *replicas*, and a query merges their copies (`query.rs`).
-//! `gaps.rs` marks the time without results. The owner also writes the exact times of changes to the [`ledger`]
-//! (`phases.rs`), for reports. The caller provides the files and the network. See `docs/internals/history.md`.
+//! [`History::deadline`]. A target's owner writes the exact times of its changes to the ledger (`phases.rs`).
+//!
+//! A [`Cell`] holds one target's observations in one period. The owner records the cells (`record.rs`) in a file
+//! (`cell_store.rs`), and its standbys keep copies (`replication.rs`). These nodes are the target's *replicas*, and a
+//! query merges their copies (`query.rs`). Cells also have uptime and the marks of gaps (`gaps.rs`), because older
+//! releases read these after a rollback. The caller provides the files and the network. See `docs/internals/history.md`.
 
 mod accumulator;
 mod block;
@@ -21,7 +22,6 @@ mod layout;
 pub mod ledger;
 mod merge;
 mod message;
-mod outages;
 mod pager;
 mod phases;
 mod query;
@@ -46,7 +46,6 @@ pub use compat::Format;
 pub use layout::Layout;
 pub use merge::{Merged, merge};
 pub use message::{Message, Record, Slice};
-pub use outages::{mark_partial, reconcile};
 pub use pager::{Broken, Export, Pages};
 pub use query::{Question, TargetHistory};
 pub use record::Note;
@@ -61,7 +60,7 @@ use clock::Clock;
 pub(crate) use event_log::{EventLog, SavedEvents};
 use gaps::Gaps;
 use ledger::Ledger;
-use query::PendingQuery;
+use query::{PendingQuery, mark_partial};
 use replication::Replication;
 
 /// Hashes a target's name to the key of its history. In this module, a `name: u64` is such a hash.

@@ -63,8 +63,7 @@ fn parse_list(yaml: &str) -> Result<SinkConfig, Vec<ConfigError>> {
 /// Sends `message` to the sink that `keys` configure.
 pub(crate) fn deliver(keys: &str, message: &Message) -> Answer {
     let client = Arc::new(HttpClient::new());
-    let channel = parse(keys).unwrap().channel;
-    block_on(channel.deliver(message, &origin(), &client))
+    block_on(parse(keys).unwrap().deliver(message, &origin(), &client))
 }
 
 pub(crate) fn send(keys: &str) -> Answer {

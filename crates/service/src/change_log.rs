@@ -22,6 +22,8 @@ pub const TARGETS: &str = "targets";
 pub const TOKENS: &str = "tokens";
 /// The section of the entries about notices.
 pub const NOTICES: &str = "notices";
+/// The section of the entries about outages that do not count.
+pub const EXCLUSIONS: &str = "exclusions";
 /// The section of the entries about pauses.
 pub const PAUSES: &str = "pauses";
 /// The key in the version of a deleted status page with the IDs of the notices that it showed.

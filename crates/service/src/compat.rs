@@ -2,6 +2,7 @@
 
 use agent::compat::{self, Feature};
 use agent::handle::NodeHandle;
+use config::status_page::StatusPage;
 use serde_json::Value;
 
 use crate::error::Error;
@@ -24,4 +25,9 @@ pub(crate) fn require_item(
         compat::require_sink(&handle.view.load(), name, settings).map_err(Error::conflict)?;
     }
     Ok(())
+}
+
+/// Fails if a member cannot read a key of a status page.
+pub(crate) fn require_page(handle: &NodeHandle, page: &StatusPage) -> Result<(), Error> {
+    compat::require_page(&handle.view.load(), page).map_err(Error::conflict)
 }

@@ -5,6 +5,7 @@
 
 pub mod acknowledgements;
 pub mod changes;
+mod exclusions;
 pub mod export;
 pub mod hosts;
 pub mod import;

@@ -22,3 +22,40 @@ pub fn labels(pairs: &[(Arc<str>, Arc<str>)]) -> api::Labels {
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .collect()
 }
+
+/// Formats a percentage with enough digits to distinguish it from 100: "99.998 %", "97.2 %".
+#[must_use]
+pub fn format_percent(percent: f64) -> String {
+    let missing = 100.0 - percent;
+    let digits = match missing {
+        m if m < 0.000_05 => return "100 %".to_owned(),
+        m if m < 0.01 => 4,
+        m if m < 0.1 => 3,
+        m if m < 10.0 => 2,
+        _ => 1,
+    };
+    let scale = 10_f64.powi(digits);
+    // The epsilon keeps floating-point error from lowering the last digit.
+    let cut = (percent * scale + 1e-6).floor() / scale;
+    format!("{cut:.*} %", digits as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// cdnjs #381, uptime-kuma #1705: "100 %" though there was an outage.
+    #[test]
+    fn a_percentage_has_enough_digits_to_differ_from_100() {
+        for (percent, words) in [
+            (100.0, "100 %"),
+            (99.999_8, "99.9998 %"),
+            (99.999, "99.9990 %"),
+            (99.95, "99.950 %"),
+            (98.765_4, "98.76 %"),
+            (0.0, "0.0 %"),
+        ] {
+            assert_eq!(format_percent(percent), words);
+        }
+    }
+}

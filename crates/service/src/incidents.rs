@@ -1,5 +1,6 @@
 //! Searches the stored incidents. Start reading at [`find`].
 
+pub mod exclusions;
 pub mod notes;
 
 use std::sync::Arc;
@@ -173,9 +174,11 @@ fn describe(
         notifications: notifications.collect(),
         acknowledgements: acknowledgements.collect(),
         note: None,
+        exclusion: None,
     };
     if caller.token.is_some() {
         described.note = notes::get(items, &described);
+        described.exclusion = exclusions::get(items, &described);
     }
     described
 }

@@ -1,5 +1,8 @@
 //! Decides which targets are public, for the status page, its notices and the badges.
 
+pub mod names;
+pub mod notices;
+
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;

@@ -1,11 +1,15 @@
-//! Uptime, downtime and incidents for a month or a range of dates.
+//! All figures of uptime: reports for a month or a range of dates, and the windows that end now (`uptime.rs`).
 //!
 //! Start reading at [`generate`]. The figures come from the ledger, and `draft.rs` adds them up.
 //! `compat.rs` supplies the time from before the ledger.
 
 pub mod compat;
+pub mod coverage;
 mod draft;
+mod page;
+pub mod past;
 pub mod request;
+pub mod uptime;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -15,11 +19,12 @@ use agent::handle::NodeHandle;
 use api::Report;
 use base::{Duration, Wall};
 use config_reader::text::thousands;
-use health::history::ledger::{Caveat, Caveats, Profile, Record, Span, Status, Timelines};
+use health::history::ledger::{Profile, Record, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
 use health::{Row, View};
 
 use crate::error::{Error, ErrorKind};
+use crate::incidents::exclusions::Exclusions;
 use crate::parameters::Parameters;
 use crate::state::Service;
 use compat::Conversion;
@@ -43,7 +48,7 @@ pub async fn generate<T: Send + 'static>(
     render: impl FnOnce(&Report) -> T + Send + 'static,
 ) -> Result<T, Error> {
     let handle = Arc::clone(&service.handle);
-    let request = Request::read(query, default, &handle.view.load(), handle.clock.wall())?;
+    let request = Request::read(query, default, &handle)?;
     let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
     let turn = tokio::time::timeout(WAIT, Arc::clone(&service.reports).acquire_owned()).await;
     let busy = "the node is busy with other reports; try again later";
@@ -87,6 +92,9 @@ fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
 }
 
 fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
+    if let Some(page) = &request.page {
+        return page::compute(handle, request, page);
+    }
     let view = handle.view.load_full();
     let now = handle.clock.wall();
     let range = request.range;
@@ -100,11 +108,14 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     });
     let mut timelines = read(handle, request, &status, &rows)?;
     let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
-    for (span, _) in &status.older {
-        if let Some(mut conversion) = Conversion::new((handle, &view), *span, range)? {
-            silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
-        }
-    }
+    silent.extend(Conversion::add_pending(
+        handle,
+        &view,
+        &status,
+        range,
+        &rows,
+        &mut timelines,
+    )?);
     if timelines.is_full() {
         return Err(Error::malformed(format!(
             "this report needs more than {} records; choose a shorter range or fewer targets",
@@ -122,9 +133,15 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     let incidents = outages(handle, &view, range);
     let mut draft = Draft::new(request, &incidents, now);
     let mut unseen = request.targets.clone();
-    for timeline in timelines.finish() {
-        if draft.add(&timeline) || view.get(timeline.name()).is_none() {
-            unseen.remove(&**timeline.name());
+    let exclusions = Exclusions::of(&handle.items.load());
+    for measured in timelines.finish(now) {
+        let name = Arc::clone(measured.name());
+        let excluded = exclusions.of_target(&name);
+        let counted = (!excluded.is_empty()).then(|| exclusions.apply(&name, measured.clone()));
+        if draft.add(counted.as_ref().unwrap_or(&measured), &measured, excluded)
+            || view.get(&name).is_none()
+        {
+            unseen.remove(&*name);
         }
         if draft.len() > ROWS_MAX {
             return Err(Error::malformed(format!(
@@ -138,14 +155,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
         let profile = Some(Profile::of(row)).filter(|it| request.selects(it));
         profile.iter().for_each(|it| draft.add_unborn(it));
     }
-    let mut common = Caveats::default();
-    common.mark(
-        Caveat::NotOver,
-        range.until > status.settled_until.min(now).0,
-    );
-    common.mark(Caveat::BeyondRetention, range.from < status.kept_from.0);
-    common.mark(Caveat::SilentReplica, !silent.is_empty());
-    Ok(draft.finish(common, &silent))
+    Ok(draft.finish(&status, &silent))
 }
 
 /// Reads the months of a report. `rows` are the present targets that it selects.
@@ -170,8 +180,9 @@ fn read(
         }
         rows.iter().for_each(|row| timelines.include(row.name()));
     }
+    rows.iter().for_each(|row| timelines.describe(row));
     for month in months {
-        timelines.add_month(&chunks(*month)?, &status.marks);
+        timelines.add_month(*month, &chunks(*month)?, &status.marks);
     }
     Ok(timelines)
 }

@@ -8,6 +8,7 @@ pub mod month;
 pub mod news;
 pub mod notice;
 pub mod period;
+pub mod roster;
 pub mod services;
 pub mod subscribers;
 pub mod topic;

@@ -1,11 +1,11 @@
 //! Draws SVG badges, for the API and for status pages.
 
-use agent::storage::history::format_percent;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use maud::{Markup, html};
 use service::Error;
 use service::Parameters;
+use service::format::format_percent;
 
 /// The longest label, in characters.
 const LETTERS: usize = 48;

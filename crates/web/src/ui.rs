@@ -87,6 +87,8 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/-/changes/undo"               OPERATE changes::undo,
         GET    "/incidents/{name}/note"        OPERATE incidents::note::edit,
         POST   "/incidents/{name}/note"        OPERATE incidents::note::save,
+        GET    "/incidents/{name}/exclusion"   ADMIN   incidents::exclusion::edit,
+        POST   "/incidents/{name}/exclusion"   ADMIN   incidents::exclusion::save,
         GET    "/reports"                      READ    reports::show,
         GET    "/notices"                      OPERATE notices::index,
         POST   "/notices"                      OPERATE notices::create,

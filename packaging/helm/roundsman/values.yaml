@@ -8,6 +8,8 @@ replicas: 3
 # The roundsman config. Running pods reload it. The chart sets `node.name`, `api.listen`, `api.token_file`,
 # `cluster.listen`, `cluster.advertise` and `cluster.key_file`, and adds its pods to `cluster.join`.
 # Links in notifications lead to the Service, unless you set `api.url` to the address of your Ingress.
+# Messages to a status page's subscribers never link to the Service. To give them a link, set the page's `url` or `host`,
+# as in `status_page: { url: "https://status.example.org" }`.
 config:
   cluster:
     # How soon a dead member is forgotten after its pod was deleted.

@@ -43,6 +43,8 @@ pub struct Settings {
     pub secured: Option<ServerTls>,
     /// Ranges that are denied by default but allowed for targets created through the API.
     pub allow_targets: Vec<IpNet>,
+    /// Whether `api.public_listen` is set.
+    pub has_public_listener: bool,
     /// The `defaults` section, which prefills the form for new targets.
     pub defaults: Option<probes::target::defaults::Defaults>,
     /// Which per-target series `/metrics` exports.
@@ -83,6 +85,7 @@ impl Settings {
             oidc: api.oidc.clone(),
             secured: api.tls.clone(),
             allow_targets: api.allow_targets.clone(),
+            has_public_listener: api.public_listen.is_some(),
             defaults: config.defaults.clone(),
             metrics: config.metrics.clone(),
             modules: config.probe_modules.clone(),

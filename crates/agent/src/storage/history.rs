@@ -3,14 +3,13 @@
 //! The driver hands over check results without waiting, so a stalled disk delays no check. Readers,
 //! backups, readiness and shutdown go through [`HistoryHandle`].
 
-mod coverage;
 mod deferred;
+mod excerpts;
 mod export;
 mod file;
 mod inbox;
 pub mod ledger;
 mod restore;
-mod uptime;
 mod worker;
 
 use std::io;
@@ -20,6 +19,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
+use health::history::ledger::Rosters;
 pub use health::history::name_of;
 use health::history::{
     HistoryTotals, Note, Question, Replicas, Ring, STALLED, Slice, TargetHistory,
@@ -27,16 +27,14 @@ use health::history::{
 use health::{Row, View};
 use net::clock::Clock;
 
+use excerpts::Excerpts;
 use inbox::{Command, Inbox};
 use worker::Worker;
 
-pub use coverage::Coverage;
 pub(crate) use file::FILE;
 pub use file::at_rest;
 pub use restore::RestoredHistory;
 pub(crate) use restore::StagedHistory;
-pub use uptime::format_percent;
-pub use uptime::{Uptime, cell_percent};
 
 /// How long a reader waits for one batch of targets; peers have 400 ms of that.
 const READ_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -62,7 +60,15 @@ pub type Post = Box<dyn Fn(Arc<str>, Vec<u8>) + Send>;
 #[derive(Debug, Default)]
 pub struct HistoryHandle {
     inbox: OnceLock<Arc<Inbox>>,
-    progress: Arc<ArcSwap<Progress>>,
+    shared: Arc<Shared>,
+}
+
+/// What readers share with the thread.
+#[derive(Debug, Default)]
+struct Shared {
+    progress: ArcSwap<Progress>,
+    rosters: ArcSwap<Rosters>,
+    excerpts: Excerpts,
 }
 
 /// The status that the thread publishes after each step.
@@ -97,8 +103,8 @@ impl HistoryHandle {
     ) -> io::Result<()> {
         let inbox = Arc::clone(self.inbox.get_or_init(|| Arc::new(Inbox::new(clock))));
         let directory = directory.to_owned();
-        let progress = Arc::clone(&self.progress);
-        progress.store(Arc::new(Progress {
+        let shared = Arc::clone(&self.shared);
+        shared.progress.store(Arc::new(Progress {
             at: clock.now(),
             ..Progress::default()
         }));
@@ -110,7 +116,7 @@ impl HistoryHandle {
         // The thread opens the file, so that a stalled disk does not delay the start.
         thread.spawn(move || {
             let worker = Worker::new((&directory, has_run), clock.wall(), me, (seed, post));
-            worker.run(&inbox, &context, &progress)
+            worker.run(&inbox, &context, &shared)
         })?;
         Ok(())
     }
@@ -132,12 +138,12 @@ impl HistoryHandle {
 
     /// The figures for `/metrics`.
     pub fn totals(&self) -> HistoryTotals {
-        self.progress.load().totals
+        self.shared.progress.load().totals
     }
 
     /// Whether the history has arrived from peers, or waiting for it has timed out.
     pub fn is_ready(&self) -> bool {
-        let progress = self.progress.load();
+        let progress = self.shared.progress.load();
         let is_stalled = |inbox: &Arc<Inbox>| inbox.clock.now().since(progress.at) > 3 * STALLED;
         progress.totals.is_ready || self.inbox.get().is_none_or(is_stalled)
     }
@@ -149,7 +155,7 @@ impl HistoryHandle {
 
     /// Whether peers have acknowledged everything since [`Self::leave`].
     pub(crate) fn is_handed_over(&self) -> bool {
-        let progress = self.progress.load();
+        let progress = self.shared.progress.load();
         progress.is_leaving && progress.totals.backlog == 0
     }
 
@@ -166,8 +172,7 @@ impl HistoryHandle {
         }
     }
 
-    /// The history of these targets from this node (`me`) and their replicas, checked against the
-    /// outages in their statuses. Missing data is marked in the cells.
+    /// The buckets of these targets from this node (`me`) and their replicas. Missing data is marked in the cells.
     pub async fn recall(
         &self,
         me: &Arc<str>,
@@ -175,7 +180,6 @@ impl HistoryHandle {
         slices: Vec<Slice>,
     ) -> HistoryResponse {
         let mut all = HistoryResponse::default();
-        let now = self.inbox.get().map(|inbox| inbox.clock.wall());
         let replicas = Replicas::new(view);
         for rows in rows.chunks(Question::targets_max(&slices)) {
             // A node that timed out is skipped in later batches, so it costs only one timeout.
@@ -204,7 +208,7 @@ impl HistoryHandle {
             let mut histories = batch.histories.into_iter();
             for row in rows {
                 let mut periods = histories.next().unwrap_or_default();
-                replicas.complete((row, &mut periods), &slices, (me, &all.silent), now);
+                replicas.mark_if_incomplete((row, &mut periods), &slices, (me, &all.silent));
                 all.histories.push(periods);
             }
         }

@@ -23,6 +23,10 @@ pub fn get_report() -> Operation {
             "key=value. May be repeated; all labels must match.",
             repeated(),
         )
+        .query(
+            "page",
+            "The report of this status page, with its public names and notices, instead of a selection of targets.",
+        )
         .query("objective", "The required uptime in percent, such as 99.9.")
         .query_of(
             "format",
@@ -31,5 +35,5 @@ pub fn get_report() -> Operation {
         )
         .json::<Report>(200, "The report.")
         .or_text("text/csv")
-        .error(404, "A named target does not exist.")
+        .error(404, "A named target or the status page does not exist.")
 }

@@ -3,7 +3,7 @@
 use api::{Notice, NoticeCorrection, NoticeDraft, Notices};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
-use health::notice::Progress;
+use health::notice::{Impact, Progress};
 
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
@@ -77,6 +77,18 @@ pub(crate) struct Content {
     #[arg(long, value_parser = PossibleValuesParser::new(Progress::ALL.map(Progress::name)))]
     state: Option<String>,
 
+    /// How badly the services are affected [default: unchanged, or none]
+    #[arg(long, value_parser = PossibleValuesParser::new(Impact::ALL.map(Impact::name)))]
+    impact: Option<String>,
+
+    /// When the incident began, such as 2026-11-30T14:05:00+01:00 [default: unchanged, or now]
+    #[arg(long, value_name = "TIME")]
+    started: Option<String>,
+
+    /// When the incident ended, if it is resolved [default: when it was resolved]
+    #[arg(long, value_name = "TIME")]
+    ended: Option<String>,
+
     /// Public name of an affected service (can be repeated) [default: unchanged]
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
@@ -97,6 +109,18 @@ pub(crate) struct Corrected {
     #[arg(long)]
     title: Option<String>,
 
+    /// How badly the services are affected
+    #[arg(long, value_parser = PossibleValuesParser::new(Impact::ALL.map(Impact::name)))]
+    impact: Option<String>,
+
+    /// When the incident began, such as 2026-11-30T14:05:00+01:00
+    #[arg(long, value_name = "TIME")]
+    started: Option<String>,
+
+    /// When the incident ended, if it is resolved
+    #[arg(long, value_name = "TIME")]
+    ended: Option<String>,
+
     /// Public name of an affected service, if the update sets them (can be repeated)
     #[arg(long, value_name = "NAME")]
     service: Vec<String>,
@@ -108,6 +132,9 @@ pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failu
             title: title.cloned(),
             text: update.text.clone(),
             state: update.state.as_ref().map(Into::into),
+            impact: update.impact.as_ref().map(Into::into),
+            started_at: update.started.as_ref().map(Into::into),
+            ended_at: update.ended.as_ref().map(Into::into),
             services: (!update.service.is_empty()).then(|| update.service.clone()),
             pages: (!pages.is_empty()).then(|| pages.to_vec()),
         };
@@ -132,6 +159,9 @@ pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failu
                 update: update.clone(),
                 text: values.text.clone(),
                 state: values.state.as_ref().map(Into::into),
+                impact: values.impact.as_ref().map(Into::into),
+                started_at: values.started.as_ref().map(Into::into),
+                ended_at: values.ended.as_ref().map(Into::into),
                 title: values.title.clone(),
                 services: (!values.service.is_empty()).then(|| values.service.clone()),
             };

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal};
 
-use api::{ReportFigures, ReportIncident, ReportRow};
+use api::{ReportFigures, ReportIncident, ReportNotice, ReportRow};
 use clap::{Args, ValueEnum};
 use serde_json::Value;
 
@@ -33,7 +33,7 @@ pub(crate) struct Report {
     #[arg(long, value_name = "DATE", requires = "from")]
     to: Option<String>,
 
-    /// Time zone of the dates and times, such as Europe/Berlin [default: UTC]
+    /// Time zone of the dates and times, such as Europe/Berlin [default: UTC, or that of the page]
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
 
@@ -48,6 +48,10 @@ pub(crate) struct Report {
     /// Include only targets with this label (can be repeated)
     #[arg(long, value_name = "KEY=VALUE", value_parser = label, conflicts_with = "targets")]
     label: Vec<String>,
+
+    /// Report on the services of this status page, for its customers; the page at /status is `default`
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["targets", "by", "group", "label"])]
+    page: Option<String>,
 
     /// Required uptime, such as 99.9
     #[arg(long, value_name = "PERCENT")]
@@ -95,6 +99,7 @@ fn path(arguments: &Report) -> String {
     };
     let mut pairs = vec![("format", format)];
     for (key, values) in [
+        ("page", arguments.page.as_slice()),
         ("month", arguments.month.as_slice()),
         ("from", arguments.from.as_slice()),
         ("to", arguments.to.as_slice()),
@@ -112,6 +117,9 @@ fn path(arguments: &Report) -> String {
 
 /// Scripts read this layout, so it must not change.
 fn print_tables(report: &api::Report) {
+    if let Some(page) = &report.page {
+        out::print_line(plain(&page.title));
+    }
     out::print_line(plain(&format!("Uptime from {}", report.heading())));
     out::print_line("\nWithout maintenance");
     print_table(report, |row| &row.without_maintenance);
@@ -144,7 +152,7 @@ fn completeness(row: &ReportRow) -> String {
 /// The manual's recipe takes the subject of its mail from the first line.
 fn print_summary(report: &api::Report) {
     let total = report.total.without_maintenance.uptime();
-    out::print_line(plain(&format!("Uptime report, {}", report.period())));
+    out::print_line(plain(&format!("{}, {}", report.title(), report.period())));
     out::print_line(plain(&report.heading()));
     out::print_line(format!("\nTotal uptime: {total}\n{}.", report.conclusion()));
     let worst = report.worst();
@@ -161,7 +169,11 @@ fn print_summary(report: &api::Report) {
     let remarks = |row: &ReportRow| {
         let own = row.incomplete_reasons.iter();
         let own = own.filter(|code| !shared.contains(code)).cloned();
-        let notes = Vec::from_iter(own.chain(row.observed()).chain(row.maintenance()));
+        let notes = Vec::from_iter(
+            own.chain(row.observed())
+                .chain(row.maintenance(ReportFigures::uptime))
+                .chain(row.as_measured(ReportFigures::uptime)),
+        );
         (row.without_maintenance.verdict(), notes.join(", "))
     };
     print_figures(report, |row| &row.without_maintenance, "NOTES", remarks);
@@ -178,10 +190,69 @@ fn print_details(report: &api::Report) {
     if !report.incidents.is_empty() {
         out::print_line("\nIncidents");
         let cells = Vec::from_iter(report.incidents.iter().map(incident));
-        let headings = ["TARGET", "BEGAN", "ENDED", "IN RANGE", "CAUSE"];
+        let cause = report.page.as_ref().map_or("CAUSE", |_| "");
+        let headings = [subject(report), "BEGAN", "ENDED", "IN RANGE", cause];
         let lines = rows(headings, &cells, out::columns()).into_iter();
         lines.chain(report.omission()).for_each(out::print_line);
     }
+    print_exclusions(report);
+    let notices = Vec::from_iter(
+        report
+            .page
+            .iter()
+            .flat_map(|page| &page.notices)
+            .map(notice),
+    );
+    if !notices.is_empty() {
+        out::print_line("\nNotices");
+        let headings = ["STARTED", "ENDED", "IMPACT", "SERVICES", "TITLE"];
+        rows(headings, &notices, usize::MAX)
+            .into_iter()
+            .for_each(out::print_line);
+    }
+}
+
+fn subject(report: &api::Report) -> &'static str {
+    report.page.as_ref().map_or("TARGET", |_| "SERVICE")
+}
+
+fn print_exclusions(report: &api::Report) {
+    if report.exclusions.is_empty() {
+        return;
+    }
+    out::print_line("\nNot counted");
+    let cells = Vec::from_iter(report.exclusions.iter().map(|it| {
+        let [began, ended] = [&it.began_at, &it.ended_at].map(api::Report::local);
+        [
+            plain(it.target()),
+            began,
+            ended,
+            api::Report::duration(it.duration_ms),
+            plain(&it.reason),
+        ]
+    }));
+    let headings = [subject(report), "BEGAN", "ENDED", "IN RANGE", "REASON"];
+    rows(headings, &cells, usize::MAX)
+        .into_iter()
+        .for_each(out::print_line);
+    let named = report.rows.iter().map(|row| (report.name_of(row), row));
+    for (name, row) in named.chain([("Total".to_owned(), &report.total)]) {
+        if let Some(measured) = row.as_measured(ReportFigures::uptime) {
+            out::print_line(plain(&format!("{name}: {measured}")));
+        }
+    }
+}
+
+fn notice(it: &ReportNotice) -> [String; 5] {
+    let ended = it.ended_at.as_ref().map(api::Report::local);
+    let cells = [
+        api::Report::local(&it.started_at),
+        ended.unwrap_or_else(|| "ongoing".to_owned()),
+        it.impact.replace('_', " "),
+        it.services.join(", "),
+        it.title.clone(),
+    ];
+    cells.map(|cell| plain(&cell))
 }
 
 /// `remarks` returns a row's verdict, and its cell in the column `last`.

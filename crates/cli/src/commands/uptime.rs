@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use agent::storage::history::{Coverage, format_percent};
 use api::UptimeList;
 use clap::Args;
 use serde_json::{Value, json};
+use service::format::format_percent;
+use service::reports::coverage::Coverage;
 
 use crate::arguments::label;
 use crate::client::{Client, query, segment};

@@ -64,18 +64,21 @@ fn downtime_matches_the_transitions_and_survives_a_restart() {
 fn every_node_reports_uptime_and_a_handover_loses_almost_none() {
     let targets = Targets::start();
     let mut cluster = Cluster::converged(3, &config(&targets, 6));
-    std::thread::sleep(Duration::from_secs(4));
     let name = |at: usize| format!("t{at}");
     let uptimes = |cluster: &Cluster, node: usize| {
         let all = (0..6).map(|at| millis(&cluster.nodes[node], &name(at), "up_ms"));
         all.collect::<Vec<i64>>()
     };
-    let before = uptimes(&cluster, 0);
-    assert!(before.iter().all(|up| *up > 2_000), "{before:?}");
-    let other = uptimes(&cluster, 1);
-    // Two processes agree on a moment to within some milliseconds.
-    let is_later = other.iter().zip(&before).all(|(a, b)| a + 10 >= *b);
-    assert!(is_later, "{before:?}, then on another node {other:?}");
+    // A node learns every few seconds how long its peers have run.
+    let mut before = Vec::new();
+    cluster.nodes[0].wait("all targets have uptime", || {
+        before = uptimes(&cluster, 0);
+        before.iter().all(|up| *up > 2_000)
+    });
+    cluster.nodes[1].wait("another node has as much", || {
+        let other = uptimes(&cluster, 1);
+        other.iter().zip(&before).all(|(a, b)| a >= b)
+    });
 
     cluster.nodes.pop().expect("three").stop();
     for node in [0, 1] {
@@ -106,7 +109,6 @@ fn outage(targets: &Targets, node: &Node) -> i64 {
     millis(node, "t0", "down_ms")
 }
 
-/// The outage must come from the history: one that is taken from the status is partial.
 fn assert_kept(node: &Node, down: i64) {
     let mut after = Value::Null;
     node.wait("all replicas respond", || {
@@ -143,20 +145,8 @@ fn an_outage_survives_a_kill_and_both_kinds_of_backup_and_damage_is_reported() {
     node.boot();
     assert!(node.metric("roundsman_history_damaged_blocks_total") > 0.0);
     node.wait_log("history file is damaged");
-    let list = node.get("/v1/uptime");
-    assert!(
-        list["partial"] == true && number(&list["items"][0], "down_ms") > 0,
-        "{list}"
-    );
-    let pages =
-        ["/", "/targets/t0", "/v1/targets/t0/badge.svg?show=uptime"].map(|path| node.text(path));
-    let table = node.cli(&["uptime"]).out;
-    for text in pages.into_iter().chain([table]) {
-        assert!(
-            text.contains("% (partial)") && !text.contains("100 %"),
-            "{text}"
-        );
-    }
+    // That file has only the response times.
+    assert_kept(&node, down);
 }
 
 #[test]

@@ -98,14 +98,14 @@ fn a_restore_that_cannot_write_changes_nothing() {
 #[test]
 fn a_missing_history_file_is_logged_and_a_restore_replaces_the_time_before_the_backup() {
     let targets = Targets::start();
-    let (mut node, _) = outage_after_a_backup(&targets);
+    let (mut node, down) = outage_after_a_backup(&targets);
     assert!(!node.log().contains("history file is missing"));
     fs::remove_file(node.data().join("history")).unwrap();
     node.boot();
     node.wait_log("history file is missing");
-    node.wait("it is recorded", || millis(&node, "t0", "up_ms") > 0);
+    // The ledger still has the uptime.
     let after = uptime(&node, "t0");
-    assert!(after["partial"] == true && after["observed_percent"].is_null());
+    assert!(after["down_ms"].as_i64() >= Some(down), "{after}");
     node.stop();
     assert_says(&restore(&node), &["history: data from 2"]);
 }

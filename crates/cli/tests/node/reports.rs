@@ -1,5 +1,6 @@
 //! Reports from real history and incidents, through the command line.
 
+mod customers;
 mod mail;
 mod older;
 

@@ -99,8 +99,20 @@ fn each_update_is_mailed_once_although_the_sender_is_killed() {
         third,
         &["update", &id, "--text", "Fixed it", "--state", "resolved"],
     );
-    let mails = server.wait_for("Fixed it");
-    let [one, two, three] = &mails[..] else {
+    let mut mails = Vec::new();
+    third.wait("both recipients have the last update", || {
+        mails = server.wait_for("Fixed it");
+        mails.iter().filter(|it| it.contains("Fixed it")).count() == 2
+    });
+    // Mailman holds a mail that does not name its list, and subscribers must not learn of each other.
+    let (ann, bob): (Vec<_>, Vec<_>) = mails.iter().partition(|it| it.contains("To: ann@a.test"));
+    assert_eq!(bob.len(), 3, "{mails:#?}");
+    assert!(
+        bob.iter()
+            .all(|it| it.contains("To: bob@b.test") && !it.contains("ann@"))
+    );
+    assert!(ann.iter().all(|it| !it.contains("bob@")));
+    let [one, two, three] = &ann[..] else {
         panic!("{mails:#?}")
     };
     let link = format!("https://acme.test/status?incident={id}");
@@ -117,8 +129,8 @@ fn each_update_is_mailed_once_although_the_sender_is_killed() {
     for private in [
         "secret",
         "admin",
-        "ann@",
-        "bob@",
+        // Sympa discards a mail with this header.
+        "Auto-Submitted",
         "**",
         &third.address.to_string(),
     ] {
@@ -153,13 +165,16 @@ fn a_failing_sink_is_shown_and_then_gets_the_news_but_no_backlog() {
     let Some(server) = MailServer::start(address) else {
         return;
     };
-    let mails = server.wait_for("About disks");
+    let mut mails = server.wait_for("About disks");
+    mails.retain(|it| it.contains("To: ann@a.test"));
     let [news, maintenance] = &mails[..] else {
         panic!("{mails:#?}")
     };
     assert_has(news, &["News"]);
     assert_has(maintenance, &["Scheduled maintenance", "Affects Shop"]);
-    assert!(!node.shows("/notifications", "Failing since"));
+    node.wait("the failure is over", || {
+        !node.shows("/notifications", "Failing since")
+    });
 }
 
 #[test]

@@ -48,8 +48,14 @@ pub(super) fn read(
     });
     page.footer = fields.read(decoder, "footer", |r, k, n| text(r, k, n, MARKDOWN_MAX));
     page.support_url = fields.read(decoder, "support_url", |r, k, n| {
-        value(r, k, n, support_url)
+        value(r, k, n, |text| link(k, text))
     });
+    page.subscribe_url = fields.read(decoder, "subscribe_url", |r, k, n| {
+        value(r, k, n, |text| link(k, text))
+    });
+    page.hides_title = fields
+        .read(decoder, "hide_title", Decoder::boolean)
+        .unwrap_or(false);
     page.accent = fields.read(decoder, "accent", |r, k, n| value(r, k, n, accent));
     if let Some(tag) = fields.read(decoder, "language", |r, k, n| value(r, k, n, language)) {
         page.language = tag;
@@ -127,7 +133,7 @@ fn value<T>(
     decoder: &mut Decoder<'_>,
     key: &str,
     node: &Node<'_>,
-    parse: fn(&str) -> Result<T, String>,
+    parse: impl FnOnce(&str) -> Result<T, String>,
 ) -> Option<T> {
     let text = decoder.expanded(key, node)?;
     if decoder.stand_ins().is_some() && text.contains(PREFIX) {
@@ -136,7 +142,7 @@ fn value<T>(
     decoder.value(node.at, parse(&text))
 }
 
-fn support_url(text: &str) -> Result<Arc<str>, String> {
+fn link(key: &str, text: &str) -> Result<Arc<str>, String> {
     let is_valid = |url: &Url| match url.scheme() {
         "http" | "https" => url.username().is_empty() && url.password().is_none(),
         "mailto" => url.path().contains('@'),
@@ -146,7 +152,7 @@ fn support_url(text: &str) -> Result<Arc<str>, String> {
     let url = url.filter(|it| it.as_str().len() <= URL_MAX);
     url.map(|it| it.as_str().into()).ok_or_else(|| {
         format!(
-            "'support_url' must be a URL such as https://help.example.org or mailto:help@example.org, \
+            "'{key}' must be a URL such as https://help.example.org or mailto:help@example.org, \
              without a login and with at most {URL_MAX} characters"
         )
     })
@@ -194,6 +200,7 @@ impl StatusPage {
             ("description", self.description.as_deref()),
             ("footer", self.footer.as_deref()),
             ("support_url", self.support_url.as_deref()),
+            ("subscribe_url", self.subscribe_url.as_deref()),
             ("accent", accent.as_deref()),
             ("icon", icon.as_deref()),
             ("stylesheet", self.stylesheet.as_deref()),
@@ -210,6 +217,9 @@ impl StatusPage {
             if let Some(text) = text {
                 json[key] = escape(text).into();
             }
+        }
+        if self.hides_title {
+            json["hide_title"] = true.into();
         }
         for text in Text::ALL.iter().copied() {
             let own = self.strings.get(text);

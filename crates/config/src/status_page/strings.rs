@@ -82,6 +82,7 @@ texts! {
     Identified "identified" "Identified",
     Monitoring "monitoring" "Monitoring",
     Resolved "resolved" "Resolved",
+    Impact "impact" "Impact",
     Started "started" "Started",
     Ended "ended" "Ended",
     Duration "duration" "Duration",
@@ -99,7 +100,12 @@ texts! {
     MaintenanceCancelled "maintenance_cancelled" "Maintenance cancelled",
     MaintenanceEnded "maintenance_ended" "Maintenance ended early",
     Support "support" "Contact support",
+    GetUpdates "get_updates" "Get updates",
+    Subscribe "subscribe" "Subscribe by email",
     Feed "feed" "Atom feed",
+    FeedHint "feed_hint" "Add this address to your feed reader or chat app.",
+    Copy "copy" "Copy",
+    Copied "copied" "Copied",
     Updated "updated" "Updated {time}",
     DaysZone "days_zone" "Days are in {zone}",
     Password "password" "Password",
@@ -126,6 +132,26 @@ impl Strings {
     #[must_use]
     pub fn get(&self, text: Text) -> &str {
         self.0.get(&text).map_or(text.default_text(), |it| &**it)
+    }
+
+    /// The label of the link to the subscriptions. A translation for an older release has only the feed's.
+    #[must_use]
+    pub fn get_updates(&self) -> &str {
+        let own = self.0.get(&Text::GetUpdates).or(self.0.get(&Text::Feed));
+        own.map_or(Text::GetUpdates.default_text(), |it| &**it)
+    }
+
+    /// Whether a string that release 0.3.0 lacks is replaced.
+    pub(super) fn has_layout_strings(&self) -> bool {
+        let newer = [
+            Text::Impact,
+            Text::GetUpdates,
+            Text::Subscribe,
+            Text::FeedHint,
+            Text::Copy,
+            Text::Copied,
+        ];
+        newer.iter().any(|text| self.0.contains_key(text))
     }
 
     /// The page's text with these values, whose names have no braces.

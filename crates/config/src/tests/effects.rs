@@ -216,7 +216,7 @@ const EXEMPT: &[(&str, &str)] = &[
     ("It applies to every target, list or node that has it.",
      "days every fall logo logo_file probe_modules refresh rise text"),
     ("Every visitor of the page sees it. The parser rejects invalid values.",
-     "accent description footer icon icon_file language strings stylesheet stylesheet_file support_url timezone"),
+     "accent description footer hide_title icon icon_file language strings stylesheet stylesheet_file subscribe_url support_url timezone"),
     ("Its effect depends on the entries of a list, which a config does not show.",
      "separator"),
 ];

@@ -13,6 +13,7 @@
 //! | 4 | the header says 3; signals support for the probe tags 400 to 499 |
 //! | 5 | the header says 3; signals support for the probe tags 500 to 599 |
 //! | 6 | the header says 3; signals support for the probe tags 600 to 699 and the settings of 0.3.0 |
+//! | 7 | the header says 3; signals support for the probe tags 700 to 799, excluded outages and the settings of 0.4.0 |
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -11,7 +11,7 @@ use base::Wall;
 
 use super::block::Key;
 use super::cell_store::CellStore;
-use super::ledger::{Marker, PEERS_KEPT};
+use super::ledger::{Buckets, Marker, PEERS_KEPT};
 use super::{Cell, Ring, Step};
 use crate::view::LastRun;
 
@@ -59,6 +59,27 @@ fn write(cell_store: &mut CellStore, name: u64, run: LastRun, marker: Marker) {
 /// The ledger's marker that was stored with the time, in place of response times.
 pub(super) fn marker(cell_store: &mut CellStore, now: Wall) -> Marker {
     read(cell_store, NAME, now).map_or([0; 5], |(_, marker)| marker)
+}
+
+/// What the ledger needs to know about the file when a process starts.
+pub(super) fn buckets(last_run: Option<LastRun>, cell_store: &mut CellStore, now: Wall) -> Buckets {
+    let marker = marker(cell_store, now);
+    let periods = cell_store.pager.index.keys().filter_map(|key| match *key {
+        Key::Cells(_, ring, period) if ring.start(period) <= now => Some((ring, period)),
+        Key::Cells(..) | Key::Names(..) | Key::Free => None,
+    });
+    let end = |(ring, period): (Ring, u32)| ring.start(period.saturating_add(1)).min(now);
+    let is_future = |key: &Key| matches!(*key, Key::Cells(_, Ring::Minutes, period) if Ring::Minutes.start(period) > now);
+    Buckets {
+        is_ahead: cell_store.pager.index.keys().any(is_future),
+        stopped: stopped_at(last_run, cell_store, now),
+        marker,
+        oldest: periods.clone().map(end).min(),
+        newest: periods
+            .filter(|(ring, _)| *ring == Ring::Minutes)
+            .map(end)
+            .max(),
+    }
 }
 
 pub(super) fn read_peers(cell_store: &mut CellStore, now: Wall) -> Vec<(Wall, Marker)> {

@@ -11,6 +11,8 @@ pub struct Layout {
     pub(super) lacks_members: bool,
     /// Whether at most half of the members respond, including this node.
     pub(super) is_cut_off: bool,
+    /// This node's zone.
+    pub(super) zone: Arc<str>,
     /// The names of the other live nodes, sorted.
     pub(super) peers: Vec<Arc<str>>,
     /// Each target's name hash with its replicas as indexes into `peers`, sorted by the hash.
@@ -53,6 +55,7 @@ impl Layout {
             is_joined,
             lacks_members: false,
             is_cut_off: false,
+            zone: Arc::default(),
             peers,
             targets,
         }

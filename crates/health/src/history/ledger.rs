@@ -1,19 +1,27 @@
 //! The ledger: when each target existed, with which labels, and when it was up, down or in maintenance.
 //!
-//! Reports read nothing else. Each process appends the changes that it observes to its own *log* (`log.rs`),
-//! and the first node also lists the targets (`catalog.rs`). Every node keeps all logs (`gossip.rs`) in one file
-//! per month (`archive.rs`). No record is ever changed, so a finished period has one answer on every node
-//! (`timelines.rs`, `tally.rs`). See `docs/internals/ledger.md`.
+//! Every figure of uptime comes from it. Each process appends the changes that it observes to its own *log*
+//! (`log.rs`). The first node also lists the targets (`catalog.rs`) and the services of status pages (`roster.rs`).
+//! Every node keeps all logs (`gossip.rs`) in one file per month (`archive.rs`). No record is ever changed, so a
+//! finished period has one answer on every node.
+//!
+//! A reader decodes each month (`excerpt.rs`), sorts the records by target (`timelines.rs`), chooses one state for
+//! each moment (`course.rs`) and adds these up (`tally.rs`). See `docs/internals/ledger.md`.
 
 mod archive;
 mod catalog;
 mod chunk;
+mod course;
 mod eras;
+mod excerpt;
 mod gossip;
+mod lineage;
 mod log;
 mod month;
+mod reach;
 mod record;
 mod recovery;
+mod roster;
 mod sides;
 mod span;
 mod tally;
@@ -21,22 +29,26 @@ mod tally;
 mod tests;
 mod timelines;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
 
 pub use archive::{Archive, Folder};
+pub use course::Course;
+pub use excerpt::Excerpt;
 pub use month::Month;
-pub use record::{Activity, Mark, Phase, Profile, Record, Summary};
-pub(super) use recovery::{Marker, PEERS_KEPT};
+pub use record::{Activity, Mark, Phase, Profile, Record, Summary, Texts};
+pub(super) use recovery::{Buckets, Marker, PEERS_KEPT};
+pub use roster::{Lineup, Membership, Rename, Roster, Rosters};
 pub use span::{Span, Spans};
 pub use tally::{Account, Caveat, Caveats, Figures, Outage, Tally};
-pub use timelines::{Timeline, Timelines};
+pub use timelines::Timelines;
 
 use super::clock::TOLERANCE;
 use super::{Layout, NOTES_LAG, Output, STALLED};
 use crate::View;
+use archive::Index;
 use catalog::Catalog;
 use gossip::Gossip;
 use log::Log;
@@ -59,6 +71,8 @@ const CUT_OFF_MARGIN: Duration = Duration::from_secs(30);
 pub struct Status {
     /// The months with records, oldest first.
     pub months: Vec<Month>,
+    /// For each of them, the offset at which its next chunks will begin.
+    pub ends: BTreeMap<Month, u64>,
     /// How far the running logs reach.
     pub marks: Vec<Mark>,
     /// Earlier time may have expired.
@@ -70,6 +84,8 @@ pub struct Status {
     /// The times in which an older release ran, and whose history has not been converted. Each is given with
     /// the value for its [`Record::Converted`], which is `None` while the release still runs.
     pub older: Vec<(Span, Option<Wall>)>,
+    /// The same for the checks of single zones, with the value for [`Record::ZonesConverted`].
+    pub older_zones: Vec<(Span, Option<Wall>)>,
     /// Whether this node is the one that converts them.
     pub is_first: bool,
 }
@@ -109,6 +125,10 @@ pub struct Ledger {
     cut_off_until: Option<Time>,
     /// What the log's part of this month says about that.
     is_logged_as_cut_off: bool,
+    /// The checksum of the list of targets that this node keeps, according to that part.
+    held: Option<u64>,
+    /// This node's zone, once the layout is known.
+    zone: Option<Arc<str>>,
 }
 
 impl Ledger {
@@ -133,6 +153,8 @@ impl Ledger {
             is_ready: false,
             cut_off_until: None,
             is_logged_as_cut_off: false,
+            held: None,
+            zone: None,
         }
     }
 
@@ -152,18 +174,23 @@ impl Ledger {
         let marks = self.gossip.marks.values().map(|(mark, _)| *mark);
         let marks = marks.filter(|mark| !self.archive.covers(mark));
         let marks = Vec::from_iter(marks.chain([self.log.mark(self.wall)]));
-        let months = self.archive.months().filter(|it| *it != Month::UNDATED);
+        let months = Vec::from_iter(self.archive.months().filter(|it| *it != Month::UNDATED));
         let reached = marks.iter().map(|it| it.until).min().unwrap_or_default();
         // A month in a time zone east of UTC begins earlier.
         let kept_from = Wall(self.oldest_month().start().0 - 14 * 3_600_000);
         Status {
-            months: months.collect(),
+            ends: months
+                .iter()
+                .map(|it| (*it, self.archive.end_of(*it)))
+                .collect(),
+            months,
             kept_from,
             // Changes are noted late, and folds are closed at the review after that.
             settled_until: Wall(reached.0 - NOTES_LAG - REVIEW_EVERY.as_millis() as i64),
             marks,
             silent: self.gossip.silent(self.now),
-            older: self.older(),
+            older: self.older(|index| &index.converted),
+            older_zones: self.older(|index| &index.zones_converted),
             is_first: self.is_first(),
         }
     }
@@ -173,6 +200,59 @@ impl Ledger {
         for (month, records) in records {
             self.append(month, records);
         }
+    }
+
+    /// Records that the status page with this name has had the services in `lineup` since `at`. Only the first
+    /// node does so, and only if it has a majority and its peers' records. Returns whether this node did.
+    pub fn list_services(&mut self, page: &str, lineup: &Lineup, at: Wall) -> bool {
+        if !self.keeps_rosters() {
+            return false;
+        }
+        let roster = self.archive.rosters().of(page);
+        let month = self.log.month;
+        // A membership that lasts is written again before its record expires.
+        let expiring = self.oldest_month().min(Month(month.0 - 1));
+        let records = roster
+            .recorded_by(expiring)
+            .chain(roster.changes(&page.into(), lineup, at));
+        let (renames, members): (Vec<_>, Vec<_>) =
+            records.partition(|it| matches!(it, Record::Rename(_)));
+        for (month, records) in [(Month::UNDATED, renames), (month, members)] {
+            if !records.is_empty() {
+                self.append(month, records);
+            }
+        }
+        true
+    }
+
+    /// Records that a status page was deleted at `at`, if this node is the one that lists services.
+    pub fn delete_page(&mut self, page: &str, at: Wall) {
+        if self.keeps_rosters() {
+            let record = self.archive.rosters().of(page).deletion(page, at);
+            self.append(Month::UNDATED, [record]);
+        }
+    }
+
+    fn keeps_rosters(&self) -> bool {
+        let is_cut_off = self.cut_off_until == Some(Time(u64::MAX));
+        self.is_first() && !is_cut_off && self.gossip.silent(self.now).is_empty()
+    }
+
+    /// Reads the months of a range at once. The agent reads them in pieces instead, so that recording goes on.
+    pub fn read(&mut self, range: Span, timelines: &mut Timelines) -> Status {
+        let status = self.status();
+        for month in status.months_of(range) {
+            let mut bytes = Vec::new();
+            let mut offset = 0;
+            while let (more, next) = self.archive.read(*month, offset)
+                && !more.is_empty()
+            {
+                bytes.extend(more);
+                offset = next;
+            }
+            timelines.add_month(*month, &bytes, &status.marks);
+        }
+        status
     }
 
     /// The start of the oldest month that is kept, if the ledger is full.
@@ -188,7 +268,12 @@ impl Ledger {
 
     /// Begins the log's part of a month at the time `at`, with the phases that have been restated.
     pub(super) fn begin(&mut self, at: Wall) {
-        (self.log.month, self.is_logged_as_cut_off) = (Month::of(at), false);
+        self.log.month = Month::of(at);
+        self.is_logged_as_cut_off = false;
+        self.held = None;
+        if let Some(zone) = &self.zone {
+            self.log.state_zone(zone);
+        }
         self.write(at);
         self.log_cut_off(at);
     }
@@ -228,6 +313,10 @@ impl Ledger {
 
     pub(super) fn set_layout(&mut self, layout: &Layout) {
         self.gossip.set_peers(&layout.peers);
+        if self.zone.as_ref() != Some(&layout.zone) {
+            self.log
+                .state_zone(self.zone.insert(Arc::clone(&layout.zone)));
+        }
         self.cut_off_until = match layout.is_cut_off {
             true => Some(Time(u64::MAX)),
             false => self.cut_off_until.map(|at| at.min(self.now)),
@@ -245,7 +334,7 @@ impl Ledger {
     pub(super) fn list_targets(&mut self, view: &View) {
         if !self.is_first() {
             self.catalog = Catalog::default();
-            return;
+            return self.log_holding(self.wall);
         }
         let logs = self
             .archive
@@ -267,6 +356,25 @@ impl Ledger {
         let latest = (all.map(|it| it.0).max(), foreign, previous);
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
             self.append(self.log.month, records);
+            // The records say so, unlike when this node adopts a list that another one has written.
+            self.held = self.held.and(self.catalog.checksum());
+        }
+        // A list is dated after the previous one, whose writer's clock may be ahead.
+        let listed = self
+            .archive
+            .segment(self.log.month, self.log.id)
+            .and_then(|it| it.checksum);
+        self.log_holding(listed.map_or(self.wall, |(at, _)| at.max(self.wall)));
+    }
+
+    /// Records which list of targets this node keeps, if that has changed; see `lineage.rs`.
+    fn log_holding(&mut self, at: Wall) {
+        let sum = self
+            .catalog
+            .checksum()
+            .filter(|_| self.cut_off_until != Some(Time(u64::MAX)));
+        if std::mem::replace(&mut self.held, sum) != sum {
+            self.append(self.log.month, [Record::Holds(at, sum)]);
         }
     }
 
@@ -325,7 +433,7 @@ impl Ledger {
     /// Whether the history of an older release has yet to be converted.
     pub(super) fn has_older(&self) -> bool {
         let index = self.archive.index(Month::UNDATED);
-        index.is_some_and(|it| it.older.len() > it.converted.len())
+        index.is_some_and(|it| it.older.len() > it.converted.len().min(it.zones_converted.len()))
     }
 
     pub(super) const fn failures(&self) -> u64 {
@@ -434,7 +542,7 @@ impl Ledger {
         self.review_at = self.now + 5 * REVIEW_EVERY;
     }
 
-    fn older(&self) -> Vec<(Span, Option<Wall>)> {
+    fn older(&self, converted: fn(&Index) -> &BTreeSet<Wall>) -> Vec<(Span, Option<Wall>)> {
         let Some(index) = self.archive.index(Month::UNDATED) else {
             return Vec::new();
         };
@@ -445,7 +553,8 @@ impl Ledger {
             };
             (span, until.map(|_| *at))
         });
-        let is_converted = |key: &Option<Wall>| key.is_some_and(|at| index.converted.contains(&at));
+        let is_converted =
+            |key: &Option<Wall>| key.is_some_and(|at| converted(index).contains(&at));
         let (done, mut pending): (Vec<_>, Vec<_>) = spans.partition(|it| is_converted(&it.1));
         // A second conversion would see other targets, windows and incidents than the first.
         for done in Spans::from_iter(done.into_iter().map(|it| it.0)).parts() {

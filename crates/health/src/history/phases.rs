@@ -9,18 +9,12 @@ impl History {
     /// Starts to keep a ledger. Call this before the first input, and after any import.
     pub fn keep_ledger(&mut self, mut ledger: Ledger) {
         ledger.set_time(self.now, self.wall);
-        let stopped = last_run::stopped_at(self.last_run, &self.cell_store, self.wall);
-        let marker = last_run::marker(&mut self.cell_store, self.wall);
+        let buckets = last_run::buckets(self.last_run, &mut self.cell_store, self.wall);
         ledger.restart(self.next_number());
-        ledger.recover(stopped, marker);
         for (until, marker) in last_run::read_peers(&mut self.cell_store, self.wall) {
             ledger.complete(until, marker);
         }
-        // The first release recorded periods, but not when it last ran.
-        let recorded = last_run::stopped_at(None, &self.cell_store, self.wall);
-        if recorded.0 > stopped.0 + 2 * Ring::Minutes.period_ms() {
-            ledger.recover(recorded, [0; 5]);
-        }
+        ledger.recover(&buckets);
         ledger.begin(self.wall);
         self.ledger = Some(ledger);
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 
 use super::message::{Extension, NAMES_MAX, RECORDS_MAX};
-use super::{Cell, History, Message, Output, Record, Ring, Slice, mark_partial};
+use super::{Cell, History, Message, Output, Record, Ring, Slice};
 
 /// How long peers have to respond.
 const TIMEOUT: Duration = Duration::from_millis(400);
@@ -35,6 +35,15 @@ impl Question {
         let periods =
             |(ring, from, to): &Slice| to.saturating_sub(*from).min(ring.count()) as usize + 1;
         (RECORDS_MAX / slices.iter().map(periods).sum::<usize>().max(1)).clamp(1, NAMES_MAX / 2)
+    }
+}
+
+/// Marks the last period of each range as partial, because the result may lack recorded data.
+pub(super) fn mark_partial(history: &mut TargetHistory, slices: &[Slice]) {
+    for (ring, _, last) in slices {
+        let cell = history.entry((*ring, *last)).or_default();
+        cell.is_partial = true;
+        cell.is_uncertain = true;
     }
 }
 

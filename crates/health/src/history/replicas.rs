@@ -5,13 +5,11 @@
 
 use std::sync::Arc;
 
-use base::Wall;
 use membership::State as MemberState;
 use model::Locations;
 use ownership::{Member, Standing, TOP, order};
 
-use super::{Layout, Slice, TargetHistory, mark_partial, name_of, reconcile};
-use crate::cluster::recent_for;
+use super::{Layout, Slice, TargetHistory, mark_partial, name_of};
 use crate::{Row, View};
 
 /// The replicas of the targets in one view.
@@ -98,17 +96,24 @@ impl<'a> Replicas<'a> {
             cluster_view.map_or((0, 0), |cluster_view| cluster_view.seen_of_known());
         layout.lacks_members = seen < known;
         layout.is_cut_off = seen < known && 2 * seen <= known;
+        let own = self
+            .view
+            .members()
+            .iter()
+            .find(|member| *member.name == *me);
+        layout.zone = own
+            .map(|member| Arc::clone(&member.zone))
+            .unwrap_or_default();
         layout
     }
 
-    /// Post-processes a query result on node `me`: marks `history` as partial if data may be missing, and
-    /// adds missing outages from the target's status. `silent` lists the nodes that did not respond.
-    pub fn complete(
+    /// Marks the result of a query on node `me` as partial if data may be missing. `silent` lists the nodes that
+    /// did not respond.
+    pub fn mark_if_incomplete(
         &self,
         (row, history): (&Row, &mut TargetHistory),
         slices: &[Slice],
         (me, silent): (&Arc<str>, &[Arc<str>]),
-        now: Option<Wall>,
     ) {
         // A target may be restricted to zones that this node cannot reach. The nodes in those zones may be
         // recording results that this node lacks, so the history is marked as partial below.
@@ -119,15 +124,6 @@ impl<'a> Replicas<'a> {
         let mut queried = self.of(row).chain([me]);
         if self.may_be_lost || is_unreachable || queried.any(|node| silent.contains(node)) {
             mark_partial(history, slices);
-        }
-        // Add the outages from the target's status only if its history could be read. With outages but no
-        // recorded uptime, the target would show 0 % uptime.
-        if let Some(now) = now.filter(|_| !is_unreachable && !silent.contains(me)) {
-            let status = row.status();
-            let good_for = recent_for(row.pace());
-            for slice in slices {
-                reconcile(history, *slice, (&status.recent, good_for), now);
-            }
         }
     }
 }

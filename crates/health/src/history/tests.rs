@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Mutex;
 
 use super::*;
-use model::{Reason, State, Status};
+use model::State;
 
 /// The start time of the tests, in Unix milliseconds. It is a full hour.
 const BEGIN: i64 = 1_760_000_400_000;
@@ -574,56 +574,6 @@ fn dropped_check_results_mark_the_history_as_partial() {
     node.handle(Input::Notes(vec![Note::Dropped]));
     node.advance(600_000);
     assert!(node.restarted(0).sum(0, Ring::Weeks).2);
-}
-
-#[test]
-fn reconcile_adds_an_outage_that_the_history_lacks_unless_maintenance_excluded_it() {
-    let status = Status::new(Wall(0))
-        .changed(State::Down, Wall(BEGIN + 10_000), Reason::Refused, None, 1)
-        .changed(State::Up, Wall(BEGIN + 40_000), Reason::None, None, 2);
-    let hour = Ring::Hours.period_at(Wall(BEGIN));
-    let excluded = Cell {
-        has_exclusion: true,
-        ..cell(9_000, 0)
-    };
-    for (stored, first, expected) in [
-        (cell(9_000, 0), hour, (30_000, true)),
-        (cell(3_600_000, 0), hour, (1, true)),
-        (cell(9_000, 4_000), hour, (4_000, true)),
-        (cell(9_000, 29_900), hour, (29_900, false)),
-        (excluded, hour, (0, false)),
-        (cell(9_000, 0), hour + 1, (0, false)),
-    ] {
-        let mut read_history = TargetHistory::from([((Ring::Hours, hour), stored)]);
-        reconcile(
-            &mut read_history,
-            (Ring::Hours, first, hour + 24),
-            (&status.recent, Duration::from_mins(1)),
-            Wall(BEGIN + DAY),
-        );
-        let sum = Sum::of(read_history.into_values());
-        assert_eq!((sum.down_ms, sum.is_partial), expected, "{stored:?}");
-    }
-}
-
-#[test]
-fn reconcile_adds_no_downtime_beyond_the_validity_of_the_failed_result() {
-    let (began, ended) = (Wall(BEGIN + 10_000), Wall(BEGIN + 17 * DAY));
-    let down = Status::new(Wall(0)).changed(State::Down, began, Reason::Refused, None, 1);
-    let up = down.changed(State::Up, ended, Reason::None, None, 2);
-    for status in [down, up] {
-        for ring in [Ring::Minutes, Ring::Hours, Ring::Days, Ring::Weeks] {
-            let (first, last) = (ring.period_at(began), ring.period_at(ended));
-            // The history has lost the outage, or has it in a period that is not read.
-            for (from, expected) in [(first, 25_000), (first + 1, 0)] {
-                let mut history = TargetHistory::new();
-                let evidence = (&*status.recent, Duration::from_secs(25));
-                reconcile(&mut history, (ring, from, last), evidence, ended);
-                let sum = Sum::of(history.into_values());
-                assert_eq!((sum.down_ms, sum.is_partial), (expected, true), "{ring:?}");
-            }
-        }
-    }
 }
 
 #[test]

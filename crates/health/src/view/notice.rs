@@ -47,6 +47,41 @@ impl Progress {
     }
 }
 
+/// How badly an incident affects its services, from the least. The discriminants are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Impact {
+    /// The notice is an announcement, and the checks alone decide the state.
+    #[default]
+    None = 0,
+    /// The services work, but not well.
+    Degraded = 1,
+    /// Parts of the services do not work.
+    PartialOutage = 2,
+    /// The services do not work.
+    Outage = 3,
+}
+
+impl Impact {
+    /// All impacts, from the least.
+    pub const ALL: [Self; 4] = [
+        Self::None,
+        Self::Degraded,
+        Self::PartialOutage,
+        Self::Outage,
+    ];
+
+    /// The name in the API.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::None => "none",
+            Self::Degraded => "degraded",
+            Self::PartialOutage => "partial_outage",
+            Self::Outage => "outage",
+        }
+    }
+}
+
 /// One post about an incident.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
@@ -68,6 +103,12 @@ pub struct Update {
     pub title: Option<Arc<str>>,
     /// The new list of affected services, by their public names; `None` keeps the current list.
     pub services: Option<Vec<Arc<str>>>,
+    /// The new impact; `None` keeps the current one.
+    pub impact: Option<Impact>,
+    /// When the incident began; `None` keeps the current time.
+    pub started: Option<Wall>,
+    /// When the incident ended, in an update that is resolved; `None` keeps the current time.
+    pub ended: Option<Wall>,
     /// The pages that show the notice; empty for the default page alone. The first update decides, and the
     /// node copies them to later ones.
     pub pages: Vec<Arc<str>>,
@@ -95,8 +136,13 @@ impl Update {
         for page in &self.pages {
             w.field_bytes(8, page.as_bytes());
         }
-        if let Some(corrected) = self.corrected {
-            w.field(9, |w| w.signed(corrected.0));
+        for (tag, time) in [(9, self.corrected), (10, self.started), (11, self.ended)] {
+            if let Some(at) = time {
+                w.field(tag, |w| w.signed(at.0));
+            }
+        }
+        if let Some(impact) = self.impact {
+            w.field(12, |w| w.number(impact as u64));
         }
         w.finish()
     }
@@ -127,6 +173,12 @@ impl Update {
                 }
                 8 => update.pages.push(field.rest_text()?.into()),
                 9 => update.corrected = Some(Wall(field.signed()?)),
+                10 => update.started = Some(Wall(field.signed()?)),
+                11 => update.ended = Some(Wall(field.signed()?)),
+                12 => {
+                    let stored = field.number()?;
+                    update.impact = Impact::ALL.into_iter().find(|it| *it as u64 == stored);
+                }
                 _ => {}
             }
         }
@@ -182,6 +234,57 @@ impl Notice {
         updates
             .find_map(|u| u.services.as_deref())
             .unwrap_or_default()
+    }
+
+    /// When the current services were chosen, under the names that they had then.
+    #[must_use]
+    pub fn services_listed_at(&self) -> Wall {
+        let update = self.updates.iter().rfind(|u| u.services.is_some());
+        update.map_or(self.created(), |u| u.at)
+    }
+
+    /// The current impact.
+    #[must_use]
+    pub fn impact(&self) -> Impact {
+        self.updates
+            .iter()
+            .rev()
+            .find_map(|u| u.impact)
+            .unwrap_or_default()
+    }
+
+    /// The worst impact that the incident has had.
+    #[must_use]
+    pub fn worst_impact(&self) -> Impact {
+        self.updates
+            .iter()
+            .filter_map(|u| u.impact)
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// When the incident began: the last time that an update states, or else when the notice was posted. An
+    /// incident that is said to have ended before that began no later.
+    #[must_use]
+    pub fn started(&self) -> Wall {
+        let stated = self.updates.iter().rev().find_map(|u| u.started);
+        stated
+            .unwrap_or(self.created())
+            .min(self.stated_end().unwrap_or(Wall(i64::MAX)))
+    }
+
+    /// When the incident ended, unless it is open: the last time that an update states, or else when it was resolved.
+    #[must_use]
+    pub fn ended(&self) -> Option<Wall> {
+        self.stated_end().or_else(|| self.resolved())
+    }
+
+    /// An end from before the notice was reopened does not count.
+    fn stated_end(&self) -> Option<Wall> {
+        let updates = self.updates.iter().rev();
+        updates
+            .take_while(|u| u.progress == Progress::Resolved)
+            .find_map(|u| u.ended)
     }
 
     /// The pages that show the notice; empty for the default page alone.

@@ -1,4 +1,4 @@
-//! Mail over SMTP: plain text, one transaction for all recipients.
+//! Mail over SMTP: plain text. An alert is one mail for all recipients, and a bulletin one for each.
 //!
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
@@ -20,6 +20,7 @@ use model::alerting::{Act, Answer, Message};
 use net::Alpn;
 use net::http_client::{HttpClient, Proxy, Stream, start_tls};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 use crate::config::Source;
 use crate::content::{Content, Format, Layout};
@@ -145,21 +146,32 @@ impl SinkKind for Mail {
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let message = delivery.message;
         let client = delivery.client;
-        let mail = match self.compose(&delivery, &Content::of(&delivery, FORMAT)) {
-            Ok(mail) => mail.formatted(),
-            Err(error) => return Answer::Rejected(error.to_string().into()),
+        let content = Content::of(&delivery, FORMAT);
+        // Subscribers must not learn of each other, and Mailman holds a mail that does not name its list.
+        let together = if delivery.bulletin.is_some() {
+            1
+        } else {
+            self.to.len()
         };
+        let mut mails = Vec::new();
+        for to in self.to.chunks(together) {
+            match self.compose(&delivery, &content, to) {
+                Ok(mail) => mails.push((to, mail.formatted())),
+                Err(error) => return Answer::Rejected(error.to_string().into()),
+            }
+        }
+        let began = Instant::now();
         let mut connection = match self.open(client).await {
             Ok(connection) => connection,
             Err(answer) => return answer,
         };
         client.begin_sending();
-        let answer = self.transact(&mut connection, message, &mail).await;
+        let answer = self.send_all(&mut connection, message, &mails, began).await;
         // A slow response to QUIT must not turn a delivery into a timeout.
         tokio::spawn(tokio::time::timeout(self.timeout, async move {
             connection.abort().await
         }));
-        answer.unwrap_or_else(|error| self.failure(&error))
+        answer
     }
 }
 
@@ -168,6 +180,7 @@ impl Mail {
         &self,
         delivery: &Delivery<'_>,
         content: &Content<'_>,
+        to: &[Mailbox],
     ) -> Result<lettre::Message, lettre::error::Error> {
         let items = content.items;
         let now = content.now;
@@ -177,24 +190,23 @@ impl Mail {
             Some(bulletin) => format!("<{:x}.status@{domain}>", bulletin.id),
             None => format!("<{key:x}.{}.{}@{domain}>", now.0, delivery.message.id),
         };
-        // Subscribers must not learn of each other. A mailing list needs its own address in the header.
-        let shown = match delivery.bulletin.is_some() && self.to.len() > 1 {
-            true => std::slice::from_ref(&self.from),
-            false => &self.to[..],
-        };
         let mail = lettre::Message::builder()
             .from(self.from.clone())
             .message_id(Some(id))
             .header(MIME_VERSION_1_0)
             .header(ContentType::TEXT_PLAIN)
             // Mail clients would decode `=?…?=` in a target's name (RFC 2047).
-            .subject(content.title.replace("=?", "= ?"))
-            // Suppresses out-of-office replies (RFC 3834).
-            .raw_header(HeaderValue::new(
-                HeaderName::new_from_ascii_str("Auto-Submitted"),
-                "auto-generated".to_owned(),
-            ));
-        let mail = shown.iter().fold(mail, |mail, to| mail.to(to.clone()));
+            .subject(content.title.replace("=?", "= ?"));
+        // Both suppress out-of-office replies. Sympa discards a mail that has the header of RFC 3834.
+        let (name, value) = match delivery.bulletin {
+            Some(_) => ("X-Auto-Response-Suppress", "OOF, AutoReply"),
+            None => ("Auto-Submitted", "auto-generated"),
+        };
+        let mail = mail.raw_header(HeaderValue::new(
+            HeaderName::new_from_ascii_str(name),
+            value.to_owned(),
+        ));
+        let mail = to.iter().fold(mail, |mail, to| mail.to(to.clone()));
         mail.body(format!("{}\n", content.body))
     }
 
@@ -251,69 +263,107 @@ impl Mail {
         handshake.await.map_err(refused)
     }
 
-    /// Runs one transaction. An error means that the body was not sent.
+    /// Sends each mail to those of its recipients that do not have the message yet.
+    async fn send_all(
+        &self,
+        connection: &mut AsyncSmtpConnection,
+        message: &Message,
+        mails: &[(&[Mailbox], Vec<u8>)],
+        began: Instant,
+    ) -> Answer {
+        let mut progress = Progress {
+            reached: message.reached.clone(),
+            ..Progress::default()
+        };
+        for (to, mail) in mails {
+            let earlier = progress.reached.clone();
+            let has_sent = earlier.len() > message.reached.len();
+            if to.iter().all(|it| earlier.contains(&recipient(it))) {
+                continue;
+            }
+            // The caller's timeout would forget who has the mail.
+            if has_sent && began.elapsed() > self.timeout / 2 {
+                let why = "the server is slow; the other recipients follow in the next attempt";
+                return Answer::Partial(earlier, why.into());
+            }
+            let Err(answer) = self
+                .transact(connection, message, to, mail, &mut progress)
+                .await
+            else {
+                continue;
+            };
+            // The recipients of the earlier mails must not get them again.
+            match answer {
+                Answer::Rejected(why) if mails.len() > 1 => {
+                    progress.reached = earlier;
+                    progress.failures.push(format!("{}: {why}", to[0].email));
+                }
+                _ if !has_sent => return answer,
+                Answer::Lost(why) => return Answer::Doubtful(earlier, why),
+                Answer::Refused(why) | Answer::Later(_, why) => {
+                    return Answer::Partial(earlier, why);
+                }
+                other => return other,
+            }
+        }
+        progress.answer(message.act)
+    }
+
+    /// Runs one transaction. An error is the result for all its recipients.
     async fn transact(
         &self,
         connection: &mut AsyncSmtpConnection,
         message: &Message,
+        to: &[Mailbox],
         mail: &[u8],
-    ) -> Result<Answer, Error> {
+        progress: &mut Progress,
+    ) -> Result<(), Answer> {
+        let failure = |error| self.failure(&error);
         // Only an address can be outside ASCII: the subject and the body are encoded.
         let is_utf8 = !mail.is_ascii()
             && connection
                 .server_info()
                 .supports_feature(Extension::SmtpUtfEight);
         let options = Vec::from_iter(is_utf8.then_some(MailParameter::SmtpUtfEight));
-        connection
-            .command(commands::Mail::new(Some(self.from.email.clone()), options))
-            .await?;
-        let mut reached = message.reached.clone();
-        let mut failures = Vec::new();
-        let mut retries = false;
-        for Mailbox { email, .. } in &self.to {
-            let recipient = hash64(email.to_string().as_bytes());
-            if reached.contains(&recipient) {
+        let from = commands::Mail::new(Some(self.from.email.clone()), options);
+        connection.command(from).await.map_err(failure)?;
+        let before = progress.reached.len();
+        for mailbox in to {
+            let email = &mailbox.email;
+            if progress.reached.contains(&recipient(mailbox)) {
                 continue;
             }
             let Err(error) = connection
                 .command(commands::Rcpt::new(email.clone(), Vec::new()))
                 .await
             else {
-                reached.push(recipient);
+                progress.reached.push(recipient(mailbox));
                 continue;
             };
             let Some(code) = error.status() else {
-                return Err(error);
+                return Err(failure(error));
             };
             // Clients should treat 552 as 452 here (RFC 5321, 4.5.3.1.10).
-            retries |= error.is_transient() || u16::from(code) == 552;
+            progress.retries |= error.is_transient() || u16::from(code) == 552;
             let why = self.describe(&error);
             tracing::error!(event = "mail_recipient_refused", sink = &*message.sink, to = %email, why, "the mail server refused a recipient");
-            failures.push(format!("{email}: {why}"));
+            progress.failures.push(format!("{email}: {why}"));
         }
-        if reached.len() > message.reached.len() {
-            connection.command(commands::Data).await?;
-            if let Err(error) = connection.message(mail).await {
-                let why = self.describe(&error).into();
-                return Ok(match error.status() {
-                    None => Answer::Lost(why),
-                    Some(_) if error.is_permanent() => Answer::Rejected(why),
-                    Some(_) => Answer::Refused(why),
-                });
+        if progress.reached.len() == before {
+            // If this fails, so does the next transaction.
+            if to.len() < self.to.len() {
+                let _ = connection.command(commands::Rset).await;
             }
+            return Ok(());
         }
-        let why = shortened(&failures.join("; "), 500);
-        Ok(match reached.is_empty() {
-            true if retries => Answer::Later(RETRY_AFTER, why.into()),
-            true => Answer::Refused(why.into()),
-            // A permanently refused recipient is reported and retried while the problem lasts.
-            false if retries || message.act != Act::Ends && !failures.is_empty() => {
-                Answer::Partial(
-                    reached,
-                    format!("{why}; the other recipients received the mail").into(),
-                )
+        connection.command(commands::Data).await.map_err(failure)?;
+        connection.message(mail).await.map(drop).map_err(|error| {
+            let why = self.describe(&error).into();
+            match error.status() {
+                None => Answer::Lost(why),
+                Some(_) if error.is_permanent() => Answer::Rejected(why),
+                Some(_) => Answer::Refused(why),
             }
-            false => Answer::Delivered,
         })
     }
 
@@ -349,6 +399,36 @@ impl Mail {
     }
 }
 
+/// The results of the recipients so far.
+#[derive(Default)]
+struct Progress {
+    reached: Vec<u64>,
+    failures: Vec<String>,
+    /// Whether a failure is temporary.
+    retries: bool,
+}
+
+impl Progress {
+    fn answer(self, act: Act) -> Answer {
+        let why = shortened(&self.failures.join("; "), 500);
+        match (self.reached.is_empty(), self.retries) {
+            (true, true) => Answer::Later(RETRY_AFTER, why.into()),
+            (true, false) => Answer::Refused(why.into()),
+            // A permanently refused recipient is reported and retried while the problem lasts.
+            (false, retries) if retries || act != Act::Ends && !self.failures.is_empty() => {
+                let why = format!("{why}; the other recipients received the mail");
+                Answer::Partial(self.reached, why.into())
+            }
+            (false, _) => Answer::Delivered,
+        }
+    }
+}
+
+/// Identifies a recipient in [`Message::reached`].
+fn recipient(mailbox: &Mailbox) -> u64 {
+    hash64(mailbox.email.to_string().as_bytes())
+}
+
 fn refused(why: impl std::fmt::Display) -> Answer {
     Answer::Refused(why.to_string().into())
 }
@@ -379,13 +459,15 @@ mod tests {
     use crate::samples::test_message;
     use crate::tests::{deliver, send};
 
-    /// An SMTP session that refuses `bad@` and defers `full@`. Returns the lines that it received.
+    /// An SMTP session that refuses `bad@`, defers `full@` and rejects the body for `spam@`. Returns the lines
+    /// that it received.
     /// With `disconnects`, it closes the connection after the body.
     fn session(stream: impl Read + Write, greeting: &str, disconnects: bool) -> String {
         let mut stream = BufReader::new(stream);
         let mut transcript = String::new();
         let mut reply = greeting.to_owned();
         let mut is_text = false;
+        let mut is_spam = false;
         loop {
             let mut line = String::new();
             let sent = stream.get_mut().write_all(reply.as_bytes());
@@ -395,10 +477,12 @@ mod tests {
             let line = line.strip_suffix("\r\n").expect("lines end with CRLF");
             transcript += &format!("{line}\n");
             is_text = line == "DATA" || is_text && line != ".";
+            is_spam = line.starts_with("RCPT TO:<spam@") || is_spam && !line.starts_with("MAIL");
             reply = match line {
                 "DATA" => "354 go\r\n",
                 _ if is_text => "",
                 "." if disconnects => return transcript,
+                "." if is_spam => "550 spam\r\n",
                 "QUIT" => return transcript,
                 _ if line.starts_with("RCPT TO:<bad@") => "550 no such user\r\n",
                 _ if line.starts_with("RCPT TO:<full@") => "452 mailbox full\r\n",
@@ -543,6 +627,22 @@ mod tests {
             assert!(transcript.contains(header), "{header}\n{transcript}");
         }
         assert!(!transcript.contains("EHLO [127"), "{transcript}");
+    }
+
+    #[test]
+    fn a_list_that_rejects_a_bulletin_does_not_block_the_others() {
+        let (port, server) = serve(false);
+        let to = "to: [a@shop.example, spam@shop.example, bad@shop.example, z@shop.example]";
+        assert_eq!(
+            send(&format!("{}, alerts: false", mail(port, to))),
+            Answer::Delivered
+        );
+        let transcript = server.recv().unwrap();
+        let recipients = transcript
+            .lines()
+            .filter_map(|line| line.strip_prefix("To: "));
+        let expected = ["a@shop.example", "spam@shop.example", "z@shop.example"];
+        assert_eq!(Vec::from_iter(recipients), expected);
     }
 
     #[test]

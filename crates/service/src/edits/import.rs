@@ -162,11 +162,7 @@ impl Plan {
         }
         targets::reject_reserved_label(&definition)?;
         titles::admit(&view, &definition)?;
-        if probes::kind_of(definition.probe.tag()) == "exec" {
-            return Err(Diagnostic::needs_file(
-                "only a target in the config file can run a program",
-            ));
-        }
+        targets::reject_program(&definition)?;
         self.take(TARGETS, &definition.name)?;
         if let Some(title) = &definition.title {
             self.take(TARGETS, title)?;

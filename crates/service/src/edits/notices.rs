@@ -1,6 +1,7 @@
 //! Validates, posts and deletes the notices of status pages.
 
 pub mod corrections;
+mod times;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -8,15 +9,17 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use api::NoticeDraft;
 use config::status_page::DEFAULT;
+use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
-use health::notice::{Change, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use health::notice::{Change, Impact, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
 
 use crate::change_log;
 use crate::error::Error;
 use crate::format::strings;
 use crate::items::submission::{self, derived_id};
-use crate::published::{former_name, is_on, pages_of, public_name};
+use crate::published::names::Names;
+use crate::published::{is_on, pages_of};
 
 /// In characters.
 const TITLE_MAX: usize = 200;
@@ -58,6 +61,22 @@ pub fn validate(
         let states = one_of(&Progress::ALL.map(Progress::name));
         errors.push(("state", format!("'state' must be {states}")));
     }
+    let impact = draft.impact.as_ref().and_then(|name| {
+        let impact = Impact::ALL.into_iter().find(|it| it.name() == &**name);
+        let error = || {
+            (
+                "impact",
+                format!(
+                    "'impact' must be {}",
+                    one_of(&Impact::ALL.map(Impact::name))
+                ),
+            )
+        };
+        errors.extend(impact.is_none().then(error));
+        impact
+    });
+    let is_resolved = progress == Some(Progress::Resolved);
+    let times = times::validate(draft, notice, is_resolved, handle.clock.wall(), &mut errors);
     let pages = pages(draft, handle, notice).unwrap_or_else(|error| {
         errors.push(("pages", error));
         Vec::new()
@@ -82,6 +101,9 @@ pub fn validate(
             .filter(|title| notice.is_none_or(|n| n.title() != *title))
             .map(Arc::from),
         services: services.filter(|names| notice.is_none_or(|n| n.services() != names)),
+        impact: impact.filter(|it| *it != notice.map(Notice::impact).unwrap_or_default()),
+        started: times.started,
+        ended: times.ended,
         // Older releases show a notice without pages, and no other.
         pages: match pages[..] {
             [DEFAULT] => Vec::new(),
@@ -136,16 +158,12 @@ fn services_error(
     let items = handle.items.load();
     let is_shown = |page: &str| notice.map_or(pages.contains(&page), |it| is_on(&items, page, it));
     let shown = all.iter().filter(|page| is_shown(page.id()));
-    let shown = shown.flat_map(|page| {
-        view.rows(None)
-            .flat_map(move |row| [public_name(page, row), former_name(page, row)])
-            .flatten()
-    });
-    let listed = notice.into_iter().flat_map(Notice::services);
-    for name in listed.map(|name| &**name).chain(shown) {
-        if unknown.remove(name) && unknown.is_empty() {
-            break;
-        }
+    for page in shown {
+        let names = Names::read(handle, &view, page);
+        unknown.retain(|name| names.of(name).is_none());
+    }
+    for name in notice.into_iter().flat_map(Notice::services) {
+        unknown.remove(&**name);
     }
     let name = quote(unknown.first()?);
     let place = match pages {
@@ -223,11 +241,27 @@ pub async fn remove(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error
     Ok(())
 }
 
+/// Adds the impact and the times that an update states to an entry of the change log.
+fn add_stated(values: &mut serde_json::Value, update: &Update) {
+    if let Some(impact) = update.impact {
+        values["impact"] = impact.name().into();
+    }
+    for (key, at) in [("started_at", update.started), ("ended_at", update.ended)] {
+        if let Some(at) = at {
+            values[key] = rfc3339(at).into();
+        }
+    }
+}
+
 async fn log(handle: &NodeHandle, [old, new]: [Option<&Notice>; 2], by: &str) {
     let values = |it: &Notice| {
         let state = it.latest().progress.name();
         let text = &*it.latest().text;
-        serde_json::json!({ "title": it.title(), "state": state, "text": text, "services": strings(it.services()) })
+        let mut values = serde_json::json!({ "title": it.title(), "state": state, "text": text, "services": strings(it.services()) });
+        it.updates()
+            .iter()
+            .for_each(|update| add_stated(&mut values, update));
+        values
     };
     if let Some(shown) = new.or(old) {
         let subject = (change_log::NOTICES, &*shown.id, Some(shown.title()));

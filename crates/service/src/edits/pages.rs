@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use config::shared::Resolved;
 use config::status_page::{StatusPage, check_sink};
@@ -30,9 +29,7 @@ pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), sett
 /// Refuses a page that would take the address of another page or of the web UI, or that a member cannot serve.
 pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> Result<(), Error> {
     reject_own_host(author, page)?;
-    if page.has_newer_settings() {
-        compat::require(handle, Feature::PageSettings, "a setting of this page")?;
-    }
+    compat::require_page(handle, page)?;
     if let Some(error) = check_sinks(handle, page).into_iter().find_map(Result::err) {
         return Err(Error::refused(vec![error]));
     }
@@ -140,4 +137,34 @@ pub(super) async fn drop_entries(editor: &Editor, target: &str) -> Result<(), Er
         );
     }
     Ok(())
+}
+
+impl Editor {
+    /// Creates a sink that receives no alerts, and makes the page with this name notify it.
+    pub async fn add_channel(&self, page: &str, name: &str, mut sink: Value) -> Result<(), Error> {
+        let handle = self.handle();
+        let (section, item) = if page == config::status_page::DEFAULT {
+            (crate::items::PAGES, crate::items::PAGE)
+        } else {
+            (NAMED_PAGES, page)
+        };
+        if section.key == NAMED_PAGES.key {
+            section.get(handle, item)?;
+        }
+        section.reject_from_file(handle, item)?;
+        sink["alerts"] = false.into();
+        self.put_item(SINKS, name, sink).await?;
+        let stored = handle.items.load().get(section.key, item).cloned();
+        let mut settings = stored.map_or_else(|| serde_json::json!({}), |it| it.settings.clone());
+        let mut names = match settings["notify"].take() {
+            Value::Null => Vec::new(),
+            Value::Array(names) => names,
+            one => vec![one],
+        };
+        let name = Value::from(config_reader::escape(name));
+        names.retain(|other| *other != name);
+        names.push(name);
+        settings["notify"] = names.into();
+        self.put_item(section, item, settings).await.map(drop)
+    }
 }

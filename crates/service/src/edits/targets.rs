@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
 use base::Version;
+use config_reader::Diagnostic;
 use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Row, Source, View};
 use serde_json::Value;
@@ -79,6 +80,7 @@ impl Editor {
         let by = self.by();
         let name = &*Arc::clone(&definition.name);
         reject_reserved_label(&definition)?;
+        reject_program(&definition).map_err(|error| Error::refused(vec![error]))?;
         reject_discovered(handle, name)?;
         titles::admit(&handle.view.load(), &definition)?;
         titles::resolve_dependencies(&handle.view.load(), &mut definition);
@@ -184,4 +186,14 @@ fn full() -> Error {
         ErrorKind::Full,
         "the node has reached its target limit; remove some targets first",
     )
+}
+
+/// Only the config file can make a node run a program.
+pub(super) fn reject_program(definition: &Definition) -> Result<(), Diagnostic> {
+    if probes::kind_of(definition.probe.tag()) == "exec" {
+        return Err(Diagnostic::needs_file(
+            "'exec' is allowed only for targets of the config file",
+        ));
+    }
+    Ok(())
 }

@@ -27,6 +27,8 @@ pub(crate) const USED_LINKS: Records<UsedLink> = Records::new("used_links", 100)
 pub(crate) const SUBMITTED_FORMS: Records<SubmittedForm> = Records::new("submitted_forms", 200);
 /// The notes of incidents. They outlive their incidents, so the oldest gives way.
 pub(crate) const NOTES: Records<Note> = Records::new("notes", ApiItem::COUNT_MAX);
+/// The outages that do not count. Each stays until its month has expired. At the limit, new ones are refused.
+pub(crate) const EXCLUSIONS: Records<Exclusion> = Records::new("exclusions", ApiItem::COUNT_MAX);
 /// The keys of the cookies of status pages. Each is named after the node that made it, so that two nodes cannot
 /// overwrite each other's. None is added once one is known.
 pub(crate) const PAGE_KEYS: Records<PageKey> = Records::new("status_page_keys", ApiItem::COUNT_MAX);
@@ -72,6 +74,15 @@ pub(crate) struct SubmittedForm {
 #[derive(Debug, Deserialize, Serialize)]
 pub(crate) struct Note {
     pub(crate) text: String,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct Exclusion {
+    pub(crate) target: String,
+    /// The start and end of the outage, in milliseconds since 1970.
+    pub(crate) from: i64,
+    pub(crate) until: i64,
+    pub(crate) reason: String,
 }
 
 #[derive(Deserialize, Serialize)]

@@ -1,7 +1,7 @@
 //! Converts the history that an older release has recorded into records of the ledger.
 //!
 //! That history has only the totals of hours, days and weeks, and only for the targets that exist now. It is
-//! converted once, so that it changes no further. Until then, each report converts the part that it needs.
+//! converted once, so that it changes no further. Until then, each reader converts the part that it needs.
 
 mod maintenance;
 mod periods;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Time, Wall};
-use health::history::ledger::{Month, Profile, Record, Span, Spans, Status};
+use health::history::ledger::{Month, Profile, Record, Span, Spans, Status, Timelines};
 use health::history::{Ring, TargetHistory, name_of};
 use health::journal::Incident;
 use health::{Row, State, View};
@@ -48,8 +48,30 @@ pub(super) struct Conversion<'a> {
 }
 
 impl<'a> Conversion<'a> {
+    /// Adds to `timelines` what has not been converted yet of `rows` in `range`. Returns the nodes that did not respond.
+    pub(super) fn add_pending(
+        handle: &'a NodeHandle,
+        view: &'a View,
+        status: &Status,
+        range: Span,
+        rows: &[&Row],
+        timelines: &mut Timelines,
+    ) -> Result<Vec<Arc<str>>, Error> {
+        let mut silent = Vec::new();
+        let (zones, targets): (Vec<&Row>, Vec<&Row>) =
+            rows.iter().partition(|it| it.zone().is_some());
+        for (older, rows) in [(&status.older, targets), (&status.older_zones, zones)] {
+            for (span, _) in older.iter().filter(|_| !rows.is_empty()) {
+                if let Some(mut conversion) = Self::new((handle, view), *span, range)? {
+                    silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
+                }
+            }
+        }
+        Ok(silent)
+    }
+
     /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
-    pub(crate) fn new(
+    fn new(
         (handle, view): (&'a NodeHandle, &'a View),
         span: Span,
         range: Span,
@@ -82,7 +104,7 @@ impl<'a> Conversion<'a> {
 
     /// Passes each target's records to `take`: its profile, then its summaries. Returns the nodes that did not
     /// respond, and whether a target that was checked has no history. Call it on one of Tokio's blocking threads.
-    pub(crate) fn convert(
+    fn convert(
         &mut self,
         rows: &[&Row],
         mut take: impl FnMut(Record),
@@ -92,8 +114,11 @@ impl<'a> Conversion<'a> {
         let mut is_lacking = false;
         for rows in rows.chunks(BATCH) {
             // The latest view knows the nodes that have started since, but not a target that was deleted.
-            let is_current =
-                |row: &&Row| latest.get(row.name()).is_some_and(|it| it.slot == row.slot);
+            let is_current = |row: &&Row| {
+                latest
+                    .find(row.name())
+                    .is_some_and(|it| it.slot == row.slot)
+            };
             let view = if rows.iter().all(is_current) {
                 &latest
             } else {
@@ -124,7 +149,8 @@ impl<'a> Conversion<'a> {
                     lag_ms: 2 * row.pace().0.as_millis() as i64,
                 };
                 let summaries = summaries(&self.plan, &evidence, self.now);
-                if let Some((first, _)) = summaries.first() {
+                // The checks of a zone have no profile of their own.
+                if let Some((first, _)) = summaries.first().filter(|_| row.zone().is_none()) {
                     take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
                 }
                 for (span, summary) in summaries {
@@ -180,41 +206,60 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
         .history
         .with_ledger(|it| it.status())
         .map_err(unreadable)?;
-    let view = handle.view.load_full();
-    let now = handle.clock.wall();
-    let ended = status.older.iter().filter(|(span, _)| span.until <= now.0);
-    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
-    if !status.is_first
-        || !status.silent.is_empty()
-        || keys.is_empty()
-        || !handle.history.is_ready()
-    {
+    if !status.is_first || !status.silent.is_empty() || !handle.history.is_ready() {
         return Ok(());
+    }
+    let view = handle.view.load_full();
+    let (zones, targets): (Vec<&Row>, Vec<&Row>) =
+        view.all_rows().partition(|it| it.zone().is_some());
+    convert_rows(
+        handle,
+        &view,
+        &zones,
+        &status.older_zones,
+        Record::ZonesConverted,
+    )?;
+    if convert_rows(handle, &view, &targets, &status.older, Record::Converted)? {
+        tracing::info!(
+            target: "roundsman_web::api::report::older", event = "ledger_converted",
+            targets = view.len(),
+            "the history of an older release was added to the ledger"
+        );
+    }
+    Ok(())
+}
+
+/// Converts the times in `older` that have ended, and marks each with `done`. Returns whether it has marked any.
+fn convert_rows(
+    handle: &NodeHandle,
+    view: &View,
+    rows: &[&Row],
+    older: &[(Span, Option<Wall>)],
+    done: fn(Wall) -> Record,
+) -> Result<bool, Error> {
+    let now = handle.clock.wall();
+    let ended = older.iter().filter(|(span, _)| span.until <= now.0);
+    let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
+    if keys.is_empty() {
+        return Ok(false);
     }
     let store = |records| {
         let stored = handle.history.with_ledger(|it| it.add_converted(records));
         stored.map_err(unreadable)
     };
-    let rows = Vec::from_iter(view.rows(None));
     let deadline = handle.clock.now() + WAIT_FOR_ABSENT;
     for span in Spans::from_iter(spans).parts() {
-        if let Some(mut conversion) = Conversion::new((handle, &view), span, span)? {
+        if let Some(mut conversion) = Conversion::new((handle, view), span, span)? {
             for rows in rows.chunks(BATCH) {
                 let Some(records) = by_month(&mut conversion, rows, deadline)? else {
-                    return Ok(());
+                    return Ok(false);
                 };
                 store(records)?;
             }
         }
     }
-    let done = keys.into_iter().map(Record::Converted).collect();
-    store([(Month::UNDATED, done)].into())?;
-    tracing::info!(
-        target: "roundsman_web::api::report::older", event = "ledger_converted",
-        targets = rows.len(),
-        "the history of an older release was added to the ledger"
-    );
-    Ok(())
+    store([(Month::UNDATED, keys.into_iter().map(done).collect())].into())?;
+    Ok(true)
 }
 
 /// Returns the records of some targets. Each month gets all that it needs, because it is read by itself.

@@ -4,13 +4,16 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use api::{Report, ReportFigures, ReportIncident, ReportRow};
+use api::{Report, ReportExclusion, ReportFigures, ReportIncident, ReportRow};
 use base::Wall;
-use health::history::ledger::{Caveat, Caveats, Figures, Outage, Profile, Span, Tally, Timeline};
+use health::history::ledger::{
+    Caveat, Caveats, Course, Figures, Outage, Profile, Span, Status, Tally,
+};
 use health::journal::Incident;
 
 use super::request::{MILLION, Request};
 use crate::format::strings;
+use crate::items::records::Exclusion;
 use crate::targets::failure::{failure, shown_detail};
 
 const LISTED_MAX: usize = 1_000;
@@ -18,8 +21,22 @@ const LISTED_MAX: usize = 1_000;
 const CAUSE_MAX: usize = 200;
 const NO_CAUSE: &str = "the cause is no longer stored";
 
-/// The figures of a row, with its title if it is one target.
-type Sum = (Tally, Option<Arc<str>>);
+/// The figures of a row.
+#[derive(Debug, Default)]
+struct Sum {
+    tally: Tally,
+    /// The figures without maintenance, if excluded outages counted.
+    measured: Figures,
+    /// The title, if the row is one target.
+    title: Option<Arc<str>>,
+}
+
+impl Sum {
+    const fn add(&mut self, tally: &Tally, measured: Figures) {
+        self.tally.add(tally);
+        self.measured.add(measured);
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Draft<'a> {
@@ -29,7 +46,8 @@ pub(super) struct Draft<'a> {
     incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
     listed: Vec<Listed<'a>>,
     rows: BTreeMap<Option<Arc<str>>, Sum>,
-    total: Tally,
+    total: Sum,
+    exclusions: Vec<(i64, ReportExclusion)>,
 }
 
 #[derive(Debug)]
@@ -52,7 +70,8 @@ impl<'a> Draft<'a> {
             incidents,
             listed: Vec::new(),
             rows: BTreeMap::new(),
-            total: Tally::default(),
+            total: Sum::default(),
+            exclusions: Vec::new(),
         }
     }
 
@@ -60,19 +79,31 @@ impl<'a> Draft<'a> {
         self.rows.len()
     }
 
-    /// Adds a target, and returns whether it belongs to any row.
-    pub(crate) fn add(&mut self, timeline: &Timeline) -> bool {
+    /// Adds a target or a service, and returns whether it belongs to any row. `counted` is `measured` without the
+    /// `excluded` outages.
+    pub(crate) fn add(
+        &mut self,
+        counted: &Course,
+        measured: &Course,
+        excluded: &[Exclusion],
+    ) -> bool {
         let request = self.request;
         let row_of = |it: &Profile| request.selects(it).then(|| request.row_name(it));
-        let account = timeline.account(request.range, self.now, row_of);
-        if account.rows.is_empty() {
+        let account = counted.account(request.range, row_of);
+        let Some((.., latest)) = account.rows.last() else {
             return false;
+        };
+        let other = (!excluded.is_empty()).then(|| measured.account(request.range, row_of));
+        let measured = other.as_ref().unwrap_or(&account);
+        // An exclusion changes no profile, so both accounts have the same rows.
+        for ((name, tally, profile), (_, measured, _)) in account.rows.iter().zip(&measured.rows) {
+            self.add_to_row(name.clone(), tally, measured.without, profile);
         }
-        for (name, tally, profile) in account.rows {
-            self.add_to_row(name, &tally, &profile);
+        self.total.add(&account.total, measured.total.without);
+        if measured.total.with != account.total.with {
+            self.list_exclusions(excluded, latest);
         }
-        self.total.add(&account.total);
-        let incidents = self.incidents.get(timeline.name());
+        let incidents = self.incidents.get(counted.name());
         let incidents = incidents.map_or(&[][..], Vec::as_slice);
         let overlapping = |span: Span| {
             let is_over = |it: &Incident| it.ended.is_some_and(|(at, _)| at.0 <= span.from);
@@ -98,8 +129,12 @@ impl<'a> Draft<'a> {
             self.list(outage, incident);
         }
         for (span, profile) in account.folds {
-            let is_unlisted =
-                |it: &&Incident| it.began.0 >= span.from && !matched.contains(&it.began);
+            let is_unlisted = |it: &&Incident| {
+                let is_excluded = excluded
+                    .iter()
+                    .any(|other| (other.from..other.until).contains(&it.began.0));
+                it.began.0 >= span.from && !matched.contains(&it.began) && !is_excluded
+            };
             for incident in overlapping(span).filter(is_unlisted) {
                 let outage = Outage {
                     began: incident.began,
@@ -120,17 +155,44 @@ impl<'a> Draft<'a> {
             ..Tally::default()
         };
         tally.caveats.mark(Caveat::BeforeFirstCheck, true);
-        self.add_to_row(self.request.row_name(profile), &tally, profile);
-        self.total.add(&tally);
+        self.add_to_row(
+            self.request.row_name(profile),
+            &tally,
+            tally.without,
+            profile,
+        );
+        self.total.add(&tally, tally.without);
     }
 
-    fn add_to_row(&mut self, name: Option<Arc<str>>, tally: &Tally, profile: &Profile) {
-        let (sum, title) = self.rows.entry(name).or_default();
-        sum.add(tally);
-        *title = profile
+    fn add_to_row(
+        &mut self,
+        name: Option<Arc<str>>,
+        tally: &Tally,
+        measured: Figures,
+        profile: &Profile,
+    ) {
+        let sum = self.rows.entry(name).or_default();
+        sum.add(tally, measured);
+        sum.title = profile
             .title
             .clone()
             .filter(|_| self.request.by == "target");
+    }
+
+    fn list_exclusions(&mut self, excluded: &[Exclusion], profile: &Profile) {
+        for exclusion in excluded {
+            let inside = exclusion.span().within(self.request.range);
+            let described = ReportExclusion {
+                target: profile.name.to_string(),
+                title: profile.title.as_deref().map(str::to_owned),
+                began_at: self.request.time(Wall(exclusion.from)),
+                ended_at: self.request.time(Wall(exclusion.until)),
+                duration_ms: inside.length().unsigned_abs(),
+                reason: exclusion.reason.clone(),
+            };
+            self.exclusions
+                .extend((!inside.is_empty()).then_some((exclusion.from, described)));
+        }
     }
 
     fn span_of(&self, outage: &Outage) -> Span {
@@ -141,6 +203,10 @@ impl<'a> Draft<'a> {
     }
 
     fn list(&mut self, outage: Outage, incident: Option<&'a Incident>) {
+        // A status page shows such an outage only as maintenance.
+        if outage.is_excused && self.request.page.is_some() {
+            return;
+        }
         let millis = self.span_of(&outage).within(self.request.range).length();
         self.listed.push(Listed {
             outage,
@@ -158,13 +224,28 @@ impl<'a> Draft<'a> {
         self.listed.truncate(LISTED_MAX);
     }
 
-    /// `common` applies to every row.
-    pub(crate) fn finish(mut self, common: Caveats, silent: &BTreeSet<Arc<str>>) -> Report {
+    /// `silent` are the nodes whose records may be missing.
+    pub(crate) fn finish(mut self, status: &Status, silent: &BTreeSet<Arc<str>>) -> Report {
+        let range = self.request.range;
+        let mut common = Caveats::default();
+        common.mark(
+            Caveat::NotOver,
+            range.until > status.settled_until.min(self.now).0,
+        );
+        common.mark(Caveat::BeyondRetention, range.from < status.kept_from.0);
+        common.mark(Caveat::SilentReplica, !silent.is_empty());
+        self.exclusions
+            .sort_by(|a, b| (a.0, &a.1.target).cmp(&(b.0, &b.1.target)));
         self.keep_longest();
         self.listed.sort_by_key(Listed::order);
         let request = self.request;
         let mut reasons = BTreeMap::new();
-        let mut row = |name: Option<Arc<str>>, (mut sum, title): Sum| {
+        let mut row = |name: Option<Arc<str>>,
+                       Sum {
+                           tally: mut sum,
+                           measured,
+                           title,
+                       }| {
             common.iter().for_each(|it| sum.caveats.mark(it, true));
             // A paused target is a row without data, but does not make its group incomplete.
             let is_blank = sum.with.observed == 0 && sum.caveats == Caveats::default();
@@ -177,6 +258,7 @@ impl<'a> Draft<'a> {
                 targets: sum.targets,
                 without_maintenance: figures(sum.without, request.objective),
                 with_maintenance: figures(sum.with, request.objective),
+                measured: (measured != sum.without).then(|| figures(measured, request.objective)),
                 observed_percent: share(sum.with.observed, sum.with.observed + sum.unobserved),
                 incomplete: !texts.is_empty(),
                 incomplete_reasons: texts.iter().map(|it| it.0.to_owned()).collect(),
@@ -184,8 +266,8 @@ impl<'a> Draft<'a> {
         };
         let rows = self.rows.into_iter().map(|(name, sum)| row(name, sum));
         let rows = rows.collect();
-        let total = row(None, (self.total, None));
-        let count = self.total.with.incidents;
+        let count = self.total.tally.with.incidents;
+        let total = row(None, self.total);
         Report {
             from: request.dates.0.to_string(),
             to: request.dates.1.to_string(),
@@ -198,6 +280,8 @@ impl<'a> Draft<'a> {
             reasons: BTreeMap::from_iter(reasons.into_iter().map(|it| (it.0.into(), it.1.into()))),
             incidents: self.listed.iter().map(|it| it.describe(request)).collect(),
             incidents_omitted: count.saturating_sub(self.listed.len() as u64),
+            exclusions: self.exclusions.into_iter().map(|(_, it)| it).collect(),
+            page: None,
             silent: strings(silent),
         }
     }
@@ -212,7 +296,8 @@ impl Listed<'_> {
         let outage = &self.outage;
         let cause = self.incident.map(Incident::cause);
         let error = cause.map_or_else(
-            || NO_CAUSE.to_owned(),
+            // Customers do not learn the causes.
+            || request.page.as_ref().map_or(NO_CAUSE, |_| "").to_owned(),
             |cause| {
                 let detail = shown_detail(cause.reason, cause.detail.as_ref(), request.audience);
                 let error = failure(cause.reason, detail);
@@ -281,7 +366,7 @@ fn figures(sum: Figures, objective: Option<u32>) -> ReportFigures {
     let objective = objective.filter(|_| observed > 0);
     let allowed = objective.map(|it| (whole * u128::from(MILLION - it) / million) as u64);
     ReportFigures {
-        uptime_percent: share(sum.observed - sum.down, sum.observed),
+        uptime_percent: sum.percent(),
         observed_ms: observed,
         down_ms: down,
         incidents: sum.incidents,

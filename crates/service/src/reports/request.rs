@@ -3,7 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use base::Wall;
+use config::status_page::{Access, StatusPage};
+use config_reader::{one_of, quote};
 use health::history::ledger::{Profile, Span};
 use health::{Audience, Row, View};
 use jiff::Timestamp;
@@ -35,7 +38,7 @@ pub struct Request {
     pub zone: TimeZone,
     /// The time that the dates cover.
     pub range: Span,
-    /// "target", "group" or "label:NAME".
+    /// "target", "group", "label:NAME", or "service" for a status page.
     pub by: String,
     /// In millionths.
     pub(crate) objective: Option<u32>,
@@ -44,13 +47,16 @@ pub struct Request {
     filter: Filter,
     /// Has the present titles, so that a search also finds the time before a rename.
     view: Arc<View>,
+    /// The status page whose services are the rows.
+    pub page: Option<Arc<StatusPage>>,
     /// Who reads the report.
     pub audience: Audience,
 }
 
 impl Request {
     /// The parameters that may be given once.
-    pub const ONCE: [&'static str; 8] = [
+    pub const ONCE: [&'static str; 9] = [
+        "page",
         "month",
         "from",
         "to",
@@ -73,12 +79,16 @@ impl Request {
     pub fn read(
         query: &Parameters,
         default: DefaultMonth,
-        view: &Arc<View>,
-        now: Wall,
+        handle: &NodeHandle,
     ) -> Result<Self, Error> {
+        let view = handle.view.load_full();
+        let now = handle.clock.wall();
+        let page = page(query, handle)?;
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
-        let zone = zone.unwrap_or(TimeZone::UTC);
+        let zone = zone
+            .or_else(|| Some(page.as_ref()?.timezone.clone()))
+            .unwrap_or(TimeZone::UTC);
         let (first, last) = dates(query, default, zone.to_datetime(timestamp(now)).date())?;
         let range = range_of((first, last), &zone)?;
         let by = query.parse("by", "target, group or label:NAME", |text| {
@@ -97,11 +107,12 @@ impl Request {
             dates: (first, last),
             zone,
             range,
-            by: by.unwrap_or_else(|| "target".to_owned()),
+            by: by.unwrap_or_else(|| page.as_ref().map_or("target", |_| "service").to_owned()),
             objective: query.parse("objective", expected, objective)?,
             targets: BTreeSet::from_iter(query.all("target").map(|it| view.name_of(it).to_owned())),
             filter,
-            view: Arc::clone(view),
+            view,
+            page,
             audience: query.audience(),
         })
     }
@@ -164,6 +175,36 @@ impl Request {
         let at = timestamp(at);
         format!("{:.3}", at.display_with_offset(self.zone.to_offset(at))).into()
     }
+}
+
+/// The page that the parameter `page` names. Its report has all its services, and nothing else.
+fn page(query: &Parameters, handle: &NodeHandle) -> Result<Option<Arc<StatusPage>>, Error> {
+    let Some(name) = query.get("page") else {
+        return Ok(None);
+    };
+    if let Some(key) = ["by", "group", "label", "q", "target"]
+        .into_iter()
+        .find(|key| query.get(key).is_some())
+    {
+        return Err(Error::malformed(format!(
+            "'{key}' does not apply to the report of a status page; remove it"
+        )));
+    }
+    let pages = handle.pages();
+    let Some(page) = pages.iter().find(|page| page.id() == name) else {
+        let known = Vec::from_iter(pages.iter().map(|page| page.id()));
+        return Err(Error::not_found(format!(
+            "there is no status page {}; use {}",
+            quote(name),
+            one_of(&known)
+        )));
+    };
+    if page.access == Access::Unavailable {
+        return Err(Error::conflict(format!(
+            "this node cannot read the settings of the status page '{name}'; ask another node"
+        )));
+    }
+    Ok(Some(Arc::clone(page)))
 }
 
 fn timestamp(at: Wall) -> Timestamp {

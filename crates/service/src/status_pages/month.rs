@@ -1,77 +1,118 @@
-//! The last 30 or 90 days of each public service, read from history in batches and cached.
+//! The last 30 or 90 days of each public service, read from the ledger and cached.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use agent::storage::history::Coverage;
-use base::{Duration, Time, Wall, hash64};
-use health::journal::{IncidentKind, Selection};
-use health::{Row, View};
+use base::{Duration, Time, hash64};
+use health::View;
+use health::history::ledger::{Course, Figures, Span, Spans};
 
-use super::calendar::{Calendar, Day};
-use super::services::{Condition, Service, Services};
+use super::calendar::Calendar;
+use super::services::{Service, Services};
+use crate::incidents::exclusions::Exclusions;
+use crate::published::names::Names;
+use crate::reports::coverage::Coverage;
+use crate::reports::past::Past;
 
-/// Targets per history query.
-const BATCH: usize = 500;
-/// A refresh starts no query after this time. The next one continues with the remaining services.
-const TIMEOUT: Duration = Duration::from_secs(2);
-/// The cache lifetime per public target, which limits visitors to 200 history reads a second.
+/// The cache lifetime per public target, which limits visitors to 200 reads of a target a second.
 const MAX_AGE_PER_TARGET: Duration = Duration::from_millis(5);
-/// How long a search of the journal is reused. Recent days have hours, and hardly depend on it.
-const OUTAGES_MAX_AGE: Duration = Duration::from_mins(1);
-
-/// The starts and ends of outages, by target.
-type Outages = HashMap<Arc<str>, Vec<(Wall, Wall)>>;
+/// The ledger has a change of state this soon after the view.
+const LAG: Duration = Duration::from_secs(2);
 
 /// The cached histories of a page's services.
 #[derive(Debug, Default)]
 pub struct Months {
     /// The days that the histories cover.
     pub calendar: Calendar,
-    /// Each history with the time when it was read, by [`fingerprint`].
-    rows: HashMap<u64, (Time, Month)>,
-    outages: Outages,
-    outages_expire: Time,
+    services: HashMap<Arc<str>, Cached>,
+}
+
+#[derive(Debug)]
+struct Cached {
+    fingerprint: u64,
+    expires: Time,
+    month: Month,
 }
 
 /// The history of a service.
 #[derive(Clone, Debug)]
 pub struct Month {
-    /// One for each day of the calendar, or none if history has not been read yet.
-    pub days: Arc<[Day]>,
-    /// Whether all nodes contributed to the days.
+    /// The time up and down on each day of the calendar; empty if the history could not be read.
+    pub days: Arc<[Figures]>,
+    /// How much of the days is known.
     pub coverage: Coverage,
 }
 
 impl Month {
-    /// The uptime of the last `count` days. It is truncated, so that it is 100 only without downtime.
+    /// The uptime of the last `count` days.
     pub fn percent(&self, count: usize) -> Option<f64> {
-        let days = self.days.iter().rev().take(count);
-        let (up, down) = days.fold((0_u64, 0_u64), |sum, it| {
-            (sum.0 + it.up_ms, sum.1 + it.down_ms)
-        });
-        Some((up * 1_000_000).checked_div(up + down)? as f64 / 10_000.0)
+        let mut sum = Figures::default();
+        self.days
+            .iter()
+            .rev()
+            .take(count)
+            .for_each(|day| sum.add(*day));
+        sum.percent()
+    }
+
+    fn read(
+        past: &Past,
+        name: &str,
+        targets: &BTreeMap<Arc<str>, Spans>,
+        calendar: &Calendar,
+        range: Span,
+    ) -> Self {
+        let members = past.members(targets);
+        // The service's outages are those of all its targets, so the least observed one counts.
+        let parts = members
+            .iter()
+            .flat_map(|(course, times)| times.within(range).map(|part| course.tally(part)));
+        let known = if past.silent.is_empty() {
+            Coverage::default()
+        } else {
+            Coverage::UNKNOWN
+        };
+        let coverage = parts
+            .map(|tally| Coverage::of(&tally))
+            .fold(known, Coverage::worse);
+        let course = Course::of_service(name, &members);
+        let days = calendar
+            .spans()
+            .map(|day| course.tally(day).without)
+            .collect();
+        Self { days, coverage }
     }
 }
 
-/// Changes with a service's targets and their transitions, so that the cache hides no outage.
-fn fingerprint(service: &Service<'_>) -> u64 {
-    let terms = service
+/// Changes with a service's targets, their transitions and their exclusions, so that the cache hides no outage.
+fn fingerprint(
+    service: &Service<'_>,
+    targets: &BTreeMap<Arc<str>, Spans>,
+    exclusions: &Exclusions,
+) -> u64 {
+    let present = service
         .rows
         .iter()
         .map(|row| hash64(row.name().as_bytes()).wrapping_mul(u64::from(row.transition()) * 2 + 1));
-    terms.fold(0, u64::wrapping_add)
+    let excluded = targets
+        .keys()
+        .flat_map(|name| exclusions.of_target(name))
+        .map(|it| hash64(&it.from.to_le_bytes()));
+    present
+        .chain(excluded)
+        .fold(targets.len() as u64, u64::wrapping_add)
 }
 
 impl Months {
     /// Reads the history of the services that are not cached.
     pub async fn refresh(
         &mut self,
-        handle: &NodeHandle,
+        handle: &Arc<NodeHandle>,
         view: &Arc<View>,
         services: &Services<'_>,
-        (calendar, wall): (Calendar, Wall),
+        names: &Names,
+        calendar: Calendar,
     ) {
         if self.calendar != calendar {
             *self = Self {
@@ -79,97 +120,72 @@ impl Months {
                 ..Self::default()
             };
         }
-        if !self.calendar.is_utc() && self.outages_expire <= handle.clock.now() {
-            self.outages = outages(handle, view, &self.calendar).await;
-            self.outages_expire = handle.clock.now() + OUTAGES_MAX_AGE;
-        }
         let now = handle.clock.now();
-        let targets: usize = services.values().map(|service| service.rows.len()).sum();
-        let is_current =
-            |(at, _): &(Time, Month)| now.since(*at) < MAX_AGE_PER_TARGET * targets as u32;
-        let mut old = std::mem::take(&mut self.rows);
+        let from = self.calendar.0.first().map_or(0, |(_, start)| start.0);
+        let range = Span {
+            from,
+            ..Span::ALWAYS
+        };
+        let members = names.members(range);
+        let max_age =
+            MAX_AGE_PER_TARGET * members.values().map(BTreeMap::len).sum::<usize>() as u32;
+        let exclusions = Exclusions::of(&handle.items.load());
+        let mut old = std::mem::take(&mut self.services);
         let mut due = Vec::new();
-        for service in services.values() {
-            let key = fingerprint(service);
-            match old.remove(&key).filter(is_current) {
-                Some(cached) => drop(self.rows.insert(key, cached)),
-                None => due.extend(service.rows.iter().map(|row| (service, *row))),
-            }
-        }
-        // A service can span several batches.
-        let mut merged = Vec::new();
-        let mut count = 0;
-        let slices = self.calendar.slices(wall);
-        let mut coverage = Coverage::default();
-        for batch in due.chunks(BATCH) {
-            if handle.clock.now().since(now) > TIMEOUT {
-                return;
-            }
-            let rows: Vec<&Row> = batch.iter().map(|(_, row)| *row).collect();
-            let history = handle.recall_uptime((&**view, &rows), slices.clone()).await;
-            for ((service, row), periods) in batch.iter().zip(&history.histories) {
-                let outages = self.outages.get(row.name()).map_or(&[][..], Vec::as_slice);
-                merge(&mut merged, &self.calendar.days(periods, outages, wall));
-                // The service's outages are those of all its targets, so the least observed one counts.
-                coverage = coverage.worse(Coverage::of(Some(row), periods, slices[0], wall));
-                count += 1;
-                if count == service.rows.len() {
-                    // The start of an outage takes a moment to reach history.
-                    let is_behind = service.condition == Condition::Down
-                        && merged.iter().all(|day| day.down_ms == 0);
-                    let is_empty = merged.iter().all(|day| *day == Day::default());
-                    if is_behind || is_empty && !history.silent.is_empty() {
-                        coverage = Coverage::UNKNOWN;
-                    }
-                    let days = std::mem::take(&mut merged).into();
-                    self.rows
-                        .insert(fingerprint(service), (now, Month { days, coverage }));
-                    (count, coverage) = Default::default();
+        for (name, targets) in members {
+            let Some(service) = services.get(&*name) else {
+                continue;
+            };
+            let fingerprint = fingerprint(service, &targets, &exclusions);
+            match old.remove(&name) {
+                Some(cached) if cached.fingerprint == fingerprint && now < cached.expires => {
+                    self.services.insert(name, cached);
                 }
+                Some(cached) if cached.fingerprint != fingerprint => {
+                    due.push((name, targets, fingerprint, max_age.min(LAG)))
+                }
+                _ => due.push((name, targets, fingerprint, max_age)),
             }
         }
+        if due.is_empty() {
+            return;
+        }
+        let handle = Arc::clone(handle);
+        let view = Arc::clone(view);
+        let calendar = self.calendar.clone();
+        let read = tokio::task::spawn_blocking(move || {
+            let targets = Vec::from_iter(
+                due.iter()
+                    .flat_map(|(_, targets, ..)| targets.keys().cloned()),
+            );
+            let until = handle.clock.wall().0;
+            let past = Past::read_blocking(&handle, &view, &targets, Span { from, until });
+            Vec::from_iter(
+                due.into_iter()
+                    .map(|(name, targets, fingerprint, max_age)| {
+                        let month = Month::read(&past, &name, &targets, &calendar, range);
+                        (
+                            name,
+                            Cached {
+                                fingerprint,
+                                expires: now + max_age,
+                                month,
+                            },
+                        )
+                    }),
+            )
+        });
+        self.services.extend(read.await.unwrap_or_default());
     }
 
-    /// The cached history of a service.
-    pub fn of(&self, service: &Service<'_>) -> Month {
+    /// The cached history of the service with this name.
+    pub fn of(&self, name: &str) -> Month {
         let unread = || Month {
             days: Arc::default(),
             coverage: Coverage::UNKNOWN,
         };
-        let cached = self.rows.get(&fingerprint(service));
-        cached.map_or_else(unread, |it| it.1.clone())
+        self.services
+            .get(name)
+            .map_or_else(unread, |it| it.month.clone())
     }
-}
-
-/// Keeps the longest downtime of each day. History does not record whether outages overlapped.
-fn merge(merged: &mut Vec<Day>, days: &[Day]) {
-    merged.resize(days.len(), Day::default());
-    for (worst, day) in merged.iter_mut().zip(days) {
-        let seen = (worst.up_ms + worst.down_ms).max(day.up_ms + day.down_ms);
-        worst.down_ms = worst.down_ms.max(day.down_ms);
-        worst.up_ms = seen - worst.down_ms;
-    }
-}
-
-async fn outages(handle: &NodeHandle, view: &Arc<View>, calendar: &Calendar) -> Outages {
-    let journal = handle.journal();
-    let view = Arc::clone(view);
-    let now = handle.clock.wall();
-    let selection = Selection {
-        kind: Some(IncidentKind::Outage),
-        // The first UTC day begins up to a day before the calendar.
-        since: calendar.0.first().map(|it| Wall(it.1.0 - 86_400_000)),
-        limit: usize::MAX,
-        ..Selection::default()
-    };
-    let search = tokio::task::spawn_blocking(move || {
-        let mut outages = Outages::new();
-        let found = journal.incidents(&view, &selection).into_iter();
-        for it in found.filter(|it| it.zone.is_none()) {
-            let span = (it.began, it.ended.map_or(now, |(at, _)| at));
-            outages.entry(it.target).or_default().push(span);
-        }
-        outages
-    });
-    search.await.unwrap_or_default()
 }

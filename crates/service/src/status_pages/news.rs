@@ -19,6 +19,8 @@ use super::period::Period;
 use super::services::{self, Services};
 use super::{dates, markdown, words};
 use crate::published::is_on;
+use crate::published::names::Names;
+use crate::published::notices::of_page;
 
 const NAMES_SHOWN: usize = 10;
 const HOUR_MS: i64 = 3_600_000;
@@ -120,7 +122,7 @@ pub(super) struct PageNews {
     /// The parts that are the same for all sinks.
     pub(crate) snapshot: Snapshot,
     page: Arc<StatusPage>,
-    /// `None` without a configured address, because the fallback names this node.
+    /// `None` without a public address.
     url: Option<String>,
     posted: BTreeMap<u64, Posted>,
     announcements: Vec<Announcement>,
@@ -143,13 +145,13 @@ impl PageNews {
             true => services::services(handle, &view, page, now),
             false => Services::new(),
         };
-        let renamed = services::renamed(&services).into_iter();
-        let renamed =
-            BTreeMap::from_iter(renamed.map(|(old, new)| (old.to_owned(), new.to_owned())));
-        let place = (&**page, &*items);
-        let is_service = |it: &str| services.contains_key(it);
+        let names = if has_posts {
+            services::names(handle, page, &services)
+        } else {
+            Names::default()
+        };
         let mut posted = BTreeMap::new();
-        for shown in notice::of_page(&view.notices, place, &renamed, is_service) {
+        for shown in of_page(&view.notices, page, &items, &names) {
             for update in shown.notice.updates().iter().filter(is_recent) {
                 let id = hash64(format!("{} {}", shown.notice.id, update.id).as_bytes());
                 let affects = || words::affects(page, &shown.services, NAMES_SHOWN);
@@ -169,10 +171,6 @@ impl PageNews {
         posts.sort_by_key(|it| (posted[&it.id].update.order, posted[&it.id].update.id));
         let announcements = announcements(handle, page, (&*quiet, &services), now);
         let periods = || announcements.iter().map(|it| it.planned).collect();
-        let has_address = page.url.is_some()
-            || page.host.is_some()
-            || handle.status_page.load().url.is_some()
-            || handle.url().is_some();
         Self {
             snapshot: Snapshot {
                 wall: now,
@@ -181,7 +179,7 @@ impl PageNews {
                 ..Snapshot::default()
             },
             page: Arc::clone(page),
-            url: has_address.then(|| handle.url_of(page)),
+            url: handle.public_url(page),
             posted,
             announcements,
         }

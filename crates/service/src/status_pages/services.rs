@@ -6,9 +6,12 @@ use agent::handle::NodeHandle;
 use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
+use health::notice::Impact;
 use health::{Row, State, View};
 
 use super::month::Month;
+use crate::published::names::Names;
+use crate::published::notices::Shown;
 use crate::published::{is_degraded, public_group, public_name};
 
 /// The public state of a target. A service has the greatest of its targets.
@@ -85,7 +88,7 @@ pub struct Service<'a> {
     pub rows: Vec<&'a Row>,
     /// The group that the first of its targets with such a label specifies.
     group: Option<&'a str>,
-    /// The worst condition of the targets.
+    /// The worst condition of the targets, and of the open notices once they are applied.
     pub condition: Condition,
     is_any_up: bool,
     /// The start of the oldest current outage.
@@ -93,6 +96,23 @@ pub struct Service<'a> {
 }
 
 impl Service<'_> {
+    /// Makes the state at least as bad as an open notice says.
+    fn worsen(&mut self, impact: Impact) {
+        let is_down = self.condition == Condition::Down;
+        match impact {
+            Impact::Degraded if !is_down => self.condition = Condition::Degraded,
+            Impact::PartialOutage if !is_down => {
+                self.condition = Condition::Down;
+                self.is_any_up = true;
+            }
+            Impact::Outage => {
+                self.condition = Condition::Down;
+                self.is_any_up = false;
+            }
+            _ => {}
+        }
+    }
+
     /// The state that visitors see.
     pub const fn sign(&self) -> Sign {
         match self.condition {
@@ -147,36 +167,60 @@ pub fn services<'a>(
     services
 }
 
-/// The services that are titles of targets, by the permanent names of those targets.
-pub fn renamed<'a>(services: &Services<'a>) -> BTreeMap<&'a str, &'a str> {
-    let all = services.iter().flat_map(|(name, service)| {
-        let titled = service
-            .rows
-            .iter()
-            .filter(move |row| row.own_title() == Some(name));
-        titled.map(move |row| (row.name(), *name))
-    });
-    all.filter(|it| !services.contains_key(it.0)).collect()
+/// The present and former names of `services`.
+pub fn names(handle: &NodeHandle, page: &StatusPage, services: &Services<'_>) -> Names {
+    let listed = services
+        .iter()
+        .flat_map(|(name, service)| service.rows.iter().map(|row| (*name, *row)));
+    Names::new(handle, page, &Vec::from_iter(listed))
+}
+
+/// Gives each service the worse of its own state and the impact of its open notices.
+pub fn apply_notices(services: &mut Services<'_>, notices: &[Shown<'_>]) {
+    let mut impacts = BTreeMap::<&str, Impact>::new();
+    let mut general = Impact::None;
+    for shown in notices.iter().filter(|it| it.notice.is_open()) {
+        if shown.affects_all() {
+            general = shown.notice.impact().max(general);
+        }
+        for name in &shown.services {
+            let worst = impacts.entry(name).or_default();
+            *worst = shown.notice.impact().max(*worst);
+        }
+    }
+    for (name, service) in services {
+        service.worsen(impacts.get(name).map_or(general, |own| general.max(*own)));
+    }
 }
 
 /// A group's name, unless its services have no group, and its services with their names.
 pub type Group<'a> = (Option<&'a str>, Vec<(&'a str, &'a Service<'a>)>);
 
 /// Sorts the services into groups. The config's order applies, then names, whatever their states.
-pub fn grouped<'a>(services: &'a Services<'a>, config: &'a StatusPage) -> Vec<Group<'a>> {
+pub fn grouped<'a>(
+    services: &'a Services<'a>,
+    config: &'a StatusPage,
+    names: &'a Names,
+) -> Vec<Group<'a>> {
     let mut ranks = BTreeMap::new();
     let mut listed = BTreeMap::new();
-    let renamed = renamed(services);
-    for (group, names) in &config.groups {
+    let mut rank = 0;
+    for (group, members) in &config.groups {
         ranks.insert(&**group, ranks.len());
-        for name in names {
-            let name = renamed.get(&**name).copied().unwrap_or(name);
-            listed.insert(name, (listed.len(), &**group));
+        for name in members {
+            let present = names.of(name).unwrap_or(name);
+            rank += 1;
+            // An entry with the present name overrules one with a former name.
+            if present == &**name || !listed.contains_key(present) {
+                listed.insert(present, (rank, &**group));
+            }
         }
     }
     let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();
     for (name, service) in services {
-        let group = listed.get(name).map(|(_, group)| *group).or(service.group);
+        let group = listed.get(name).map(|(_, group)| *group);
+        // The entry without a name only orders the services that have no group.
+        let group = group.filter(|it| !it.is_empty()).or(service.group);
         groups.entry(group).or_default().push((*name, service));
     }
     let mut groups = Vec::from_iter(groups);

@@ -13,6 +13,8 @@ pub enum Topic {
     History(usize),
     /// The days of the service with this public name.
     Service(String),
+    /// The ways to subscribe.
+    Updates,
 }
 
 impl Topic {
@@ -23,6 +25,7 @@ impl Topic {
             "incident" => Some(Self::Incident(value.into_owned())),
             "history" => Some(Self::History(value.parse::<usize>().unwrap_or(1).max(1))),
             "service" => Some(Self::Service(value.into_owned())),
+            "updates" => Some(Self::Updates),
             _ => None,
         });
         known.unwrap_or(Self::Overview)
@@ -36,6 +39,7 @@ impl Topic {
             Self::Incident(id) => format!("?incident={}", encoded(id)),
             Self::History(number) => format!("?history={number}"),
             Self::Service(name) => format!("?service={}", encoded(name)),
+            Self::Updates => "?updates".to_owned(),
         }
     }
 }

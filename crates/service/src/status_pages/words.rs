@@ -1,8 +1,9 @@
 //! Fills a page's strings with numbers and names.
 
-use agent::storage::history::format_percent;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
+
+use crate::format::format_percent;
 
 /// Fills the placeholder `count` of a string.
 pub fn counted(page: &StatusPage, text: Text, count: impl ToString) -> String {

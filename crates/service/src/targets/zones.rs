@@ -1,13 +1,10 @@
 //! Targets with `from`: their zones, and the state and history of each zone.
 
-use std::sync::Arc;
-
 use agent::handle::{NodeHandle, latency};
 use agent::telemetry::statistics::Reading;
 use api::{Each, Status, Zone};
 use base::Time;
 use config_reader::text::{millis, whole_millis};
-use health::history::{Slice, TargetHistory};
 use health::{Audience, DownIf, Locations, MemberView, Overview, Row, View};
 
 use super::failure::{code, error_of, shown_detail};
@@ -124,54 +121,4 @@ pub fn owned(member_view: &MemberView, overview: &Overview) -> (u32, u32) {
     let checks = overview.zone_checks.get(&member_view.name);
     let checks = checks.map_or(0, |count| member_view.owned.min(*count as u32));
     (member_view.owned - checks, checks)
-}
-
-/// The history of one target and of its zones.
-#[derive(Debug, Default)]
-pub struct Histories<'a> {
-    /// The history of the target as a whole.
-    pub periods: TargetHistory,
-    /// The name, row and history of each of its zones.
-    pub zones: Vec<(&'a str, &'a Row, TargetHistory)>,
-}
-
-/// Reads the history of `rows` and their zones. Also returns the nodes that did not respond.
-pub async fn recall<'a>(
-    handle: &NodeHandle,
-    view: &'a View,
-    rows: &[&'a Row],
-    slices: Vec<Slice>,
-) -> (Vec<Histories<'a>>, Vec<Arc<str>>) {
-    let mut all = Vec::with_capacity(rows.len());
-    for &row in rows {
-        all.push(row);
-        all.extend(view.zone_rows(row).map(|(_, row)| row));
-    }
-    let history = handle.recall_uptime((view, &all), slices).await;
-    let mut histories = history.histories.into_iter();
-    let mut next = || histories.next().unwrap_or_default();
-    let histories = rows.iter().map(|row| {
-        let mut periods = next();
-        let zones: Vec<_> = view
-            .zone_rows(row)
-            .map(|(zone, row)| (zone, row, next()))
-            .collect();
-        if row.is_overall() {
-            take_slowest(&mut periods, &zones);
-        }
-        Histories { periods, zones }
-    });
-    (histories.collect(), history.silent)
-}
-
-/// An overall row is not probed, so each period gets the response times of its slowest zone.
-fn take_slowest(overall: &mut TargetHistory, zones: &[(&str, &Row, TargetHistory)]) {
-    for (period, cell) in overall {
-        let cells = zones
-            .iter()
-            .filter_map(|(_, _, periods)| periods.get(period));
-        if let Some(slowest) = cells.max_by_key(|cell| cell.steps[2].micros()) {
-            (cell.steps, cell.score) = (slowest.steps, slowest.score);
-        }
-    }
 }

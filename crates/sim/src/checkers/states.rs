@@ -16,10 +16,6 @@ const CLOCK_ERROR: Duration = Duration::from_millis(60);
 
 type Predicate = fn(&Status) -> bool;
 
-/// The end of the first five-minute period of the uptime history. The history caps a period's downtime at
-/// its length, but this one begins before the run does.
-const FIRST_PERIOD_END: Time = Time((300_000 - world::EPOCH_MS % 300_000) * 1_000);
-
 impl Truth<'_> {
     /// The nodes whose concurrency limit is high enough to start all checks on time.
     fn nodes_with_capacity(&self) -> impl Iterator<Item = (usize, &NodeRecord)> {
@@ -219,10 +215,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let name = truth.name(target);
         let about = (Some(node), Some(target));
         let down = truth.downtime(target);
-        // According to the manual, both sides of a partition may count up to a minute of the same downtime.
-        let split = truth.failing(target) & &(truth.any_runs() - &truth.united);
-        let twice = (split.clone() - &split.held(SECOND * 60)).length(Time::ZERO, FIRST_PERIOD_END);
-        let down = down.length(Time::ZERO, end) + twice + jumps(&down);
+        let down = down.length(Time::ZERO, end) + jumps(&down);
         if uptime.down > down {
             let message = format!(
                 "{name} has {:?} of downtime, but failed for at most {down:?}",
@@ -238,7 +231,9 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             met.meets(it.at.max(wiped.unwrap_or_default()), end)
                 && (usize::from(it.node) != node || Some(it.at) >= wiped)
         };
-        let since = truth.last_total_loss();
+        // The manual expects no results before a target's first one.
+        let known = truth.any_shows(target, |it| it.state != State::New);
+        let since = truth.last_total_loss().max(known.first().unwrap_or(NEVER));
         let Some(first) = truth.record.probes[target]
             .iter()
             .find(|it| it.at >= since && has_met(it))

@@ -71,7 +71,7 @@ pub enum EdgeDefect {
     LogTwice,
     /// An inconclusive check counts as a recent result.
     InconclusiveIsResult,
-    /// The uptime history is not notified when a node takes over a target.
+    /// The ledger is not told which targets exist, so it expects no results.
     ForgetDowntime,
     /// The node does not learn of its own faults.
     HideFault,
@@ -161,11 +161,11 @@ impl Cluster {
         Some(output)
     }
 
-    pub(super) fn distort_history(&self, mut input: history::Input) -> history::Input {
-        if let (Some(EdgeDefect::ForgetDowntime), history::Input::Notes(notes)) =
-            (self.edge_defect(), &mut input)
+    pub(super) fn distort_history(&self, input: history::Input) -> history::Input {
+        if self.edge_defect() == Some(EdgeDefect::ForgetDowntime)
+            && matches!(input, history::Input::Targets(_))
         {
-            notes.retain(|note| !matches!(note, history::Note::Resumed { .. }));
+            return history::Input::Tick;
         }
         input
     }

@@ -1,18 +1,17 @@
-//! Drives a process's uptime history as the agent's history thread does, on a file in memory.
+//! Drives a process's uptime history as the agent's history thread does, on files in memory.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use base::{Duration, Slot, Time, Wall};
-use health::history::{
-    Broken, History, Input, LastRun, Output, Pages, Question, Replicas, Ring, Slice, Sum,
-    TargetHistory, name_of,
-};
-use health::{CheckResult, Recorder, Row};
+use health::history::ledger::{Archive, Folder, Ledger, Month, Span, Timelines};
+use health::history::{Broken, History, Input, LastRun, Output, Pages, Replicas};
+use health::{CheckResult, Recorder};
 
 use super::Cluster;
 use crate::record::Uptime;
 
-/// The time that a read of the uptime may take.
+/// How long before the end of a run the uptime is read.
 pub(super) const READ_TIME: Duration = Duration::from_millis(500);
 
 /// A history file, which outlives the process.
@@ -55,20 +54,52 @@ impl Pages for HistoryFile {
     }
 }
 
+/// The files of a ledger, which outlive the process.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LedgerFolder(Arc<Mutex<BTreeMap<Month, HistoryFile>>>);
+
+impl LedgerFolder {
+    fn files(&self) -> MutexGuard<'_, BTreeMap<Month, HistoryFile>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds the chunks of `other`, as a backup and a restore do.
+    pub(super) fn merge(&self, other: &Self) {
+        let mut archive = Archive::open(Box::new(self.clone()));
+        for file in other.files().values() {
+            archive.merge(&file.bytes());
+        }
+        archive.flush();
+    }
+}
+
+impl Folder for LedgerFolder {
+    fn months(&self) -> Vec<Month> {
+        self.files().keys().copied().collect()
+    }
+
+    fn open(&self, month: Month) -> Box<dyn Pages> {
+        Box::new(self.files().entry(month).or_default().clone())
+    }
+
+    fn remove(&self, month: Month) {
+        self.files().remove(&month);
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Uptimes {
     history: History,
     recorder: Recorder,
-    /// The time range of the uptime query that is in progress.
-    read: Option<Slice>,
 }
 
 impl Uptimes {
-    pub(super) fn open(file: &HistoryFile, wall: Wall, seed: u64) -> Self {
+    pub(super) fn open(file: &HistoryFile, ledger: Ledger, wall: Wall, seed: u64) -> Self {
+        let mut history = History::new(Box::new(file.clone()), wall, seed);
+        history.keep_ledger(ledger);
         Self {
-            history: History::new(Box::new(file.clone()), wall, seed),
+            history,
             recorder: Recorder::default(),
-            read: None,
         }
     }
 
@@ -100,9 +131,7 @@ impl Cluster {
                     let post = super::Message::Input(health::Input::Post(peer, bytes));
                     self.send_at(now, node, post);
                 }
-                Output::Response(target, histories, silent) => {
-                    self.finish_read(node, target as usize, histories, &silent)
-                }
+                Output::Response(..) => {}
             }
         }
     }
@@ -159,6 +188,8 @@ impl Cluster {
         }
         if is_due && self.process(node).is_ready() {
             self.feed_history(node, Input::Running(self.is_current(node)));
+            let view = Arc::clone(self.process(node).node.view());
+            self.feed_history(node, Input::Targets(view));
         }
     }
 
@@ -176,67 +207,35 @@ impl Cluster {
         self.feed_history(node, Input::Checkpoint);
     }
 
-    /// Requests the uptime of every target over the last hour.
+    /// Reads the uptime of every target from the node's ledger.
     pub(super) fn read_uptime(&mut self, node: usize) {
         let now = self.now;
-        let wall = self.wall(node);
-        let process = self.machines[node]
+        if self.machines[node]
             .process
-            .as_mut()
-            .filter(|it| it.stalled_until <= now);
-        let Some((Some(uptimes), view, me)) =
-            process.map(|it| (it.uptimes.as_mut(), it.node.view(), &it.name))
-        else {
+            .as_ref()
+            .is_none_or(|it| it.stalled_until > now)
+        {
+            return;
+        }
+        self.feed_history(node, Input::Tick);
+        let process = self.process(node);
+        let view = Arc::clone(process.node.view());
+        let Some(ledger) = process.uptimes.as_mut().and_then(|it| it.history.ledger()) else {
             return;
         };
-        let (ring, first) = Ring::for_the_last(Duration::from_hours(1), wall);
-        let slice = (ring, first, ring.period_at(wall));
-        let replicas = Replicas::new(view);
-        uptimes.read = Some(slice);
-        let question = |row: &Row| {
-            let peers = replicas.of(row).filter(|peer| *peer != me).cloned();
-            Some(Question {
-                number: self.env.target(row.name())? as u64,
-                targets: vec![(name_of(row.name()), peers.collect())],
-                slices: vec![slice],
-            })
-        };
-        let questions: Vec<Question> = view.rows(None).filter_map(question).collect();
-        questions
-            .into_iter()
-            .for_each(|it| self.feed_history(node, Input::Request(it)));
-        self.schedule_wake(node);
-    }
-
-    fn finish_read(
-        &mut self,
-        node: usize,
-        target: usize,
-        histories: Vec<TargetHistory>,
-        silent: &[Arc<str>],
-    ) {
-        let wall = self.wall(node);
-        let name = Arc::clone(&self.env.targets[target].name);
-        let process = &*self.process(node);
-        let view = process.node.view();
-        let slice = process.uptimes.as_ref().and_then(|it| it.read);
-        let (Some(row), Some(slice), Some(mut periods)) =
-            (view.get(&name), slice, histories.into_iter().next())
-        else {
-            return;
-        };
-        Replicas::new(view).complete(
-            (row, &mut periods),
-            &[slice],
-            (&process.name, silent),
-            Some(wall),
-        );
-        let sum = Sum::of(periods.into_values());
-        let uptime = Uptime {
-            up: Duration::from_millis(sum.up_ms),
-            down: Duration::from_millis(sum.down_ms),
-            is_partial: sum.is_partial,
-        };
-        self.record.nodes[node].uptime.insert(target, uptime);
+        let mut timelines = Timelines::default();
+        let status = ledger.read(Span::ALWAYS, &mut timelines);
+        for row in view.rows(None) {
+            let course = timelines.course_of(row.name(), status.settled_until).live();
+            let tally = course.tally(Span::ALWAYS);
+            let uptime = Uptime {
+                up: Duration::from_millis(tally.without.up_ms()),
+                down: Duration::from_millis(tally.without.down_ms()),
+                is_partial: tally.is_partial() || !status.silent.is_empty(),
+            };
+            if let Some(target) = self.env.target(row.name()) {
+                self.record.nodes[node].uptime.insert(target, uptime);
+            }
+        }
     }
 }

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Origin, Rng, Time, Version, Wall, hash64};
+use health::history::ledger::Ledger;
 use health::{Batch, ClusterConfig, Config, Input, Locations, Node, WIRE};
 use links::Router;
 use world::{Disk, EPOCH_MS, Host};
 
-use super::history::{HistoryFile, Uptimes};
+use super::history::{HistoryFile, LedgerFolder, Uptimes};
 use super::process::{Message, Process};
 use super::{Cluster, Event, config, cost, items};
 use crate::record::{Boot, Exit};
@@ -27,6 +28,8 @@ pub(super) struct Machine {
     disk_idle_at: Time,
     pub(super) history_file: HistoryFile,
     pub(super) history_backup: HistoryFile,
+    pub(super) ledger: LedgerFolder,
+    pub(super) ledger_backup: LedgerFolder,
     /// How much faster than true time the monotonic clock runs, in parts per million.
     drift: i64,
     /// The error of the wall clock that remains despite NTP, in milliseconds.
@@ -50,6 +53,8 @@ impl Machine {
             disk_idle_at: Time::ZERO,
             history_file: HistoryFile::default(),
             history_backup: HistoryFile::default(),
+            ledger: LedgerFolder::default(),
+            ledger_backup: LedgerFolder::default(),
             drift: rng.below(400).cast_signed() - 200,
             skew_ms: rng.below(40).cast_signed() - 20,
             renames: 0,
@@ -136,7 +141,11 @@ impl Cluster {
         process.router = (!is_standalone && !is_older).then(|| Router::new(address, seed));
         let file = &self.machines[node].history_file;
         let has_history = self.env.scenario.detail == Detail::Full;
-        process.uptimes = has_history.then(|| Uptimes::open(file, self.wall(node), seed));
+        process.uptimes = has_history.then(|| {
+            let folder = Box::new(self.machines[node].ledger.clone());
+            let ledger = Ledger::new(Arc::clone(&process.name), folder);
+            Uptimes::open(file, ledger, self.wall(node), seed)
+        });
         self.machines[node].process = Some(process);
         if !is_standalone {
             self.network.listen(node, seed, is_older);

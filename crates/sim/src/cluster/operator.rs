@@ -9,7 +9,7 @@ use base::{Duration, Rng, Wall};
 use health::alerting::{Matcher, Quieting, Silence};
 use health::{Answer, Input, Pause, Request, Selector};
 
-use super::history::HistoryFile;
+use super::history::{HistoryFile, LedgerFolder};
 use super::process::Message;
 use super::{Cluster, Event, api, config};
 use crate::environment::Effect;
@@ -90,10 +90,12 @@ impl Cluster {
             Action::Wipe => {
                 machine.disk.wipe();
                 machine.history_file = HistoryFile::default();
+                machine.ledger = LedgerFolder::default();
             }
             Action::Restore => {
                 machine.disk.roll_back();
                 machine.history_file = machine.history_backup.copy();
+                machine.ledger.merge(&machine.ledger_backup);
                 let mark = (health::Key::RESTORED.to_bytes(), Some(Vec::new()));
                 machine.disk.write(now, &mut Rng::new(0), 0, vec![mark]);
                 machine.disk.flush();
@@ -101,6 +103,7 @@ impl Cluster {
             Action::Backup => {
                 machine.disk.back_up();
                 machine.history_backup = machine.history_file.copy();
+                machine.ledger_backup.merge(&machine.ledger);
             }
             Action::Move => machine.moves_to = Some(effect.by.first().copied()),
             Action::Rename => machine.renames += 1,

@@ -1,8 +1,8 @@
-//! `/v1/incidents`: the stored incidents and their notes.
+//! `/v1/incidents`: the stored incidents with their notes and exclusions.
 
 use std::sync::Arc;
 
-use api::{IncidentNoteDraft, Incidents};
+use api::{IncidentExclusionDraft, IncidentNoteDraft, Incidents};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -32,6 +32,34 @@ pub(super) async fn put(
     let IncidentNoteDraft { text } = read_json(body, "note").await?;
     let incident = incident(&app, &caller, &id).await?;
     token.edit(&app).await.set_note(&incident, &text).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `PUT /v1/incidents/{name}/exclusion`.
+pub(super) async fn exclude(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    token: Authorized,
+    Name(id): Name,
+    _: NoQuery,
+    body: Body,
+) -> Result<StatusCode, Problem> {
+    let IncidentExclusionDraft { reason } = read_json(body, "exclusion").await?;
+    let incident = incident(&app, &caller, &id).await?;
+    token.edit(&app).await.exclude(&incident, &reason).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `DELETE /v1/incidents/{name}/exclusion`.
+pub(super) async fn count_again(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    token: Authorized,
+    Name(id): Name,
+    _: NoQuery,
+) -> Result<StatusCode, Problem> {
+    let incident = incident(&app, &caller, &id).await?;
+    token.edit(&app).await.count_again(&incident).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

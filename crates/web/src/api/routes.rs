@@ -90,6 +90,8 @@ pub(crate) fn routes() -> Vec<Route> {
         POST   "/v1/sign-in-links"             READ    links::post => post_sign_in_link,
         GET    "/v1/incidents"                 READ    incidents::list => list_incidents,
         PUT    "/v1/incidents/{name}/note"     OPERATE incidents::put => put_incident_note,
+        PUT    "/v1/incidents/{name}/exclusion" ADMIN  incidents::exclude => put_incident_exclusion,
+        DELETE "/v1/incidents/{name}/exclusion" ADMIN  incidents::count_again => delete_incident_exclusion,
         GET    "/v1/notices"                   READ    notices::list => list_notices,
         POST   "/v1/notices"                   OPERATE notices::create => post_notice,
         GET    "/v1/notices/{name}"            READ    notices::one => get_notice,

@@ -3,6 +3,7 @@
 
 pub(super) mod acknowledge;
 mod entry;
+pub(super) mod exclusion;
 mod groups;
 pub(super) mod note;
 pub(super) mod recent;

@@ -327,3 +327,5 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
     };
     viewer.page(editor::page_status(&problem), "The test failed", &content)
 }
+
+pub(in crate::ui) use services::label;

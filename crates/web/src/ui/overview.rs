@@ -9,13 +9,13 @@ mod options;
 mod wall;
 
 use agent::handle::{NodeHandle, latency};
-use agent::storage::history::slice;
 use axum::Extension;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use config::Role;
 use health::{Row, State};
 use maud::{Markup, html};
+use service::reports::uptime::{self, ResponseTimes};
 use service::targets::filter::Filter;
 use service::targets::inventory::term;
 
@@ -58,18 +58,23 @@ pub(super) async fn show(
     let reads_all = order != Order::default() || page > 1;
     let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
     let rows: Vec<&Row> = shown.rows.iter().collect();
-    let slices = vec![slice(list::WINDOW, handle.clock.wall())];
-    let (incidents, (), history) = tokio::join!(
+    let (incidents, (), (histories, _)) = tokio::join!(
         recent::show(&viewer, &cache),
         latency::refresh(handle, view, &rows, latency::TIMEOUT),
-        handle.recall_uptime((view, &rows), slices)
+        uptime::read(
+            &viewer.app.handle,
+            &fleet.overview.view,
+            &rows,
+            &[list::WINDOW],
+            ResponseTimes::Omitted
+        )
     );
     let table = html! {
         div data-live="list" {
             @if is_unsortable {
                 p.why.unknown { "A cluster can sort at most " (LATENCIES_MAX) " targets by latency. Narrow the search." }
             }
-            @if !view.is_empty() { (list::show(&viewer, &shown, &history.histories, &options)) }
+            @if !view.is_empty() { (list::show(&viewer, &shown, &histories, &options)) }
         }
     };
     let content = html! {

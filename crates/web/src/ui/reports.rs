@@ -9,6 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use config::status_page::DEFAULT;
 use maud::{Markup, html};
 use service::Parameters;
 use service::reports::generate;
@@ -43,7 +44,8 @@ struct Shown {
 /// `GET /reports`.
 pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let result = load(&viewer, &query).await;
-    let is_opening = !Request::has_period(&query) && query.get("time_zone").is_none();
+    let is_opening =
+        !Request::has_period(&query) && query.get("time_zone").or(query.get("page")).is_none();
     let (query, title) = match &result {
         Ok(shown) => (&shown.query, shown.title.as_str()),
         Err(_) => (&*query, "Uptime report"),
@@ -81,7 +83,11 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
         false => changed(query, "objective", OBJECTIVE),
     };
     let mut named = query.clone();
-    let logo = viewer.app.handle.status_page.load().logo.clone();
+    let pages = viewer.app.handle.pages();
+    let page = pages
+        .iter()
+        .find(|it| it.id() == query.get("page").unwrap_or(DEFAULT));
+    let logo = page.and_then(|it| it.logo.clone());
     let render = move |report: &Report| {
         if !has_period {
             named = changed(&named, "month", report.from.get(..7).unwrap_or_default());
@@ -95,7 +101,7 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
         let markup = html! {
             header {
                 div {
-                    h1 { small { "Uptime report" } " " (report.period()) }
+                    h1 { small { (report.title()) } " " (report.period()) }
                     p.quiet #range { (report.heading()) }
                     (selection(&named))
                 }
@@ -106,7 +112,7 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
         };
         Shown {
             query: named,
-            title: format!("Uptime report, {}", report.period()),
+            title: format!("{}, {}", report.title(), report.period()),
             markup,
         }
     };
@@ -155,12 +161,22 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
     let zones = jiff::tz::db().available().map(|name| name.to_string());
     let zones = zones.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase));
+    let page = query.get("page");
     let is_open = has_error || FOLDED.iter().any(|name| query.get(name).is_some());
     html! {
         form.report method="get" action="/reports" aria-label="Choose a report" {
             div.main {
                 (field(query, "month", "Month", ("month", "2026-11")))
-                (field(query, "q", "Search", ("search", "All targets")))
+                div.field {
+                    label for="page" { "For" }
+                    select #page name="page" {
+                        option value="" { "All targets" }
+                        @for it in viewer.app.handle.pages() {
+                            option value=(it.id()) selected[page == Some(it.id())] { "Status page: " @match &it.name { Some(name) => (name), None => (it.title) } }
+                        }
+                    }
+                }
+                @if page.is_none() || query.get("q").is_some() { (field(query, "q", "Search", ("search", "All targets"))) }
                 p.buttons { button.primary #show { "Show report" } }
             }
             details.folded open[is_open] {

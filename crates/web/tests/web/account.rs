@@ -146,6 +146,6 @@ async fn a_renewal_keeps_a_cookie_secure_behind_a_proxy_that_has_no_public_addre
         let reply = aged(&user, 2).get("/").await;
         let cookie = reply.header("set-cookie");
         assert!(cookie.ends_with("Max-Age=86400"));
-        assert_eq!(cookie.ends_with("; Secure"), is_secure);
+        assert_eq!(cookie.contains("; Secure"), is_secure);
     }
 }

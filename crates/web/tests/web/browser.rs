@@ -195,9 +195,9 @@ fn months_are_shown_in_the_readers_own_time() {
     browser.open(&format!("http://{address}/"));
     let uptimes = "[...document.querySelectorAll('td.beats span')]";
     browser.until(&format!("{uptimes}.length === 12"));
-    // One outage is in history, and two more are known only from their targets' statuses.
+    // Only the first target has an outage in the ledger.
     browser.until(&format!(
-        "{uptimes}.filter(it => !it.textContent.startsWith('100')).length === 3"
+        "{uptimes}.filter(it => !it.textContent.startsWith('100')).length === 1"
     ));
     browser.open(&format!("http://{address}/status"));
     browser.until("document.querySelectorAll('.services li').length === 1");

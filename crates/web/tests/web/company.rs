@@ -11,7 +11,7 @@ use config_reader::text::rfc3339;
 use health::alerting::{AlertStatus, Standing};
 use health::history::ledger::{Month, Profile, Record, Span, Summary};
 use health::history::{Note, Seen, Terms, name_of};
-use health::notice::{Change, Ledger, Progress, Update};
+use health::notice::{Change, Impact, Ledger, Progress, Update};
 use health::{Definition, OpenRow, ProbeSpec, Reason, Source, State, Status, View};
 use serde_json::{Value, json};
 
@@ -320,6 +320,9 @@ fn post_notices(handle: &NodeHandle, now: i64) {
                 title: is_first.then(|| title.into()),
                 services: is_first.then(|| vec![service.into()]),
                 pages: Vec::new(),
+                impact: (is_first && service == FAILING).then_some(Impact::Outage),
+                started: is_first.then_some(Wall(now - ago)),
+                ended: None,
             };
             let change = Change::Post(Arc::clone(&notice), Box::new(update));
             assert!(ledger.apply(Time::ZERO, at, change).is_ok());

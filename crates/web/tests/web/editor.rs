@@ -188,11 +188,7 @@ async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
         ("status", "200, ok", "'Expected status' must"),
         ("body", "(", "regex"),
         ("interval", "often", "Invalid duration"),
-        (
-            "timeout",
-            "1h",
-            "'Timeout' 1h is longer than 'Check every' 10s",
-        ),
+        ("timeout", "1h", "Timeout 1h is longer than interval 10s"),
         ("fall", "0", "'Failures until down' must"),
         ("rise", "x", "'Successes until up' must"),
         ("labels", "team", "name=value"),

@@ -89,10 +89,10 @@ async fn a_users_text_about_the_config_file_gets_no_instructions() {
     configure(&handle, |_| {});
     let router = web::router(handle);
     let comment = "will fix it in the config file";
-    let body = format!(r#"{{"targets": ["shop"], "comment": "{comment}"}}"#);
-    send(&router, "POST", "/v1/pauses", &body).await;
+    let notice = format!(r#"{{"title": "{comment}", "text": "{comment}"}}"#);
+    send(&router, "POST", "/v1/notices", &notice).await;
     let admin = User::sign_in(&router, "ada-token").await;
-    let page = admin.get("/targets/shop").await.text;
+    let page = admin.get("/notices").await.text;
     assert_text(&page, &[comment], &["/srv/private.yaml"]);
 
     let reply = send(

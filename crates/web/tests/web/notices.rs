@@ -103,7 +103,7 @@ async fn every_change_to_a_notice_is_public_at_once() {
         &page().await,
         &["All systems operational", "Past incidents", "two", "one"],
     );
-    let link = format!("http://127.0.0.1:7717/status?incident={id}#notice-{id}");
+    let link = format!("\"./?incident={id}#notice-{id}");
     assert_in_order(
         &feed().await,
         &[&format!("urn:uuid:{id}"), &link, "two", "one"],

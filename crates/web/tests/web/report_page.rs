@@ -62,10 +62,10 @@ fn a_report_opens_on_the_latest_month_with_data_in_the_readers_zone_and_prints_w
         .strftime("%B %Y");
     assert_text(&browser.text("h1"), &[&title.to_string()], &[]);
     let lead = [
-        "98.6111 %",
+        "98.61 %",
         "1 of 3 targets missed the objective",
         "t0002",
-        "95.8333 %",
+        "95.83 %",
     ];
     assert_text(&browser.text("#summary"), &lead, &["t0001"]);
     assert_eq!(browser.text("main").matches("incomplete").count(), 1);

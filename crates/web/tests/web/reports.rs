@@ -8,7 +8,7 @@ use base::Wall;
 use health::history::ledger::{
     Caveat, Caveats, Figures, Month, Profile, Record, Span, Spans, Summary, Tally, Timelines,
 };
-use health::history::{Cell, TargetHistory, mark_partial, name_of};
+use health::history::{Cell, TargetHistory, name_of};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -119,7 +119,12 @@ impl Timeline {
             }
         }
         if !self.gap.is_empty() && self.gap.end == self.now {
-            mark_partial(&mut history, &plan.slices());
+            // A replica that does not respond leaves the last period of each slice in doubt.
+            for (ring, _, last) in plan.slices() {
+                let cell = history.entry((ring, last)).or_default();
+                cell.is_partial = true;
+                cell.is_uncertain = true;
+            }
         }
         let incidents = Vec::from_iter(self.outages.iter().skip(self.evicted).map(millis));
         let evidence = Evidence {
@@ -135,10 +140,8 @@ impl Timeline {
         for (span, summary) in summaries {
             timelines.add(Record::Summary(name_of("a"), span, Box::new(summary)));
         }
-        let timeline = timelines.finish().next().expect("the target");
-        timeline
-            .account(millis(&self.range), now, |_| Some(()))
-            .total
+        let course = timelines.finish(now).next().expect("the target");
+        course.account(millis(&self.range), |_| Some(())).total
     }
 
     /// The ticks of the range at which the target existed.
@@ -325,12 +328,12 @@ async fn a_report_of_a_fully_checked_day_is_complete_in_a_half_hour_zone() {
     let row = json!({
         "name": "pay", "title": null, "targets": 2, "observed_percent": 100.0,
         "without_maintenance": figures, "with_maintenance": figures,
-        "incomplete": false, "incomplete_reasons": [],
+        "incomplete": false, "incomplete_reasons": [], "measured": null,
     });
     assert_eq!(report["rows"][1], row, "{report}");
     assert_eq!(report["total"]["targets"], 3);
     let csv = call(&router, "GET", &format!("{path}&format=csv"), "").await;
-    let total = "3,99.9,100,259200,0,0,259.2,met,100,259200,0,0,259.2,met,,100,\r\n";
+    let total = "3,99.9,100,259200,0,0,259.2,met,100,259200,0,0,259.2,met,,100,,100,0\r\n";
     assert!(csv.text.ends_with(total), "{}", csv.text);
 }
 
@@ -447,7 +450,7 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
     assert_eq!(listed[999]["target"], "t5");
     let path = "/v1/report?from=2020-01-01&format=incidents-csv";
     let csv = call(&router, "GET", path, "").await.text;
-    assert!(csv.ends_with("not listed: 5.,\r\n"));
+    assert!(csv.ends_with("not listed: 5.,,\r\n"));
 }
 
 #[tokio::test]

@@ -21,7 +21,7 @@ fn expected(method: &str, path: &str) -> Option<Role> {
         _ if is_under(&["/sign-in/oidc"]) => None,
         (_, "sign-in-links" | "account") => Some(Role::Read),
         _ if is_under(&["/access", "/v1/tokens"]) => Some(Role::Admin),
-        (_, "import" | "export") => Some(Role::Admin),
+        (_, "import" | "export" | "exclusion") => Some(Role::Admin),
         _ if is_under(&["/status", "/v1/push/", "/api/push/"]) => None,
         (_, "backup" | "new-target" | "new-targets" | "edit" | "rename" | "delete")
             if is_under(&["/v1/backup", "/new-target", "/targets/"]) =>

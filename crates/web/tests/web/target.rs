@@ -6,14 +6,15 @@ use agent::handle::NodeHandle;
 use axum::Router;
 use base::{Duration, Slot, Wall};
 use health::alerting::Warning;
-use health::history::{Cell, Message, Record, Ring};
+use health::history::ledger::{Month, Phase, Record, Span, Summary};
+use health::history::{Ring, name_of};
 use health::{CheckResult, Outcome, Reason, State};
 use serde_json::{Value, json};
 
 use crate::browser::{browser, serve};
 use crate::fake;
 use crate::schema::{assert_text, get, send};
-use crate::uptime::{record_a_year, record_history};
+use crate::uptime::{record_a_year, record_history, record_past};
 use crate::user::{User, between, configure, node};
 
 const UP: &str = "/targets/shop-eu-0000";
@@ -65,22 +66,16 @@ async fn the_chart_shades_outages_and_past_maintenance() {
     let (handle, router) = node(|_| {});
     record_history(&handle, 1);
     let period = Ring::Hours.period_at(handle.clock.wall()) - 9;
-    let record = |period, up_ms| Record {
-        name: base::hash64(b"login-eu-0001"),
-        ring: Ring::Hours,
-        period,
-        cell: Cell {
-            up_ms,
-            has_exclusion: true,
-            ..Cell::default()
-        },
+    let from = Ring::Hours.start(period).0;
+    let span = Span {
+        from,
+        until: from + 600_000,
     };
-    // An older release sets the flag on complete periods too.
-    let cells = Message::Cells(vec![record(period, 600_000), record(period + 1, 3_600_000)]);
-    handle.history.receive("bob".into(), cells.encode());
-    // Reads and messages from peers take turns, so only the second read is certain to follow the message.
+    let mut summary = Summary::default();
+    summary.millis[Phase::MaintenanceDown as usize] = span.length();
+    let record = Record::Summary(name_of("login-eu-0001"), span, summary.into());
+    record_past(&handle, [(Month::of(Wall(from)), vec![record])].into());
     let path = format!("{DOWN}?over=24h");
-    chart(&router, &path).await;
     let shades = &chart(&router, &path).await["shades"];
     let texts = column(shades, "text");
     assert_eq!(texts[0], "Maintenance in this period");

@@ -1,5 +1,6 @@
 //! Uptime, badges, and what the public page reveals.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
@@ -8,13 +9,14 @@ use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use base::{Duration, Slot, Wall};
 use health::State;
+use health::history::ledger::{self, Month, Profile, Span};
 use health::history::{Cell, Message, Note, Record, Ring, Seen, Step, Terms};
 use roundsman_web as web;
 use serde_json::Value;
 
-use crate::fake;
 use crate::schema::{call, execute, read};
 use crate::user::{configure, private};
+use crate::{company, fake};
 
 /// Records a check per minute for the last `minutes`. The first target was down for the last five.
 pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
@@ -56,6 +58,12 @@ pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
     assert!(handle.history.note(notes).is_ok());
 }
 
+/// Adds records of earlier times to the ledger.
+pub(crate) fn record_past(handle: &NodeHandle, records: BTreeMap<Month, Vec<ledger::Record>>) {
+    let added = handle.history.with_ledger(|it| it.add_converted(records));
+    added.expect("a ledger");
+}
+
 /// Simulates a year of history from a peer, with occasional outages and slower days.
 pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
     let (view, now) = (handle.view.load_full(), handle.clock.wall());
@@ -86,6 +94,17 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
                 });
             }
         }
+        let weeks = records.iter().filter(|it| it.ring == Ring::Weeks);
+        let outages = Vec::from_iter(weeks.filter(|it| it.cell.down_ms > 0).map(|it| {
+            let from = Ring::Weeks.start(it.period).0;
+            let until = from + i64::from(it.cell.down_ms);
+            Span { from, until }
+        }));
+        let year = Span {
+            from: now.0 - 372 * 86_400_000,
+            until: now.0,
+        };
+        record_past(handle, company::records(Profile::of(row), year, &outages));
         let message = Message::Cells(records).encode();
         handle.history.receive("bob".into(), message);
     }

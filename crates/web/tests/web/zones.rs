@@ -189,7 +189,8 @@ async fn uptime_exists_per_zone_and_overall_response_times_are_the_slowest_zones
     });
     assert_eq!(column(zones, "zone"), json!(["ap", "eu-1", "us"]));
     assert!(percent(&zones[0]) < 91.0 && percent(&zones[1]) == 100.0 && percent(&shop) == 100.0);
-    assert_eq!(zones[2]["partial"], true);
+    // This node has the ledger of a zone that it cannot reach.
+    assert_eq!(percent(&zones[2]), 100.0);
     let median = shop["latency_ms"]["p50"].as_f64().unwrap();
     assert!((47.0..62.0).contains(&median), "{shop}");
     let ap = target(&router, "shop", "/uptime?zone=ap&periods=true").await;

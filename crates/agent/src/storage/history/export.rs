@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use base::Wall;
-use health::history::{Export, Replicas, Ring, STALLED, TargetHistory};
+use health::history::{Export, Replicas, Ring, STALLED, Slice, TargetHistory};
 use health::{Row, View};
 use tokio::runtime::Handle;
 
-use super::coverage::whole;
 use super::inbox::Command;
 use super::{HistoryHandle, name_of};
 use crate::storage::backup::Piece;
@@ -61,4 +60,10 @@ impl HistoryHandle {
         }
         result.histories
     }
+}
+
+/// All periods of a ring that are kept.
+fn whole(ring: Ring, now: Wall) -> Slice {
+    let last = ring.period_at(now);
+    (ring, last.saturating_sub(ring.count() - 1), last)
 }

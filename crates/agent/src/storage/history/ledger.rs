@@ -4,14 +4,16 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
-use health::history::ledger::{Archive, Folder, Ledger, Month};
+use base::Duration;
+use health::history::ledger::{Archive, Folder, Ledger, Month, Roster, Span, Status, Timelines};
 use health::history::{Pages, STALLED};
 
-use super::HistoryHandle;
 use super::file::HistoryFile;
 use super::inbox::{Command, Job};
+use super::{HistoryHandle, READ_TIMEOUT};
 use crate::storage::backup::{self, InvalidBackup, LEDGER};
 
 /// The folder in the data directory that has one file per month.
@@ -134,12 +136,43 @@ impl HistoryHandle {
         &self,
         job: impl FnOnce(&mut Ledger) -> T + Send + 'static,
     ) -> io::Result<T> {
+        self.with_ledger_within(STALLED, job)
+    }
+
+    fn with_ledger_within<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        job: impl FnOnce(&mut Ledger) -> T + Send + 'static,
+    ) -> io::Result<T> {
         let (reply, response) = sync_channel(1);
         let job = move |ledger: &mut Ledger| drop(reply.send(job(ledger)));
         self.command(Command::Ledger(Job(Box::new(job))));
-        let timeout = "reading the ledger timed out; check the disk";
-        let response = response.recv_timeout(STALLED);
-        response.map_err(|_| io::Error::other(timeout))
+        let response = response.recv_timeout(timeout);
+        response.map_err(|_| io::Error::other("reading the ledger timed out; check the disk"))
+    }
+
+    /// The recorded services of the status page with this name.
+    pub fn roster(&self, page: &str) -> Arc<Roster> {
+        self.shared.rosters.load().of(page)
+    }
+
+    /// Adds the months of `range` to `timelines`, which must have selected its targets. Their profiles have no
+    /// texts. Call it on a thread that may block.
+    ///
+    /// # Errors
+    /// If the thread does not respond, as with a stalled disk.
+    pub fn read(&self, range: Span, timelines: &mut Timelines) -> io::Result<Status> {
+        let status = self.with_ledger_within(READ_TIMEOUT, Ledger::status)?;
+        let now = self.shared.progress.load().at;
+        let read = |month, at| {
+            self.with_ledger_within(READ_TIMEOUT, move |it| it.archive().read(month, at))
+        };
+        for month in status.months_of(range) {
+            self.shared
+                .excerpts
+                .add_to(timelines, *month, &status, now, read)?;
+        }
+        Ok(status)
     }
 
     /// The chunks of some months. Recording goes on between the pieces. Call it on a thread that may block.

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
-use arc_swap::ArcSwap;
 use base::{Duration, Time, Wall};
 use health::Placement;
 use health::history::ledger::Ledger;
@@ -14,7 +13,7 @@ use health::history::{History, HistoryTotals, Input, Output, Question, Replicas}
 
 use super::inbox::{Command, Inbox, Readers};
 use super::ledger::Files;
-use super::{FILE, HistoryResponse, NodeContext, Post, Progress, file};
+use super::{FILE, HistoryResponse, NodeContext, Post, Progress, Shared, file};
 
 /// How often the file is synced. This writes nothing while all changes are deferred.
 const SYNC_EVERY: Duration = Duration::from_mins(1);
@@ -61,7 +60,7 @@ impl Worker {
         let is_missing = has_run && matches!(file::in_use(&path).try_exists(), Ok(false));
         let (mut history, is_migrating) = file::load(&path, wall, seed);
         if is_missing {
-            tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier uptime is lost unless other nodes have it or a backup is restored");
+            tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier response times are lost unless other nodes have them or a backup is restored");
             history.lost_file();
         }
         let mut ledger = Ledger::new(me, Box::new(Files::in_directory(directory)));
@@ -90,12 +89,7 @@ impl Worker {
     }
 
     /// Runs until the node is gone.
-    pub(super) fn run(
-        mut self,
-        inbox: &Inbox,
-        context: &Weak<dyn NodeContext>,
-        progress: &ArcSwap<Progress>,
-    ) {
+    pub(super) fn run(mut self, inbox: &Inbox, context: &Weak<dyn NodeContext>, shared: &Shared) {
         let mut wake_at = Time::ZERO;
         loop {
             let (at, command) = inbox.take(wake_at.since(inbox.clock.now()));
@@ -116,7 +110,8 @@ impl Worker {
             }
             self.maintain_file();
             let totals = self.history.totals();
-            let before = progress.swap(Arc::new(Progress {
+            self.share(shared);
+            let before = shared.progress.swap(Arc::new(Progress {
                 at: self.now,
                 totals,
                 is_leaving: self.is_leaving,
@@ -131,6 +126,16 @@ impl Worker {
                 .deadline()
                 .map_or(wake_at, |due| due.min(wake_at));
         }
+    }
+
+    fn share(&mut self, shared: &Shared) {
+        if let Some(ledger) = self.history.ledger() {
+            let rosters = ledger.archive().rosters();
+            if !Arc::ptr_eq(rosters, &shared.rosters.load()) {
+                shared.rosters.store(Arc::clone(rosters));
+            }
+        }
+        shared.excerpts.expire(self.now);
     }
 
     fn execute(&mut self, command: Command) {
@@ -251,7 +256,7 @@ impl Worker {
         }
         match (before.has_gap, after.has_gap) {
             (false, true) => {
-                tracing::warn!(event = "history_missing", %path, "history is missing; uptime is marked partial until a peer or a backup replaces it")
+                tracing::warn!(event = "history_missing", %path, "history is missing; earlier response times are lost until a peer or a backup replaces it")
             }
             (true, false) => {
                 tracing::info!(event = "history_restored", %path, "missing history was copied from peers")

@@ -1,8 +1,8 @@
 //! Reports for the time in which an older release ran.
 
 use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage};
-use crate::cluster::config;
-use crate::history::millis;
+use crate::cluster::{Cluster, config};
+use crate::history::{millis, uptime};
 use crate::support::node::Node;
 use crate::support::process::released;
 use crate::support::targets::Targets;
@@ -31,6 +31,33 @@ fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted()
     node.write_config("targets: []");
     boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
     assert_eq!(lasting(&node, "--month 2025-10"), first);
+}
+
+#[test]
+fn the_history_of_a_zone_from_before_the_ledger_keeps_its_downtime() {
+    let targets = Targets::start();
+    let config = format!(
+        "defaults: {{ interval: 500ms, timeout: 400ms }}\n\
+         targets: [{{ name: t0, http: '{}', from: {{ each: [eu] }} }}]",
+        targets.url(0)
+    );
+    let mut node = Cluster::in_zones(&[("n0", "eu")], &config).nodes.remove(0);
+    fail_and_recover(&targets, &node, 1_500);
+    let downtime = |node: &Node| uptime(node, "t0")["zones"][0]["down_ms"].as_i64();
+    let before = downtime(&node).expect("a zone");
+    assert!(before > 1_000, "{before} ms");
+    node.stop();
+    std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
+    // A zone's downtime is spread over its period, which lasts some seconds beyond the stop.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    node.boot();
+    node.wait_log("ledger_converted");
+    // The history rounds each outage to tenths of a second.
+    let after = downtime(&node);
+    assert!(
+        after.is_some_and(|it| it.abs_diff(before) <= 100),
+        "{before} ms, then {after:?}"
+    );
 }
 
 #[test]

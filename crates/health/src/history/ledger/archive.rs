@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
+use std::sync::Arc;
 
 use base::Wall;
 
 use super::chunk::{BYTES_MAX, Chunk};
+use super::roster::Rosters;
 use super::{Mark, Month, Record};
 use crate::history::{Broken, Pages};
 
@@ -86,6 +88,9 @@ pub(super) struct Index {
     /// The earliest known end of each [`Record::Older`].
     pub(super) older: BTreeMap<Wall, Option<Wall>>,
     pub(super) converted: BTreeSet<Wall>,
+    pub(super) zones_converted: BTreeSet<Wall>,
+    /// The records that [`Archive::rosters`] has yet to take.
+    for_rosters: Vec<Record>,
 }
 
 impl Index {
@@ -103,6 +108,12 @@ impl Index {
         segment.insert(chunk.head.number, offset);
         if chunk.head.is_complete {
             segment.ran_at(chunk.head.at);
+        }
+        for record in chunk.records().separate() {
+            match record {
+                Record::ZonesConverted(at) => drop(self.zones_converted.insert(at)),
+                other => self.for_rosters.push(other),
+            }
         }
         for record in chunk.records().indexed() {
             match record {
@@ -195,6 +206,7 @@ impl File {
 pub struct Archive {
     folder: Box<dyn Folder>,
     files: BTreeMap<Month, File>,
+    rosters: Arc<Rosters>,
     /// The number of flushes that failed.
     pub(super) failures: u64,
 }
@@ -207,6 +219,7 @@ impl Archive {
         let files = months.map(|month| (month, File::open(folder.open(month))));
         Self {
             files: files.collect(),
+            rosters: Arc::default(),
             failures: 0,
             folder,
         }
@@ -260,6 +273,22 @@ impl Archive {
             });
         }
         (bytes, at)
+    }
+
+    /// The offset at which the next chunks of a month will begin.
+    #[must_use]
+    pub fn end_of(&self, month: Month) -> u64 {
+        self.files.get(&month).map_or(0, File::len)
+    }
+
+    /// The rosters of all status pages.
+    pub fn rosters(&mut self) -> &Arc<Rosters> {
+        for (month, file) in &mut self.files {
+            for record in std::mem::take(&mut file.index.for_rosters) {
+                Arc::make_mut(&mut self.rosters).add(*month, &record);
+            }
+        }
+        &self.rosters
     }
 
     /// The months in which a chunk is missing between others, because it was damaged or never written.
@@ -335,6 +364,7 @@ impl Archive {
         let is_old = |month: &Month, _: &mut File| *month != Month::UNDATED;
         for (month, _) in self.files.extract_if(..first, is_old) {
             self.folder.remove(month);
+            Arc::make_mut(&mut self.rosters).expire(first);
         }
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::wire::Writer;
 use base::{Duration, Time, Wall, hash64};
+use model::{DownIf, Locations};
 
 use super::{Activity, Profile, Record};
 use crate::history::name_of;
@@ -35,6 +36,11 @@ fn pace_ms(row: &Row) -> u32 {
     u32::try_from((interval + timeout).as_millis()).unwrap_or(u32::MAX)
 }
 
+/// See [`Profile::follows_any_zone`].
+pub(super) fn follows_any_zone(row: &Row) -> bool {
+    row.is_overall() && matches!(row.locations(), Some(Locations::Each(_, DownIf::Any)))
+}
+
 impl Profile {
     /// A target's present profile.
     #[must_use]
@@ -47,6 +53,7 @@ impl Profile {
             labels: labels.collect(),
             pace_ms: pace_ms(row),
             activity: activity(row),
+            follows_any_zone: follows_any_zone(row),
         }
     }
 }
@@ -60,6 +67,9 @@ fn hashes(row: &Row, activity: Activity) -> (u64, u64) {
     let labels = row.labels().flat_map(<[&str; 2]>::from);
     let texts = texts.into_iter().chain(labels);
     texts.for_each(|text| w.bytes(text.as_bytes()));
+    if follows_any_zone(row) {
+        w.number(1);
+    }
     (name_of(row.name()), hash64(&w.finish()))
 }
 
@@ -81,6 +91,11 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
+    /// The checksum of the list that this node compared last.
+    pub(super) fn checksum(&self) -> Option<u64> {
+        self.list.as_ref().map(|(sum, _)| *sum)
+    }
+
     /// The records that bring the ledger up to date with `view`. `latest` is the month's latest checksum, and
     /// `foreign` the time of the latest one from another log. `previous` is the previous month's latest.
     pub(super) fn update<'a>(
@@ -91,7 +106,7 @@ impl Catalog {
     ) -> Option<impl Iterator<Item = Record> + use<'a>> {
         let counts = view.counts();
         let waited = now.since(self.compared_at);
-        let own = self.list.as_ref().map(|(sum, _)| *sum);
+        let own = self.checksum();
         // A node that was cut off may have written its own list between two of this node's changes.
         let is_mixed = foreign > self.agreed_at && latest.is_some_and(|(at, _)| foreign < at);
         let is_mine = own.is_some() && own == latest.map(|(_, sum)| sum) && !is_mixed;

@@ -4,6 +4,7 @@
 //! No fold crosses a quarter of an hour, so days and months stay exact in every time zone.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use base::Wall;
 use base::wire::Writer;
@@ -89,6 +90,11 @@ impl Log {
     /// Repeats a target's phase at the start of a log or a month.
     pub(super) fn restate(&mut self, name: u64, at: Wall, phase: Phase) {
         self.pending.push(Record::Phase(name, at, Some(phase)));
+    }
+
+    /// States the node's zone, at the start of a log or a month.
+    pub(super) fn state_zone(&mut self, zone: &Arc<str>) {
+        self.pending.push(Record::Zone(Arc::clone(zone)));
     }
 
     pub(super) fn change(&mut self, name: u64, at: Wall, phase: Option<Phase>) {

@@ -4,13 +4,16 @@
 //! its chunk. Titles, groups and labels are spelled out once in each chunk, and then referred to by number.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
+use super::roster::{Membership, Rename};
 use super::{Caveats, Month, Span};
 use crate::cluster::fixed;
+use crate::history::name_of;
 
 /// What a target's owner observes. Time without a phase is unobserved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +43,7 @@ impl Phase {
 }
 
 /// Whether a target is expected to have results.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
     /// It is, so time without a result is unchecked.
     Active,
@@ -65,6 +68,33 @@ pub struct Profile {
     pub pace_ms: u32,
     /// Whether results are expected.
     pub activity: Activity,
+    /// Whether the target is checked from each zone, and is down if it is down from any.
+    pub follows_any_zone: bool,
+}
+
+impl Profile {
+    /// A profile that has only a name.
+    #[must_use]
+    pub fn named(name: Arc<str>) -> Self {
+        Self {
+            name,
+            title: None,
+            group: None,
+            labels: Box::default(),
+            pace_ms: 0,
+            activity: Activity::Active,
+            follows_any_zone: false,
+        }
+    }
+}
+
+/// How much of each [`Profile`] a reader needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Texts {
+    /// Everything, to select and group targets.
+    Kept,
+    /// No names, groups or labels. They are most of the cost of reading.
+    Skipped,
 }
 
 /// The totals of a span whose single changes are not stored.
@@ -84,6 +114,13 @@ pub struct Summary {
     pub is_converted: bool,
     /// Why the totals are incomplete.
     pub caveats: Caveats,
+}
+
+impl Summary {
+    /// Whether it has no outage, or lies within one.
+    pub(super) const fn is_one_state(&self) -> bool {
+        self.outages == 0 || self.outages == 1 && self.begins_down && self.ends_down
+    }
 }
 
 /// How far a log reaches in a month: its writer had written `chunks` chunks, and still ran at `until`.
@@ -140,10 +177,24 @@ pub enum Record {
     Delete(u64, Wall),
     /// No target exists except those that are defined at this time or later.
     Reset(Wall),
+    /// From now on, the log's node keeps the list of targets with this checksum, or none.
+    Holds(Wall, Option<u64>),
+    /// The zone of the log's node.
+    Zone(Arc<str>),
+    /// A target belongs to a service of a status page.
+    Membership(Box<Membership>),
+    /// A service of a status page has a new name.
+    Rename(Box<Rename>),
+    /// The status page with this name was deleted. A later one with the name has a roster of its own.
+    PageDeleted(Wall, Arc<str>),
+    /// Like [`Self::Converted`], for the checks of single zones. Release 0.3.0 did not convert them.
+    ZonesConverted(Wall),
 }
 
 /// The last tag of the records that the index reads. They precede the others in a chunk.
 const INDEXED: u64 = 6;
+/// The tags of the other records that the index reads. They have chunks of their own.
+const SEPARATE: RangeInclusive<u64> = 19..=22;
 /// Times are limited to this, which is past the year 10,000, so that no calculation overflows.
 const WALL_MAX: i64 = 1 << 48;
 
@@ -195,6 +246,18 @@ impl Encoder {
             Record::Assume(at, it) => w.field(14, |w| self.profile(w, at.0 - base.0, it)),
             Record::Delete(name, at) => w.field(15, |w| of_target(w, *name, at.0)),
             Record::Reset(at) => w.field(16, |w| w.signed(at.0 - base.0)),
+            Record::Holds(at, sum) => w.field(17, |w| {
+                w.signed(at.0 - base.0);
+                sum.iter().for_each(|it| w.raw(&it.to_le_bytes()));
+            }),
+            Record::Zone(zone) => w.field(18, |w| w.bytes(zone.as_bytes())),
+            Record::Membership(it) => w.field(19, |w| it.put(w)),
+            Record::Rename(it) => w.field(20, |w| it.put(w)),
+            Record::PageDeleted(at, page) => w.field(21, |w| {
+                w.signed(at.0 - base.0);
+                w.bytes(page.as_bytes());
+            }),
+            Record::ZonesConverted(at) => w.field(22, |w| w.signed(at.0 - base.0)),
         }
     }
 
@@ -209,6 +272,9 @@ impl Encoder {
         for (key, value) in &profile.labels {
             self.text(w, Some(key));
             self.text(w, Some(value));
+        }
+        if profile.follows_any_zone {
+            w.number(1);
         }
     }
 
@@ -231,7 +297,8 @@ impl Encoder {
 pub(super) struct Decoder<'a> {
     fields: Reader<'a>,
     base: Wall,
-    texts: Vec<Arc<str>>,
+    /// The texts so far; `None` if they are skipped.
+    texts: Option<Vec<Arc<str>>>,
 }
 
 impl<'a> Decoder<'a> {
@@ -239,7 +306,7 @@ impl<'a> Decoder<'a> {
         Self {
             fields: Reader::new(bytes),
             base,
-            texts: Vec::new(),
+            texts: Some(Vec::new()),
         }
     }
 
@@ -248,6 +315,42 @@ impl<'a> Decoder<'a> {
         std::iter::from_fn(move || {
             let (tag, field) = self.fields.field().ok()?.filter(|it| it.0 <= INDEXED)?;
             self.record(tag, field).ok()?
+        })
+    }
+
+    /// The indexed records that have chunks of their own, without decoding any other chunk.
+    pub(super) fn separate(mut self) -> impl Iterator<Item = Record> {
+        std::iter::from_fn(move || {
+            let (tag, field) = self
+                .fields
+                .field()
+                .ok()?
+                .filter(|it| SEPARATE.contains(&it.0))?;
+            self.record(tag, field).ok()?
+        })
+    }
+
+    /// Each record with the hash of its target, if it has one. Targets that are not `wanted` are left out.
+    pub(super) fn select(
+        mut self,
+        texts: Texts,
+        mut wanted: impl FnMut(u64) -> bool,
+    ) -> impl Iterator<Item = (Option<u64>, Record)> {
+        self.texts = (texts == Texts::Kept).then(Vec::new);
+        std::iter::from_fn(move || {
+            loop {
+                let (tag, field) = self.fields.field().ok()??;
+                let target = target_of(tag, field);
+                let is_wanted = target.is_none_or(&mut wanted);
+                // A later profile may refer to the texts of this one.
+                let has_texts = self.texts.is_some() && matches!(tag, 13 | 14);
+                if (is_wanted || has_texts)
+                    && let Ok(Some(record)) = self.record(tag, field)
+                    && is_wanted
+                {
+                    return Some((target, record));
+                }
+            }
         })
     }
 
@@ -273,12 +376,19 @@ impl<'a> Decoder<'a> {
             14 => Record::Assume(time(r, base)?, self.profile(r)?),
             15 => Record::Delete(fixed(r)?, time(r, base)?),
             16 => Record::Reset(time(r, base)?),
+            17 => Record::Holds(time(r, base)?, fixed(r).ok()),
+            18 => Record::Zone(r.text()?.into()),
+            19 => Record::Membership(Box::new(Membership::get(r)?)),
+            20 => Record::Rename(Box::new(Rename::get(r)?)),
+            21 => Record::PageDeleted(time(r, base)?, r.text()?.into()),
+            22 => Record::ZonesConverted(time(r, base)?),
             _ => return Ok(None),
         }))
     }
 
     fn profile(&mut self, r: &mut Reader<'_>) -> Result<Arc<Profile>, DecodeError> {
-        let name = r.text()?.into();
+        let name = r.text()?;
+        let name = self.texts.as_ref().map(|_| name.into()).unwrap_or_default();
         let activity = match r.number()? {
             0 => Activity::Active,
             2 => Activity::New,
@@ -298,18 +408,31 @@ impl<'a> Decoder<'a> {
             labels: labels.into(),
             pace_ms,
             activity,
+            follows_any_zone: r.number() == Ok(1),
         }))
     }
 
     fn text(&mut self, r: &mut Reader<'_>) -> Result<Option<Arc<str>>, DecodeError> {
-        Ok(match r.small::<usize>("text")? {
+        let number = r.small::<usize>("text")?;
+        let new = (number == 1).then(|| r.text()).transpose()?;
+        let Some(texts) = &mut self.texts else {
+            return Ok(None);
+        };
+        texts.extend(new.map(Arc::from));
+        Ok(match number {
             0 => None,
-            1 => {
-                self.texts.push(r.text()?.into());
-                self.texts.last().cloned()
-            }
-            number => self.texts.get(number - 2).cloned(),
+            1 => texts.last().cloned(),
+            _ => texts.get(number - 2).cloned(),
         })
+    }
+}
+
+/// The hash of the target that a record is about.
+fn target_of(tag: u64, mut field: Reader<'_>) -> Option<u64> {
+    match tag {
+        7..=12 | 15 => fixed(&mut field).ok(),
+        13 | 14 => field.signed().and_then(|_| field.text()).ok().map(name_of),
+        _ => None,
     }
 }
 

@@ -6,9 +6,26 @@
 use base::{Wall, hash64};
 
 use super::{Ledger, Mark, Month, Record};
+use crate::history::Ring;
 
 /// Identifies a log and its length.
 pub(in crate::history) type Marker = [u8; 5];
+
+/// What an older release leaves in place of a marker.
+const NO_MARKER: Marker = [0; 5];
+
+/// What the history file says about earlier processes.
+#[derive(Debug)]
+pub(in crate::history) struct Buckets {
+    /// When the previous process last ran, and the marker of its log.
+    pub(in crate::history) stopped: Wall,
+    pub(in crate::history) marker: Marker,
+    /// The file has later times than the clock, so those two may be missing.
+    pub(in crate::history) is_ahead: bool,
+    /// The ends of the oldest period, and of the newest one that has begun.
+    pub(in crate::history) oldest: Option<Wall>,
+    pub(in crate::history) newest: Option<Wall>,
+}
 
 /// The number of peers whose marks a node keeps on disk.
 pub(in crate::history) const PEERS_KEPT: usize = 3;
@@ -29,11 +46,38 @@ impl Ledger {
             .map(|(_, (mark, _))| (mark.until, marker_of(*mark)))
     }
 
-    /// Completes the log of the previous process, which last ran at `stopped`.
-    pub(in crate::history) fn recover(&mut self, stopped: Wall, marker: Marker) {
-        // Without that log, an older release has written the history, or the ledger has been lost.
-        if !self.complete(stopped, marker) && self.unrecorded_since(stopped) < stopped {
-            self.append(Month::UNDATED, [Record::Older(stopped, Some(stopped))]);
+    /// Completes the log of the previous process, and notes the times that only the buckets know.
+    pub(in crate::history) fn recover(&mut self, buckets: &Buckets) {
+        let stopped = buckets.stopped;
+        let is_lost = self.archive.spans().next().is_none();
+        // A release with a ledger leaves a marker, even if a full disk or a wrong clock hides its log.
+        let is_older = buckets.marker == NO_MARKER && !buckets.is_ahead;
+        if !self.complete(stopped, buckets.marker) && (is_older || is_lost) {
+            self.note_older(stopped, 0);
+        }
+        // The first release recorded periods, but not when it last ran. A period ends after its last record.
+        let period = Ring::Minutes.period_ms();
+        if let Some(newest) = buckets.newest.filter(|at| at.0 > stopped.0 + 2 * period) {
+            self.note_older(newest, 2 * period);
+        }
+        // A backup of an older release may have been restored beside a newer ledger.
+        let first_log = self.archive.spans().map(|(from, _)| from).min();
+        let first_log = first_log.filter(|_| self.first_month().is_none());
+        if let Some((first_log, oldest)) = first_log.zip(buckets.oldest)
+            && oldest.0 + 2 * period < first_log.0
+            && self
+                .archive
+                .index(Month::UNDATED)
+                .is_none_or(|it| it.older.is_empty())
+        {
+            self.note_older(first_log, 0);
+        }
+    }
+
+    /// Records that an older release ran until `until`, unless a log ran then, or up to `slack` milliseconds earlier.
+    fn note_older(&mut self, until: Wall, slack: i64) {
+        if self.unrecorded_since(until).0 + slack < until.0 {
+            self.append(Month::UNDATED, [Record::Older(until, Some(until))]);
         }
     }
 
@@ -66,6 +110,6 @@ impl Ledger {
 fn marker_of(mark: Mark) -> Marker {
     let numbers = [mark.log, mark.month.0.into(), mark.chunks.into()];
     let hash = hash64(numbers.map(u64::to_le_bytes).as_flattened()).to_le_bytes();
-    // An older release leaves zeros.
+    // This differs from `NO_MARKER`.
     [hash[0] | 1, hash[1], hash[2], hash[3], hash[4]]
 }

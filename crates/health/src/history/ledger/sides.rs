@@ -7,9 +7,17 @@ use super::{Span, Spans};
 pub(super) enum Side {
     /// It had none, while another node had one. It may not have known of a window, pause or deletion.
     Minority,
+    /// Like [`Self::Minority`], while some zone had nodes only on that side.
+    Apart,
     /// No node had one.
     Equal,
     Majority,
+}
+
+impl Side {
+    pub(super) const fn is_minority(self) -> bool {
+        matches!(self, Self::Minority | Self::Apart)
+    }
 }
 
 /// The sides of one log: the times in which it was cut off, in order and not overlapping.
@@ -17,9 +25,12 @@ pub(super) enum Side {
 pub(super) struct Sides(Vec<(Span, Side)>);
 
 impl Sides {
-    pub(super) fn new(cut_off: &Spans, majority: &Spans) -> Self {
+    pub(super) fn new(cut_off: &Spans, majority: &Spans, apart: &Spans) -> Self {
         let parts = cut_off.parts().flat_map(|span| {
-            let minority = majority.within(span).map(|it| (it, Side::Minority));
+            let minority = majority.within(span).flat_map(|part| {
+                let apart = apart.within(part).map(|it| (it, Side::Apart));
+                fill(part, apart, Side::Minority)
+            });
             fill(span, minority, Side::Equal)
         });
         Self(parts.collect())

@@ -10,6 +10,12 @@ pub struct Span {
 }
 
 impl Span {
+    /// All time, with room for calculations at both ends.
+    pub const ALWAYS: Self = Self {
+        from: i64::MIN / 2,
+        until: i64::MAX / 2,
+    };
+
     /// The length, which is never negative.
     #[must_use]
     pub fn length(self) -> i64 {
@@ -84,9 +90,23 @@ impl Spans {
         parts.take_while(|part| !part.is_empty())
     }
 
+    /// The parts of `span` that are not covered.
+    pub fn outside(&self, span: Span) -> impl Iterator<Item = Span> {
+        let end = Span {
+            from: span.until,
+            until: span.until,
+        };
+        let mut at = span.from;
+        let between = self.within(span).chain([end]).map(move |part| Span {
+            from: std::mem::replace(&mut at, part.until),
+            until: part.from,
+        });
+        between.filter(|part| !part.is_empty())
+    }
+
     fn before(&self, at: i64) -> i64 {
         let begun = &self.0[..self.0.partition_point(|(span, _)| span.from < at)];
-        let total = |(span, before): &(Span, i64)| before + span.until.min(at) - span.from;
+        let total = |(span, before): &(Span, i64)| before + (span.until.min(at) - span.from);
         begun.last().map_or(0, total)
     }
 }

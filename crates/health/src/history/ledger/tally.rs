@@ -1,15 +1,11 @@
-//! Adds up one target's timeline for a range. Start reading at [`Timeline::account`].
+//! Adds up a course for a report, and finds its outages. Start reading at [`Course::account`].
 
 use std::sync::Arc;
 
 use base::Wall;
 
-use super::sides::Side;
-use super::timelines::{Content, Piece};
-use super::{Activity, Phase, Profile, Span, Summary, Timeline};
-
-/// The milliseconds that a restart or a takeover may take, beyond the wait for the next check.
-const SLACK: i64 = 5_000;
+use super::course::{SLACK, State, Stretch};
+use super::{Course, Phase, Profile, Span};
 
 /// A reason why figures are incomplete. The ledger stores the positions in this list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,7 +75,29 @@ pub struct Figures {
 }
 
 impl Figures {
-    const fn add(&mut self, other: Self) {
+    /// The time up.
+    #[must_use]
+    pub const fn up_ms(self) -> u64 {
+        (self.observed - self.down).unsigned_abs()
+    }
+
+    /// The time down.
+    #[must_use]
+    pub const fn down_ms(self) -> u64 {
+        self.down.unsigned_abs()
+    }
+
+    /// The uptime; `None` if nothing was observed. It is truncated to four decimals, so that it is 100 only
+    /// without downtime.
+    #[must_use]
+    pub fn percent(self) -> Option<f64> {
+        let millionths =
+            (i128::from(self.up_ms()) * 1_000_000).checked_div(self.observed.into())?;
+        Some(millionths as f64 / 10_000.0)
+    }
+
+    /// Adds the figures of another time or target.
+    pub const fn add(&mut self, other: Self) {
         self.observed += other.observed;
         self.down += other.down;
         self.incidents += other.incidents;
@@ -111,6 +129,12 @@ impl Tally {
         self.unobserved += other.unobserved;
         self.caveats.0 |= other.caveats.0;
         self.caveats.0 &= !((has_old_target as u16) << Caveat::BeforeFirstCheck as u16);
+    }
+
+    /// Whether some time went unchecked, or this node may lack records.
+    #[must_use]
+    pub const fn is_partial(&self) -> bool {
+        self.caveats.contains(Caveat::Unchecked) || self.caveats.contains(Caveat::SilentReplica)
     }
 
     const fn has_old_target(&self) -> bool {
@@ -194,10 +218,6 @@ struct Walk {
     open: Option<Open>,
     numbered: u64,
     outages: Vec<Outage>,
-    /// Since when results have been expected, but missing.
-    unobserved_since: Option<i64>,
-    /// When the target was first observed or expected to be.
-    first_check: Option<i64>,
     /// The end of the last summary whose outages were counted.
     summed_until: i64,
 }
@@ -227,39 +247,24 @@ impl Walk {
         self.open.as_ref().map(|it| (it.number, it.is_unplanned))
     }
 
-    /// Passes `span`, of which `inside` is in the range. `activity` is `None` if the target did not exist.
-    fn pass(
-        &mut self,
-        (span, inside): (Span, Span),
-        piece: Option<&Piece>,
-        (profile, activity): (&Profile, Option<Activity>),
-    ) -> Addend {
-        let mut addend = Addend::default();
+    /// Passes a stretch, of which `inside` is in the range.
+    fn pass(&mut self, stretch: &Stretch, inside: Span) -> Addend {
+        let span = stretch.span;
+        let mut addend = Addend {
+            tally: stretch.tally(inside),
+            ..Addend::default()
+        };
         let tally = &mut addend.tally;
-        let is_unobserved = piece.is_none() && activity == Some(Activity::Active);
-        let since = self.unobserved_since.unwrap_or(span.from);
-        self.unobserved_since = is_unobserved.then_some(since);
-        if piece.is_some() || activity.is_some_and(|it| it != Activity::New) {
-            self.first_check.get_or_insert(span.from);
-        }
-        let mut millis = [0; 4];
-        match piece.map(|it| (it.span, &it.content)) {
-            None if is_unobserved => {
-                tally.unobserved = inside.length();
-                let is_gap = inside.until - since > i64::from(profile.pace_ms) + SLACK;
-                tally.caveats.mark(Caveat::Unchecked, is_gap);
-            }
-            None => self.set_down(span.from, None),
-            Some((_, Content::Phase(phase, is_doubtful))) => {
-                millis[*phase as usize] = inside.length();
-                tally.caveats.mark(Caveat::Unchecked, *is_doubtful);
+        match &stretch.state {
+            State::Missing(_) => {}
+            State::Idle => self.set_down(span.from, None),
+            State::Phase(phase) => {
                 self.set_down(span.from, phase.is_down().then_some(*phase == Phase::Down));
             }
-            Some((whole, Content::Summary(summary))) => {
-                millis = prorate(whole, inside, summary, tally);
+            State::Summary(whole, summary) => {
                 let is_unplanned = summary.unplanned > 0;
                 self.set_down(span.from, summary.begins_down.then_some(is_unplanned));
-                if !is_one_state(summary) {
+                if !summary.is_one_state() {
                     addend.first = self.current();
                     self.set_down(span.from, None);
                     self.set_down(span.until, summary.ends_down.then_some(is_unplanned));
@@ -272,15 +277,11 @@ impl Walk {
             }
         }
         addend.last = self.current();
-        if !is_fold(piece) {
+        if !is_fold(stretch) {
             addend.first = addend.last;
             tally.with.incidents = addend.last.is_some().into();
             tally.without.incidents = addend.last.is_some_and(|it| it.1).into();
         }
-        let [up, planned_up, planned_down, down] = millis;
-        (tally.without.observed, tally.without.down) = (up + down, down);
-        tally.with.observed = up + down + planned_up + planned_down;
-        tally.with.down = down + planned_down;
         addend
     }
 
@@ -299,104 +300,27 @@ impl Walk {
     }
 }
 
-/// Whether a summary has no outage, or lies within one.
-const fn is_one_state(summary: &Summary) -> bool {
-    summary.outages == 0 || summary.outages == 1 && summary.begins_down && summary.ends_down
+fn is_fold(stretch: &Stretch) -> bool {
+    matches!(&stretch.state, State::Summary(_, summary) if !summary.is_one_state())
 }
 
-/// Whether a node that was cut off recorded this downtime, while another saw none or had stopped the checks.
-fn is_disputed(piece: &Piece, all: &[&Piece], is_stopped: bool) -> bool {
-    let is_down = |it: &Piece| match it.content {
-        Content::Phase(phase, _) => Some(phase == Phase::Down),
-        Content::Summary(_) => None,
-    };
-    piece.side != Side::Majority
-        && is_down(piece) == Some(true)
-        && (is_stopped || all.iter().any(|it| is_down(it) == Some(false)))
-}
-
-fn is_fold(piece: Option<&Piece>) -> bool {
-    matches!(piece.map(|it| &it.content), Some(Content::Summary(it)) if !is_one_state(it))
-}
-
-/// The share of a summary's times that falls in `part` of its span. The shares of adjacent parts add up.
-fn prorate(whole: Span, part: Span, summary: &Summary, tally: &mut Tally) -> [i64; 4] {
-    if part.is_empty() {
-        return [0; 4];
-    }
-    let until = |at: i64, millis: i64| {
-        let product = u128::from(millis.unsigned_abs()) * u128::from(at.abs_diff(whole.from));
-        product.div_ceil(whole.length().unsigned_abs().into()) as i64
-    };
-    let millis = (summary.millis).map(|it| until(part.until, it) - until(part.from, it));
-    let down = summary.millis[Phase::Down as usize];
-    tally.caveats = summary.caveats;
-    let is_guess = part != whole && down > 0 && (summary.outages == 0 || !is_one_state(summary));
-    tally.caveats.mark(Caveat::Estimated, is_guess);
-    if !summary.is_converted || summary.caveats.contains(Caveat::Unchecked) {
-        tally.unobserved = (part.length() - millis.iter().sum::<i64>()).max(0);
-    }
-    millis
-}
-
-impl Timeline {
+impl Course {
     /// The figures for a range. `row_of` returns the row for the time in which the target had a profile, or
-    /// `None` to leave that time out. Results are not expected after `now`.
+    /// `None` to leave that time out.
     pub fn account<K: PartialEq>(
         &self,
         range: Span,
-        now: Wall,
         row_of: impl Fn(&Profile) -> Option<K>,
     ) -> Account<K> {
         let mut walk = Walk::default();
         let mut total = Counter::default();
         let mut rows = Vec::<(K, Counter, &Arc<Profile>)>::new();
         let mut folds = Vec::new();
-        let mut pieces = self.pieces.iter().peekable();
-        let mut eras = self.eras.iter().peekable();
-        let mut active = Vec::<&Piece>::new();
-        let mut era = &self.eras[0];
-        let mut at = era.0;
-        while at < i64::MAX / 2 {
-            active.extend(std::iter::from_fn(|| {
-                pieces.next_if(|it| it.span.from <= at)
-            }));
-            active.retain(|it| it.span.until > at);
-            era = std::iter::from_fn(|| eras.next_if(|it| it.0 <= at))
-                .last()
-                .unwrap_or(era);
-            let starts = [
-                pieces.peek().map(|it| it.span.from),
-                eras.peek().map(|it| it.0),
-            ];
-            let ends = active.iter().map(|it| it.span.until);
-            let until = ends.chain(starts.into_iter().flatten()).min();
-            let until = until.unwrap_or(i64::MAX / 2);
-            let span = Span { from: at, until };
-            at = until;
-
-            let (_, profile, exists) = era;
-            // A job that has never reported is shown as up, and excused like a target in maintenance.
-            let is_new = profile.activity == Activity::New;
-            let is_excused =
-                |it: &Piece| matches!(it.content, Content::Phase(Phase::MaintenanceUp, _));
-            let piece = active.iter().copied().max_by_key(|it| it.rank());
-            // A node that is cut off from the majority may not have learned of a pause or a deletion.
-            let is_stopped =
-                profile.activity == Activity::Paused || !exists && era.0 > i64::MIN / 2;
-            let piece = piece.filter(|it| {
-                !(is_new && is_excused(it) || is_stopped && it.side == Side::Minority)
-            });
-            let mut inside = span.within(range);
-            if piece.is_none() {
-                inside.until = inside.until.min(now.0);
-            }
-            let activity = exists.then_some(profile.activity);
-            let mut addend = walk.pass((span, inside), piece, (profile, activity));
-            let is_disputed = piece.is_some_and(|it| is_disputed(it, &active, is_stopped));
-            let caveats = &mut addend.tally.caveats;
-            caveats.mark(Caveat::Estimated, is_disputed && span.length() > SLACK);
-            let is_reported = !inside.is_empty() && (*exists || piece.is_some());
+        for stretch in &self.stretches {
+            let profile = &stretch.profile;
+            let inside = stretch.within(range, self.now);
+            let addend = walk.pass(stretch, inside);
+            let is_reported = !inside.is_empty() && (stretch.exists || stretch.is_recorded());
             let Some(key) = is_reported.then(|| row_of(profile)).flatten() else {
                 continue;
             };
@@ -407,12 +331,13 @@ impl Timeline {
             rows[index].1.add(&addend);
             rows[index].2 = profile;
             total.add(&addend);
-            match is_fold(piece) {
-                true => folds.push((inside, Arc::clone(profile))),
-                false => walk.list(profile),
+            if is_fold(stretch) {
+                folds.push((inside, Arc::clone(profile)));
+            } else {
+                walk.list(profile);
             }
         }
-        let is_young = walk.first_check.is_none_or(|at| at > range.from + SLACK);
+        let is_young = self.first_check.is_none_or(|at| at > range.from + SLACK);
         let finish = |mut tally: Tally| {
             tally.targets = 1;
             tally.caveats.mark(Caveat::BeforeFirstCheck, is_young);

@@ -1,10 +1,11 @@
 //! The ledger's guarantees, judged by the reports of whole nodes.
 
 mod fleet;
+mod services;
 mod years;
 
 use base::{Duration, Wall};
-use model::State;
+use model::{DownIf, Locations, State};
 
 use super::{Caveat, Month, Span, Tally};
 use crate::history::Input;
@@ -233,22 +234,108 @@ fn downtime_that_equal_sides_of_a_partition_dispute_counts_and_is_marked() {
     assert!(after.caveats.contains(Caveat::Estimated));
 }
 
-#[test]
-fn an_outage_that_only_the_minority_saw_counts_and_is_marked() {
-    let mut fleet = Fleet::start(1, 3, 1);
+/// Cuts off the last of three nodes, which then sees the target down for a minute. Returns the figures afterwards.
+fn outage_of_the_minority(mut fleet: Fleet, majority_sees: State) -> Tally {
     fleet.cut_off(2);
-    fleet.nodes[2].outdated.as_mut().unwrap()[0]
-        .as_mut()
-        .unwrap()
-        .state = State::Down;
+    let outdated = fleet.nodes[2].outdated.as_mut().unwrap();
+    outdated[0].as_mut().unwrap().state = State::Down;
+    fleet.targets[0].as_mut().unwrap().state = majority_sees;
     fleet.check();
     fleet.settle();
     let range = fleet.so_far();
     fleet.heal();
     fleet.settle();
     let total = fleet.total(0, range);
-    assert_eq!(total.without.down, 60_000);
-    assert!(total.caveats.contains(Caveat::Estimated));
+    assert_eq!(fleet.total(2, range), total);
+    total
+}
+
+#[test]
+fn an_outage_of_the_minority_counts_only_if_the_majority_did_not_observe_the_target() {
+    let overruled = outage_of_the_minority(Fleet::start(1, 3, 1), State::Up);
+    assert_eq!(overruled.without.down, 0);
+    assert!(!overruled.caveats.contains(Caveat::Estimated));
+    let unobserved = outage_of_the_minority(Fleet::start(1, 3, 1), State::Unknown);
+    assert_eq!(unobserved.without.down, 60_000);
+}
+
+#[test]
+fn the_outage_of_a_site_that_is_cut_off_stays_if_one_zone_takes_the_target_down() {
+    for (zone, down_if, expected) in [
+        ("branch", DownIf::Any, 60_000),
+        ("branch", DownIf::Majority, 0),
+        // The majority has observed the target from the same zone.
+        ("main", DownIf::Any, 0),
+    ] {
+        let mut fleet = Fleet::start(1, 3, 1);
+        for (node, zone) in fleet.nodes.iter_mut().zip(["main", "main", zone]) {
+            node.zone = zone;
+        }
+        fleet.targets[0].as_mut().unwrap().from = Some(Locations::Each(None, down_if));
+        fleet.connect();
+        fleet.check();
+        fleet.settle();
+        let total = outage_of_the_minority(fleet, State::Up);
+        assert_eq!(total.without.down, expected, "{zone}, {down_if:?}");
+    }
+}
+
+#[test]
+fn the_list_of_a_node_that_ran_by_itself_applies_only_while_it_ran() {
+    let mut fleet = Fleet::start(1, 2, 2);
+    fleet.stay(State::Up, Duration::from_mins(10));
+    fleet.nodes.push(fleet::Node::default());
+    fleet.nodes[2].side = 1;
+    fleet.nodes[2].is_trial = true;
+    fleet.nodes[2].outdated = Some(vec![Some(fleet::Target::new("trial"))]);
+    fleet.boot(2);
+    for _ in 0..3 {
+        fleet.settle();
+        fleet.check();
+    }
+    fleet.kill(2);
+    fleet.settle();
+    let from = fleet.wall.0;
+    fleet.stay(State::Down, Duration::from_mins(10));
+    let until = fleet.wall.0;
+    let before = fleet.report(0, Span { from, until });
+    assert_eq!(before.len(), 2);
+
+    fleet.nodes[2].is_trial = false;
+    fleet.heal();
+    fleet.boot(2);
+    fleet.settle();
+    fleet.check();
+    fleet.settle();
+    for at in 0..3 {
+        assert_eq!(fleet.report(at, Span { from, until }), before, "node {at}");
+        assert_eq!(fleet.total(at, fleet.so_far()).targets, 3);
+    }
+}
+
+#[test]
+fn a_wrong_clock_or_a_full_disk_converts_nothing_that_the_ledger_covers() {
+    for (is_full, shift) in [(true, 0), (false, 40 * 24 * HOUR), (false, -40 * 24 * HOUR)] {
+        let mut fleet = Fleet::start(1, 1, 1);
+        fleet.stay(State::Down, Duration::ZERO);
+        fleet.settle();
+        *fleet.nodes[0].disk.is_full.lock().unwrap() = is_full;
+        for _ in 0..20 {
+            fleet.stay(State::Up, Duration::ZERO);
+            fleet.settle();
+        }
+        for shift in [shift, -shift] {
+            fleet.feed(0, Input::Checkpoint);
+            fleet.kill(0);
+            *fleet.nodes[0].disk.is_full.lock().unwrap() = false;
+            fleet.jump(fleet.wall.0 + shift);
+            fleet.boot(0);
+            fleet.check();
+            fleet.settle();
+            let older = fleet.ledger(0).status().older;
+            assert!(older.is_empty(), "{is_full}, {shift}: {older:?}");
+        }
+    }
 }
 
 #[test]

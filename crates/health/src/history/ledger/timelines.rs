@@ -4,11 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::Wall;
+use model::split_zone;
 
 use super::chunk::Chunk;
-use super::eras::{self, Change, Era, Lists};
-use super::sides::{Side, Sides};
-use super::{Mark, Phase, Profile, Record, Span, Spans, Summary};
+use super::eras::{self, Change, Lists};
+use super::excerpt::{Entry, Excerpt, Fact};
+use super::lineage::Lineages;
+use super::reach::{self, Reach};
+use super::sides::Side;
+use super::{Course, Mark, Month, Phase, Profile, Record, Span, Summary, Texts, catalog};
+use crate::Row;
 use crate::history::name_of;
 
 /// What one log says about a span.
@@ -16,7 +21,7 @@ use crate::history::name_of;
 pub(super) enum Content {
     /// The phase, and whether a lost chunk may have ended it.
     Phase(Phase, bool),
-    Summary(Box<Summary>),
+    Summary(Arc<Summary>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,79 +32,40 @@ pub(super) struct Piece {
 }
 
 impl Piece {
-    /// Of overlapping pieces, the greatest counts: an outage that any node recorded is downtime, except in a
-    /// window of the majority.
-    pub(super) fn rank(&self) -> (u8, bool, &Self) {
-        let is_minority = self.side == Side::Minority;
-        match &self.content {
-            Content::Summary(it) if it.is_converted => (0, false, self),
-            Content::Summary(_) => (if is_minority { 3 } else { 7 }, true, self),
-            Content::Phase(phase, is_doubtful) => {
-                let rank = match (phase, is_minority) {
-                    (Phase::Up | Phase::MaintenanceUp, true) => 1,
-                    (Phase::Up, false) => 2,
-                    (Phase::MaintenanceDown, true) => 3,
-                    (Phase::Down, true) => 4,
-                    (Phase::MaintenanceUp, false) => 5,
-                    (Phase::MaintenanceDown, false) => 6,
-                    (Phase::Down, false) => 8,
-                };
-                (rank, !is_doubtful, self)
-            }
-        }
-    }
-}
-
-/// What one log consists of in one month.
-#[derive(Debug, Default)]
-struct Part<'a> {
-    chunks: BTreeMap<u32, Chunk<'a>>,
-    marks: Vec<Mark>,
-    /// Its [`Record::CutOff`]s, by the number of their chunk.
-    cut_offs: BTreeMap<u32, (Wall, bool)>,
-    /// Its [`Record::Repeat`].
-    repeat: Option<Wall>,
-}
-
-impl Part<'_> {
-    /// The times in which its node ran with a majority.
-    fn majority(&self) -> Vec<Span> {
-        let heads = self.chunks.values().map(|it| it.head);
-        let month = heads.clone().next().map(|it| it.month);
-        let times = heads.filter(|it| it.is_complete);
-        let marks = self.marks.iter().filter(|it| Some(it.month) == month);
-        let times = times.map(|it| it.at.0).chain(marks.map(|it| it.until.0));
-        let from = times.clone().min().unwrap_or(0);
-        let until = times.max().unwrap_or(0);
-        let sides = Sides::new(&self.cut_off(), &Spans::default());
-        let own = sides
-            .of(Span { from, until })
-            .filter(|it| it.1 == Side::Majority);
-        own.map(|it| it.0).collect()
-    }
-
-    fn cut_off(&self) -> Spans {
-        let starts = self.cut_offs.values();
-        let ends = starts.clone().skip(1).map(|it| it.0.0).chain([i64::MAX]);
-        let spans = starts.zip(ends).filter(|((_, is_cut_off), _)| *is_cut_off);
-        Spans::from_iter(spans.map(|((Wall(from), _), until)| Span { from: *from, until }))
+    /// Of overlapping pieces, the greatest counts. The majority's record outranks the minority's, and on one side,
+    /// an outage outranks uptime. With `follows_any_zone`, the outage of a zone that was cut off outranks uptime too.
+    pub(super) fn rank(&self, follows_any_zone: bool) -> (u8, bool, &Self) {
+        let is_minority = self.side.is_minority();
+        let is_own_zone = self.side == Side::Apart && follows_any_zone;
+        let rank = match &self.content {
+            Content::Summary(it) if it.is_converted => 0,
+            Content::Summary(_) | Content::Phase(Phase::Down, _) if is_own_zone => 5,
+            Content::Phase(Phase::Up | Phase::MaintenanceUp, _) if is_minority => 1,
+            Content::Phase(Phase::Down, _) if is_minority => 3,
+            _ if is_minority => 2,
+            Content::Phase(Phase::Up, _) => 4,
+            Content::Phase(Phase::MaintenanceUp, _) => 6,
+            Content::Phase(Phase::MaintenanceDown, _) => 7,
+            Content::Summary(_) => 8,
+            Content::Phase(Phase::Down, _) => 9,
+        };
+        let is_doubtful = matches!(self.content, Content::Phase(_, true));
+        (rank, !is_doubtful, self)
     }
 }
 
 /// Everything that the ledger says about one target.
-#[derive(Debug, Default)]
-pub struct Timeline {
-    pub(super) pieces: Vec<Piece>,
+#[derive(Clone, Debug, Default)]
+struct Timeline {
+    pieces: Vec<Piece>,
     changes: Vec<(Wall, Change)>,
-    pub(super) eras: Vec<Era>,
 }
 
-impl Timeline {
-    /// The target's name.
-    #[must_use]
-    pub fn name(&self) -> &Arc<str> {
-        &self.eras[0].1.name
-    }
+/// What is needed to interpret the entries of an excerpt.
+struct Context<'a> {
+    excerpt: &'a Excerpt,
+    reaches: Vec<Reach>,
+    lineages: Lineages,
 }
 
 /// The timelines of some targets, while their records are being read.
@@ -108,13 +74,15 @@ pub struct Timelines {
     /// The hashes of the targets to keep; `None` for all.
     selected: Option<BTreeSet<u64>>,
     targets: BTreeMap<u64, Timeline>,
+    /// See [`Self::describe`].
+    following_any_zone: BTreeSet<u64>,
     lists: Lists,
     records: usize,
 }
 
 impl Timelines {
     /// The most records that are held. They take about 500 MB.
-    pub const RECORDS_MAX: usize = 8_000_000;
+    pub const RECORDS_MAX: usize = Excerpt::RECORDS_MAX;
 
     /// Keeps only the targets that have a profile in these months for which `selects` is true.
     pub fn select(&mut self, month: &[u8], selects: impl Fn(&Profile) -> bool) {
@@ -128,9 +96,24 @@ impl Timelines {
         }
     }
 
-    /// Keeps the target with this name.
+    /// Keeps the target or the zone's check with this name.
     pub fn include(&mut self, name: &str) {
-        self.selected.get_or_insert_default().insert(name_of(name));
+        let selected = self.selected.get_or_insert_default();
+        selected.insert(name_of(name));
+        selected.insert(name_of(split_zone(name).0));
+    }
+
+    /// Supplies what release 0.3.0 did not record about a target. Call it before adding months.
+    pub fn describe(&mut self, row: &Row) {
+        if catalog::follows_any_zone(row) {
+            self.following_any_zone.insert(name_of(row.name()));
+        }
+    }
+
+    /// The hashes of the targets that are kept; `None` if all are.
+    #[must_use]
+    pub const fn selected(&self) -> Option<&BTreeSet<u64>> {
+        self.selected.as_ref()
     }
 
     /// Whether a profile of this target has been read.
@@ -147,99 +130,149 @@ impl Timelines {
     }
 
     /// Reads all chunks of one month. `marks` are those of [`super::Status`].
-    pub fn add_month(&mut self, bytes: &[u8], marks: &[Mark]) {
-        let mut logs: BTreeMap<u64, Part<'_>> = BTreeMap::new();
-        let mut marks = marks.to_vec();
-        for (_, chunk) in Chunk::all(bytes) {
-            let part = logs.entry(chunk.head.log).or_default();
-            let number = chunk.head.number;
-            part.chunks.insert(number, chunk);
-            for record in chunk.records().indexed() {
-                match record {
-                    Record::Mark(mark) => marks.push(mark),
-                    Record::CutOff(at, it) => drop(part.cut_offs.insert(number, (at, it))),
-                    Record::Repeat(at) => part.repeat = Some(at),
-                    _ => {}
+    pub fn add_month(&mut self, month: Month, bytes: &[u8], marks: &[Mark]) {
+        let mut excerpt = Excerpt::new(month, Texts::Kept, self.selected.clone());
+        excerpt.add([bytes]);
+        self.add_excerpt(&excerpt, marks);
+    }
+
+    /// Like [`Self::add_month`], for an excerpt that has the selected targets.
+    pub fn add_excerpt(&mut self, excerpt: &Excerpt, marks: &[Mark]) {
+        if excerpt.is_full() {
+            self.records += Self::RECORDS_MAX + 1;
+        }
+        let reaches = reach::of_parts(excerpt, marks);
+        let lineages = Lineages::of(excerpt, &reaches);
+        for part in &excerpt.parts {
+            for at in &part.resets {
+                // A list that repeats the previous month's has been true since this month began.
+                if part.repeat == Some(*at) {
+                    self.lists.repeated.insert(excerpt.month.start());
+                } else {
+                    self.lists.actual.insert(*at);
                 }
             }
         }
-        for mark in marks {
-            logs.entry(mark.log).or_default().marks.push(mark);
-        }
-        let majority = Spans::from_iter(logs.values().flat_map(Part::majority));
-        for part in logs.into_values() {
-            self.add_log(part, &majority);
+        self.lists
+            .actual
+            .extend(lineages.returns.iter().map(|(at, _)| *at));
+        let context = Context {
+            excerpt,
+            reaches,
+            lineages,
+        };
+        let names = self
+            .selected
+            .as_ref()
+            .map(|names| Vec::from_iter(names.iter().copied()));
+        for name in names.unwrap_or_else(|| excerpt.names()) {
+            let entries = excerpt.entries_of(name);
+            for of_log in entries.chunk_by(|a, b| a.part == b.part) {
+                self.add_log(name, of_log, &context);
+            }
+            self.add_returns(name, &entries, &context.lineages);
         }
     }
 
-    fn add_log(&mut self, part: Part<'_>, majority: &Spans) {
-        let sides = Sides::new(&part.cut_off(), majority);
-        // Each target's phase, since when it has it, and the number of holes before that.
-        let mut open: BTreeMap<u64, (Phase, Wall, usize)> = BTreeMap::new();
-        // The time before each run of lost chunks.
-        let mut holes: Vec<Wall> = Vec::new();
-        let mut next = 0;
-        let mut until = Wall(0);
-        let mut month = None;
-        for chunk in part.chunks.into_values() {
-            holes.extend((chunk.head.number != next).then_some(until));
-            (next, month) = (chunk.head.number + 1, Some(chunk.head.month));
-            // A list that repeats the previous month's has been true since this month began.
-            let start = chunk.head.month.start();
-            for record in chunk.records() {
-                let Record::Phase(name, mut at, phase) = record else {
-                    match record {
-                        Record::Reset(at) if Some(at) == part.repeat => {
-                            self.lists.repeated.insert(start);
-                        }
-                        Record::Define(at, it) if Some(at) == part.repeat => {
-                            self.add_change(name_of(&it.name), start, Change::Repeat(it));
-                        }
-                        Record::Summary(name, span, it) => {
-                            let side = sides
-                                .of(span)
-                                .map(|it| it.1)
-                                .max()
-                                .unwrap_or(Side::Majority);
-                            self.add_piece(name, span, Content::Summary(it), side);
-                        }
-                        _ => self.add(record),
+    /// Adds the entries that one log has about a target.
+    fn add_log(&mut self, name: u64, entries: &[&Entry], context: &Context<'_>) {
+        let position = entries[0].part as usize;
+        let part = &context.excerpt.parts[position];
+        let reach = &context.reaches[position];
+        let lacks_zones = part.zone.is_none() && self.following_any_zone.contains(&name);
+        // The phase, and the entry and time at which it began.
+        let mut open: Option<(Phase, &Entry, Wall)> = None;
+        for entry in entries {
+            match &entry.fact {
+                Fact::Phase(phase) => {
+                    let mut at = entry.at;
+                    if let Some((last, start, since)) = open {
+                        at = at.max(since);
+                        self.add_phase(
+                            name,
+                            last,
+                            Span {
+                                from: since.0,
+                                until: at.0,
+                            },
+                            reach,
+                            start.chunk,
+                        );
                     }
-                    continue;
-                };
-                if let Some((last, since, known)) = open.remove(&name) {
-                    at = at.max(since);
-                    self.add_phase(name, last, (since, at), (holes.get(known), &sides));
+                    open = phase.map(|phase| (phase, *entry, at));
                 }
-                if let Some(phase) = phase.filter(|_| self.is_selected(name)) {
-                    open.insert(name, (phase, at, holes.len()));
+                Fact::Summary(it) => {
+                    let (span, summary) = &**it;
+                    let side = reach.sides.of(*span).map(|(_, side)| side).max();
+                    let content = Content::Summary(Arc::clone(summary));
+                    self.add_piece(name, *span, content, side.unwrap_or(Side::Majority));
                 }
-            }
-            if chunk.head.is_complete {
-                until = until.max(chunk.head.at);
+                Fact::Define(profile) => {
+                    let mut profile = Arc::clone(profile);
+                    if lacks_zones {
+                        Arc::make_mut(&mut profile).follows_any_zone = true;
+                    }
+                    if part.repeat == Some(entry.at) {
+                        self.add_change(
+                            name,
+                            context.excerpt.month.start(),
+                            Change::Repeat(profile),
+                        );
+                    } else {
+                        self.add_change(name, entry.at, Change::Define(profile));
+                    }
+                }
+                Fact::Assume(profile) => {
+                    self.add_change(name, entry.at, Change::Assume(Arc::clone(profile)))
+                }
+                Fact::Delete => self.add_change(name, entry.at, Change::Delete),
             }
         }
-        // A mark says nothing unless the chunks before it are known.
-        let marks = part.marks.iter().filter(|it| Some(it.month) == month);
-        let marks = marks.filter(|it| it.chunks <= next).map(|it| it.until);
-        let until = marks.fold(until, Wall::max);
-        for (name, (phase, since, known)) in open {
-            self.add_phase(name, phase, (since, until), (holes.get(known), &sides));
+        if let Some((phase, start, since)) = open {
+            self.add_phase(
+                name,
+                phase,
+                Span {
+                    from: since.0,
+                    until: reach.until.0,
+                },
+                reach,
+                start.chunk,
+            );
         }
     }
 
-    fn add_phase(
-        &mut self,
-        name: u64,
-        phase: Phase,
-        (from, until): (Wall, Wall),
-        (hole, sides): (Option<&Wall>, &Sides),
-    ) {
-        let certain = hole.map_or(until, |at| until.min(*at).max(from));
-        for (from, until, is_doubtful) in [(from, certain, false), (certain, until, true)] {
-            let from = from.0;
-            let until = until.0;
-            for (span, side) in sides.of(Span { from, until }) {
+    /// Defines a target again wherever a lineage that has it returns.
+    fn add_returns(&mut self, name: u64, entries: &[&Entry], lineages: &Lineages) {
+        for (at, root) in &lineages.returns {
+            let changes = entries.iter().filter(|entry| {
+                matches!(entry.fact, Fact::Define(_) | Fact::Delete)
+                    && entry.at <= *at
+                    && lineages.root_of(entry.part, entry.at) == Some(*root)
+            });
+            if let Some(Fact::Define(profile)) = changes
+                .max_by_key(|entry| entry.at)
+                .map(|entry| &entry.fact)
+            {
+                self.add_change(name, *at, Change::Define(Arc::clone(profile)));
+            }
+        }
+    }
+
+    /// Adds a phase that began in the chunk with this number.
+    fn add_phase(&mut self, name: u64, phase: Phase, span: Span, reach: &Reach, chunk: u32) {
+        let hole = reach.hole_after(chunk);
+        let certain = hole.map_or(span.until, |at| span.until.min(at.0).max(span.from));
+        let before = Span {
+            until: certain,
+            ..span
+        };
+        let after = Span {
+            from: certain,
+            ..span
+        };
+        for (part, is_doubtful) in [(before, false), (after, true)] {
+            for (span, side) in reach.sides.of(part) {
                 self.add_piece(name, span, Content::Phase(phase, is_doubtful), side);
             }
         }
@@ -261,7 +294,7 @@ impl Timelines {
     pub fn add(&mut self, record: Record) {
         let (name, at, change) = match record {
             Record::Summary(name, span, it) => {
-                return self.add_piece(name, span, Content::Summary(it), Side::Majority);
+                return self.add_piece(name, span, Content::Summary(it.into()), Side::Majority);
             }
             Record::Reset(at) => return self.lists.actual.extend([at]),
             Record::Define(at, it) => (name_of(&it.name), at, Change::Define(it)),
@@ -297,13 +330,37 @@ impl Timelines {
         })
     }
 
-    /// The timelines, in no useful order. The checks of single zones have no profile, and are left out.
-    pub fn finish(self) -> impl Iterator<Item = Timeline> {
-        let timelines = self.targets.into_values();
-        timelines.filter_map(move |mut it| {
-            it.eras = eras::resolve(std::mem::take(&mut it.changes), &self.lists);
-            it.pieces.sort_unstable();
-            (!it.eras.is_empty()).then_some(it)
+    /// The course of a target, or of its checks from one zone. Results are not expected after `now`.
+    #[must_use]
+    pub fn course_of(&self, name: &str, now: Wall) -> Course {
+        let (target, zone) = split_zone(name);
+        let timeline = |name| self.targets.get(&name_of(name));
+        let changes = timeline(target).map(|it| it.changes.clone());
+        let mut eras = eras::resolve(changes.unwrap_or_default(), &self.lists);
+        let pieces = timeline(name)
+            .map(|it| it.pieces.clone())
+            .unwrap_or_default();
+        // The ledger lists a new target a moment after its first result.
+        if eras.is_empty() {
+            eras.push((
+                Span::ALWAYS.from,
+                Arc::new(Profile::named(name.into())),
+                false,
+            ));
+        }
+        let course = Course::resolve(pieces, &eras, now);
+        match zone {
+            // The checks of a zone have no profile, and the zone may be younger than its target.
+            Some(_) => course.since_first_result(),
+            None => course,
+        }
+    }
+
+    /// The courses of all targets, in no useful order. The checks of single zones are left out.
+    pub fn finish(self, now: Wall) -> impl Iterator<Item = Course> {
+        self.targets.into_values().filter_map(move |timeline| {
+            let eras = eras::resolve(timeline.changes, &self.lists);
+            (!eras.is_empty()).then(|| Course::resolve(timeline.pieces, &eras, now))
         })
     }
 }

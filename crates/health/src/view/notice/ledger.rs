@@ -138,6 +138,9 @@ impl Ledger {
             text: new.text,
             title: new.title,
             services: new.services,
+            impact: new.impact,
+            started: new.started,
+            ended: new.ended,
             ..old.clone()
         };
         self.rewrite(now, id, update.id, Some(update))

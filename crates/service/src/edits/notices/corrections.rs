@@ -6,10 +6,10 @@ use agent::handle::{NodeHandle, NodeRequest};
 use api::{NoticeCorrection, NoticeDraft};
 use config_reader::quote;
 use health::Answer;
-use health::notice::{Change, Notice, Update};
+use health::notice::{Change, Notice, Progress, Update};
 use serde_json::json;
 
-use super::{FieldErrors, too_many_open};
+use super::{FieldErrors, add_stated, too_many_open};
 use crate::change_log;
 use crate::edits::notices;
 use crate::error::Error;
@@ -30,6 +30,29 @@ pub const fn sets_services(update: &Update) -> bool {
     update.id == Update::FIRST || update.services.is_some()
 }
 
+/// Whether the impact can be corrected in this update. A notice may have been posted without one.
+pub const fn sets_impact(update: &Update) -> bool {
+    update.id == Update::FIRST || update.impact.is_some()
+}
+
+/// Whether a start in this update would be that of the notice.
+pub fn decides_start(notice: &Notice, update: &Update) -> bool {
+    later(notice, update).all(|it| it.started.is_none())
+}
+
+/// Whether an end in this update would be that of the notice, if the update is resolved.
+pub fn decides_end(notice: &Notice, update: &Update) -> bool {
+    later(notice, update).all(|it| it.ended.is_none() && it.progress == Progress::Resolved)
+}
+
+fn later<'a>(notice: &'a Notice, update: &'a Update) -> impl Iterator<Item = &'a Arc<Update>> {
+    notice
+        .updates()
+        .iter()
+        .rev()
+        .take_while(|it| it.id != update.id)
+}
+
 /// Returns `old` with the corrected values.
 pub fn validate(
     correction: &NoticeCorrection,
@@ -46,6 +69,21 @@ pub fn validate(
     if correction.services.is_some() && !sets_services(old) {
         return unset("services");
     }
+    if correction.impact.is_some() && !sets_impact(old) {
+        return unset("impact");
+    }
+    let overridden = |field: &'static str| {
+        Err(vec![(
+            field,
+            format!("a later update decides '{field}'; correct that one"),
+        )])
+    };
+    if correction.started_at.is_some() && !decides_start(notice, old) {
+        return overridden("started_at");
+    }
+    if correction.ended_at.is_some() && !decides_end(notice, old) {
+        return overridden("ended_at");
+    }
     // Unchanged services are not checked again, because they may have left the page since.
     let listed = strings(old.services.as_deref().unwrap_or_default());
     let state = correction.state.clone();
@@ -54,6 +92,9 @@ pub fn validate(
         text: correction.text.as_deref().unwrap_or(&old.text).to_owned(),
         state: state.or_else(|| Some(old.progress.name().into())),
         services: correction.services.clone().filter(|it| *it != listed),
+        impact: correction.impact.clone(),
+        started_at: correction.started_at.clone(),
+        ended_at: correction.ended_at.clone(),
         pages: None,
     };
     let new = notices::validate(&draft, handle, Some(notice), &old.by)?;
@@ -61,7 +102,15 @@ pub fn validate(
     let title = draft.title.map(|it| Arc::from(it.trim()));
     let present = || notice.services().to_vec();
     let services = draft.services.map(|_| new.services.unwrap_or_else(present));
+    let impact = draft.impact.map(|_| new.impact.unwrap_or(notice.impact()));
+    let impact = impact.filter(|it| *it != old.impact.unwrap_or_default());
     Ok(Update {
+        impact: impact.or(old.impact),
+        started: new.started.or(old.started),
+        ended: new
+            .ended
+            .or(old.ended)
+            .filter(|_| new.progress == Progress::Resolved),
         progress: new.progress,
         text: new.text,
         title: title.or_else(|| old.title.clone()),
@@ -116,7 +165,9 @@ pub async fn store(
         let update = update.map(|it| {
             let state = it.progress.name();
             let services = it.services.as_deref().map(strings);
-            json!({ "title": it.title.as_deref(), "state": state, "text": &*it.text, "services": services })
+            let mut values = json!({ "title": it.title.as_deref(), "state": state, "text": &*it.text, "services": services });
+            add_stated(&mut values, it);
+            values
         });
         Some(update.map_or_else(|| json!({}), |it| json!({ "update": it })))
     };

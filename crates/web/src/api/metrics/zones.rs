@@ -4,17 +4,18 @@
 //! site. They have families of their own, so that other queries count each target once.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use agent::handle::{NodeHandle, latency};
-use agent::storage::history::{Uptime, name_of, slice};
+use agent::storage::history::name_of;
 use base::{Duration, Time};
-use health::MemberState;
-use health::{Overview, Row, View, split_zone};
+use health::{MemberState, Overview, Row, View, split_zone};
+use service::reports::uptime::{self, ResponseTimes};
 use tokio::sync::Mutex;
 
 use super::writer::Writer;
 
-/// Per-zone checks per request to other nodes.
+/// Per-zone checks per request to other nodes or to the ledger.
 const BATCH: usize = 1_000;
 /// A scrape starts no further wait for other nodes after this time, and uses cached values.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -88,8 +89,13 @@ impl ZoneFamily {
 }
 
 /// Fetches the latencies and uptimes of all per-zone checks, as far as the timeout allows.
-pub(super) async fn fetch(handle: &NodeHandle, view: &View, cache: &UptimeCache) -> Uptimes {
-    let (rows, began): (Vec<&Row>, _) = (view.zone_checks(None).collect(), handle.clock.now());
+pub(super) async fn fetch(
+    handle: &Arc<NodeHandle>,
+    view: &Arc<View>,
+    cache: &UptimeCache,
+) -> Uptimes {
+    let rows: Vec<&Row> = view.zone_checks(None).collect();
+    let began = handle.clock.now();
     let is_late = || handle.clock.now().since(began) > TIMEOUT;
     let latencies = async {
         for rows in rows.chunks(BATCH) {
@@ -117,10 +123,11 @@ pub(super) async fn fetch(handle: &NodeHandle, view: &View, cache: &UptimeCache)
             if is_late() {
                 break;
             }
+            let read = uptime::read(handle, view, rows, &[WINDOW], ResponseTimes::Omitted);
+            let (histories, _) = read.await;
             let wall = handle.clock.wall();
-            let history = handle.recall((view, rows), vec![slice(WINDOW, wall)]).await;
-            for (row, periods) in rows.iter().zip(&history.histories) {
-                let percent = Uptime::of(periods, WINDOW, wall).percent();
+            for (row, history) in rows.iter().zip(&histories) {
+                let percent = history.own.uptime(WINDOW, wall).percent();
                 cached.insert(name_of(row.name()), (began, percent));
             }
         }

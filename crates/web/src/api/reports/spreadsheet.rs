@@ -23,7 +23,16 @@ pub(super) fn figures(report: &Report) -> Response {
     let first = "by name from to time_zone targets objective_percent".split(' ');
     let mut names = Vec::from_iter(first.chain(FIGURES).map(String::from));
     names.extend(FIGURES.map(|name| format!("{name}_with_maintenance")));
-    names.extend(["incomplete", "observed_percent", "title"].map(String::from));
+    names.extend(
+        [
+            "incomplete",
+            "observed_percent",
+            "title",
+            "measured_uptime_percent",
+            "measured_downtime_seconds",
+        ]
+        .map(String::from),
+    );
     let rows = report.rows.iter().map(|row| line(report, &report.by, row));
     let lines = rows.chain([line(report, "total", &report.total)]);
     download("report", report, names, lines)
@@ -49,12 +58,14 @@ fn line(report: &Report, by: &str, row: &ReportRow) -> Vec<String> {
         number(row.observed_percent),
     ]);
     cells.push(row.title.clone().unwrap_or_default());
+    let measured = row.measured.as_ref().unwrap_or(&row.without_maintenance);
+    cells.extend([number(measured.uptime_percent), seconds(measured.down_ms)]);
     cells
 }
 
-/// The listed incidents. If some are not listed, the last row says so.
+/// The listed incidents, then the excluded ones. If some are not listed, the last row says so.
 pub(super) fn incidents(report: &Report) -> Response {
-    let names = "target began ended time_zone duration_seconds in_maintenance reason error title";
+    let names = "target began ended time_zone duration_seconds in_maintenance reason error title not_counted";
     let names = Vec::from_iter(names.split(' ').map(String::from));
     let lines = report.incidents.iter().map(|it| {
         vec![
@@ -67,18 +78,39 @@ pub(super) fn incidents(report: &Report) -> Response {
             it.reason.clone(),
             it.error.clone(),
             it.title.clone().unwrap_or_default(),
+            String::new(),
+        ]
+    });
+    let excluded = report.exclusions.iter().map(|it| {
+        vec![
+            it.target.clone(),
+            Report::local(&it.began_at),
+            Report::local(&it.ended_at),
+            report.time_zone.clone(),
+            // A sum over this column must give the downtime that counts.
+            seconds(0),
+            false.to_string(),
+            String::new(),
+            String::new(),
+            it.title.clone().unwrap_or_default(),
+            it.reason.clone(),
         ]
     });
     let omission = report.omission();
     let in_error = |text| {
         [
-            vec![String::new(); names.len() - 2],
-            vec![text, String::new()],
+            vec![String::new(); names.len() - 3],
+            vec![text, String::new(), String::new()],
         ]
         .concat()
     };
     let omission = omission.map(in_error);
-    download("incidents", report, names, lines.chain(omission))
+    download(
+        "incidents",
+        report,
+        names,
+        lines.chain(excluded).chain(omission),
+    )
 }
 
 fn number(value: Option<f64>) -> String {

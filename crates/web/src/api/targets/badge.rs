@@ -1,11 +1,13 @@
 //! A badge with a target's state, uptime or latency.
 
-use agent::storage::history::{Coverage, Uptime};
 use axum::extract::State;
 use axum::response::Response;
 use base::Duration;
 use config_reader::text;
-use service::published::{is_degraded, public_name};
+use health::notice::Impact;
+use service::published::{is_degraded, notices, public_name};
+use service::reports::coverage::Coverage;
+use service::reports::uptime::{ResponseTimes, Uptime};
 
 use super::uptime::{of_one, over};
 use crate::badge::{AMBER, GREEN, GREY, OPTIONS, RED, allow, response, truncate, uptime};
@@ -19,14 +21,27 @@ pub(crate) async fn badge(
     query: Query,
 ) -> Result<Response, Problem> {
     allow(&query, &OPTIONS)?;
-    let handle = &*app.handle;
+    let handle = &app.handle;
     let over = over(&query)?;
     let row = handle.view.load().get(&name).cloned();
     let row = row.ok_or_else(|| Problem::no_target(&name))?;
     let what = query.get("show").unwrap_or("state");
     let wall = handle.clock.wall();
     let is_maintained = || handle.is_maintained(&row, wall);
+    let impact = if what == "state" {
+        notices::impact_on(handle, &row)
+    } else {
+        Impact::None
+    };
+    let is_down = row.is_outage() && !is_maintained();
     let (text, colour) = match what {
+        "state" if impact == Impact::Outage && !is_down => {
+            (health::State::Down.name().to_owned(), RED)
+        }
+        "state" if impact == Impact::PartialOutage && !is_down => {
+            ("partial outage".to_owned(), RED)
+        }
+        "state" if impact == Impact::Degraded && !is_down => ("degraded".to_owned(), AMBER),
         "state" if row.is_outage() && is_maintained() => ("in maintenance".to_owned(), GREY),
         "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
         "state" if row.awaits_first_heartbeat() => (health::FIRST_HEARTBEAT.to_owned(), AMBER),
@@ -37,7 +52,12 @@ pub(crate) async fn badge(
             state => (state.name().to_owned(), colour_of(state)),
         },
         "uptime" | "latency" => {
-            let window = of_one(handle, &name, over).await;
+            let times = if what == "latency" {
+                ResponseTimes::Included
+            } else {
+                ResponseTimes::Omitted
+            };
+            let window = of_one(handle, &name, over, times).await;
             let window = window.ok_or_else(|| Problem::no_target(&name))?;
             let figure = if what == "uptime" {
                 uptime(window.percent())

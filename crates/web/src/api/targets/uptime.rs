@@ -1,18 +1,18 @@
 //! Uptime and response times over the last hour to the last year, of one target or of many.
 
 use agent::handle::NodeHandle;
-use agent::storage::history::{Uptime, cell_percent, slice};
 use api::{Latencies, UptimeList, UptimeOfOne, UptimePeriod};
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
 use config_reader::text::{millis, whole_millis};
-use health::history::{Cell, Ring, Slice, Sum, TargetHistory};
 use health::{Row, split_zone};
 use service::Parameters;
 use service::format::{strings, time};
+use service::reports::uptime::{Histories, History, ResponseTimes, Uptime, read};
 use service::targets::filter::Filter;
-use service::targets::zones::{Histories, recall, selected};
+use service::targets::zones::selected;
+use std::sync::Arc;
 
 use super::Page;
 use crate::api::JsonResult;
@@ -35,16 +35,15 @@ pub(crate) async fn one(
     let over = over(&query)?;
     let over_text = over_text(&query);
     let with_periods = query.flag("periods", false)?;
-    let handle = &*app.handle;
+    let handle = &app.handle;
     let view = handle.view.load_full();
     let row = selected(&view, &name, &query)?;
+    let (histories, silent) = read(handle, &view, &[row], &[over], ResponseTimes::Included).await;
+    let history = &histories[0];
     let now = handle.clock.wall();
-    let slices = vec![slice(over, now)];
-    let (histories, silent) = recall(handle, &view, &[row], slices).await;
-    let history = histories.into_iter().next().unwrap_or_default();
     Ok(Json(UptimeOfOne {
-        uptime: with_zones(row, &history, (over_text, over), now),
-        periods: with_periods.then(|| periods(&history.periods, slice(over, now))),
+        uptime: with_zones(row, history, (over_text, over), now),
+        periods: with_periods.then(|| periods(&history.own, over, now)),
         silent: strings(&silent),
     }))
 }
@@ -56,13 +55,12 @@ pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<UptimeList
     let over = over(&query)?;
     let over_text = over_text(&query);
     let filter = Filter::read(&query)?;
-    let handle = &*app.handle;
+    let handle = &app.handle;
     let view = handle.view.load_full();
-    let now = handle.clock.wall();
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
-    let slices = vec![slice(over, now)];
-    let (histories, silent) = recall(handle, &view, &rows, slices).await;
+    let (histories, silent) = read(handle, &view, &rows, &[over], ResponseTimes::Included).await;
+    let now = handle.clock.wall();
     let items = rows.iter().zip(&histories);
     let items = items.map(|(row, history)| with_zones(row, history, (over_text, over), now));
     let items = Vec::from_iter(items);
@@ -96,20 +94,20 @@ fn with_zones(
     now: Wall,
 ) -> api::Uptime {
     let zones = history.zones.iter();
-    let zones = zones.map(|(_, row, periods)| describe(row, periods, over, now));
+    let zones = zones.map(|(_, row, history)| describe(row, history, over, now));
     api::Uptime {
         zones: row.is_overall().then(|| zones.collect()),
-        ..describe(row, &history.periods, over, now)
+        ..describe(row, &history.own, over, now)
     }
 }
 
 fn describe(
     row: &Row,
-    periods: &TargetHistory,
+    history: &History,
     (over_text, over): (&str, Duration),
     now: Wall,
 ) -> api::Uptime {
-    let uptime = Uptime::of_target(row, periods, over, now);
+    let uptime = history.uptime(over, now);
     let (target, zone) = split_zone(row.name());
     api::Uptime {
         target: target.into(),
@@ -138,30 +136,30 @@ fn latencies(of: impl Fn(u64) -> Option<Duration>) -> Latencies {
 }
 
 /// The periods, oldest first, without those that have no data.
-fn periods(periods: &TargetHistory, (ring, first, last): Slice) -> Vec<UptimePeriod> {
-    let one = |((ring, period), cell): (&(Ring, u32), &Cell)| {
-        let sum = Sum::of([*cell]);
-        UptimePeriod {
-            from: time(ring.start(*period)),
-            until: time(ring.start(period + 1)),
-            uptime_percent: cell_percent(cell),
-            up_ms: cell.up_ms.into(),
-            down_ms: cell.down_ms.into(),
-            latency_ms: latencies(|rank| sum.latency(rank).map(Duration::from_micros)),
-        }
-    };
-    let window = periods.range((ring, first)..=(ring, last));
-    let known = window.filter(|(_, cell)| !cell.is_empty());
-    known.map(one).collect()
+fn periods(history: &History, over: Duration, now: Wall) -> Vec<UptimePeriod> {
+    let window = history.uptime(over, now);
+    let known = history
+        .periods(&window)
+        .filter(|it| it.figures.observed > 0);
+    let described = known.map(|it| UptimePeriod {
+        from: time(Wall(it.span.from)),
+        until: time(Wall(it.span.from + window.ring.period_ms())),
+        uptime_percent: it.figures.percent(),
+        up_ms: it.figures.up_ms(),
+        down_ms: it.figures.down_ms(),
+        latency_ms: latencies(|rank| it.times.latency(rank).map(Duration::from_micros)),
+    });
+    described.collect()
 }
 
 /// The uptime of one target over the last `over`.
-pub(super) async fn of_one(handle: &NodeHandle, name: &str, over: Duration) -> Option<Uptime> {
+pub(super) async fn of_one(
+    handle: &Arc<NodeHandle>,
+    name: &str,
+    over: Duration,
+    times: ResponseTimes,
+) -> Option<Uptime> {
     let view = handle.view.load_full();
-    let row = view.get(name)?;
-    let now = handle.clock.wall();
-    let slices = vec![slice(over, now)];
-    let (histories, _) = recall(handle, &view, &[row], slices).await;
-    let periods = &histories.first()?.periods;
-    Some(Uptime::of_target(row, periods, over, now))
+    let (histories, _) = read(handle, &view, &[view.get(name)?], &[over], times).await;
+    Some(histories.first()?.own.uptime(over, handle.clock.wall()))
 }

@@ -52,6 +52,10 @@ impl Labels {
                     rest = &rest[2..];
                 }
                 Some(setting) => done += &labelled(setting, quotation.value()),
+                // A form does not show how its keys are nested.
+                None if self.is_section(quotation.key()) && done.ends_with(" in ") => {
+                    done.truncate(done.len() - " in ".len());
+                }
                 None => done += quotation.text,
             }
         }
@@ -78,6 +82,10 @@ impl Labels {
                 }
             },
         }
+    }
+
+    fn is_section(&self, key: &str) -> bool {
+        self.0.iter().any(|it| it.keys[0] == key)
     }
 
     fn find(&self, own: &str, key: &str) -> Option<&Setting> {

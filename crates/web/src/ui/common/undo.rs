@@ -6,7 +6,7 @@ use config::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
-use service::change_log::{NOTICES, PAUSES, TARGETS, TOKENS};
+use service::change_log::{EXCLUSIONS, NOTICES, PAUSES, TARGETS, TOKENS};
 use service::edits::restore;
 
 use super::parts;
@@ -22,6 +22,7 @@ pub(crate) fn noun(section: &str) -> (String, bool) {
         DISCOVER => "the discovery source",
         TOKENS => "the token",
         NOTICES => "the notice",
+        EXCLUSIONS => "the exclusion of an outage of",
         PAUSES => "",
         STATUS_PAGE => return ("the status page".to_owned(), false),
         agent::handle::access::SECTION => return ("the access settings".to_owned(), false),

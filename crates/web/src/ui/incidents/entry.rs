@@ -8,9 +8,10 @@ use health::journal::IncidentKind;
 use maud::{Markup, html};
 use service::targets::zones::zone_title;
 
-use super::note;
+use super::{exclusion, note};
 use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
+use crate::ui::status_page::notices;
 
 /// The most lines of each kind of fact. `roundsman incidents` prints all.
 const LINES_MAX: usize = 8;
@@ -24,8 +25,7 @@ pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bo
 
 pub(super) fn items(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
     let now = viewer.app.handle.clock.wall();
-    let may_note = viewer.may(Role::Operate);
-    html! { @for incident in incidents { (one(incident, now, has_names, may_note)) } }
+    html! { @for incident in incidents { (one(viewer, incident, now, has_names)) } }
 }
 
 pub(super) fn wall(at: &Time) -> Wall {
@@ -66,7 +66,21 @@ pub(super) fn subject(it: &Incident, fragment: &str) -> (String, String) {
     }
 }
 
-fn one(it: &Incident, now: Wall, has_name: bool, may_note: bool) -> Markup {
+/// The links to the forms about an incident.
+fn actions(viewer: &Viewer, it: &Incident, is_on_target: bool) -> Markup {
+    let is_downtime = kind(it) == IncidentKind::Outage && it.zone.is_none();
+    html! {
+        @if viewer.may(Role::Operate) {
+            span { a.note href=(note::link(it, is_on_target)) { @if it.note.is_some() { "Edit note" } @else { "Add note" } } }
+            @if let Some(link) = notices::link_for(viewer, it).filter(|_| is_downtime) { span { a.post href=(link) { "Post a notice" } } }
+        }
+        @if viewer.may(Role::Admin) && is_downtime && it.ended_at.is_some() {
+            span { a.exclude href=(exclusion::link(it, is_on_target)) { @if it.exclusion.is_some() { "Count again" } @else { "Do not count" } } }
+        }
+    }
+}
+
+fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
     let began = wall(&it.began_at);
     let is_ongoing = it.ended_at.is_none();
     let kind = kind(it);
@@ -121,9 +135,7 @@ fn one(it: &Incident, now: Wall, has_name: bool, may_note: bool) -> Markup {
                         ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
                     } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
                 }
-                @if may_note {
-                    span { a.note href=(note::link(it, !has_name)) { @if it.note.is_some() { "Edit note" } @else { "Add note" } } }
-                }
+                (actions(viewer, it, !has_name))
             }
             div.what {
                 p.cause.lines {
@@ -147,6 +159,10 @@ fn one(it: &Incident, now: Wall, has_name: bool, may_note: bool) -> Markup {
                         dt { "Notified" } dd { @if is_ongoing { "Nobody so far" } @else { "Nobody" } }
                     }
                     (facts("Acknowledged", acknowledged))
+                    @if let Some(exclusion) = &it.exclusion {
+                        dt { "Not counted" }
+                        dd { (exclusion.reason) div.quiet { "by " (exclusion.by) " at " (clock(&exclusion.at)) } }
+                    }
                     @if let Some(note) = &it.note {
                         dt { "Note" }
                         dd { div.lines { (note.text) } div.quiet { "by " (note.by) " at " (clock(&note.at)) } }

@@ -20,17 +20,20 @@ const TEXT: Field = Field::new(
     "Only signed-in users see it. To remove the note, clear it.",
 );
 /// The name of the target whose page has led here.
-const TARGET: &str = "target";
+pub(super) const TARGET: &str = "target";
 
 /// With `is_on_target`, the form returns to the target's page instead of the list.
 pub(super) fn link(it: &Incident, is_on_target: bool) -> String {
-    match is_on_target {
-        true => format!(
-            "{}?{TARGET}={}",
-            link(it, false),
-            encode_segment(&it.target)
-        ),
-        false => format!("/incidents/{}/note", it.id),
+    form_link(it, "note", is_on_target)
+}
+
+/// The link to one of an incident's forms.
+pub(super) fn form_link(it: &Incident, form: &str, is_on_target: bool) -> String {
+    let path = format!("/incidents/{}/{form}", it.id);
+    if is_on_target {
+        format!("{path}?{TARGET}={}", encode_segment(&it.target))
+    } else {
+        path
     }
 }
 
@@ -38,7 +41,7 @@ fn revision(it: &Incident) -> &str {
     it.note.as_ref().map_or("", |note| &*note.at)
 }
 
-fn back(form: &Form) -> String {
+pub(super) fn back(form: &Form) -> String {
     match form.raw(TARGET) {
         "" => "/incidents".to_owned(),
         name => parts::target_path(name) + "#incidents",

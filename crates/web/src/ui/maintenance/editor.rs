@@ -33,7 +33,7 @@ const TEXT: Field = Field::new(
     "text",
     "Public text",
     "Optional",
-    "Part of the announcement, if you have ticked the box above.",
+    "Part of the announcement, if you have ticked the box above. A short first line is its title.",
 );
 const ANNOUNCE: Field = Field::new(
     "announce",

@@ -3,8 +3,10 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use config::items::sink::{kind_of, long_form, shorten};
+use config::status_page::DEFAULT;
 use config_reader::Diagnostic;
 use config_reader::Node;
+use config_reader::text::encode_segment;
 use config_reader::yaml;
 use health::redact::HIDDEN;
 use maud::{Markup, html};
@@ -87,6 +89,8 @@ const HOURS: Field = Field::new(
     "One range per line, such as mon-fri 09:00-17:00 or 22:00-06:00, in the time zone under Message. \
      Problems that are still open are sent when the hours begin. Recoveries are always sent.",
 );
+/// A hidden field with the status page for whose customers a new sink is meant.
+const PAGE: &str = "page";
 const REST: Field = Field::new(
     "settings",
     "Other settings",
@@ -100,14 +104,22 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
         return viewer.redirect(PATH);
     };
     let taken = SINKS.list(&viewer.app.handle);
+    let for_page = query
+        .get(PAGE)
+        .filter(|_| notify::carries_bulletins(service.kind));
+    let stem = for_page.map_or(service.kind, |_| "customers");
     let mut names = (1..=taken.len() + 1).map(|n| match n {
-        1 => service.kind.to_owned(),
-        _ => format!("{}-{n}", service.kind),
+        1 => stem.to_owned(),
+        _ => format!("{stem}-{n}"),
     });
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     let mut form = Form::default();
     form.set(NAME.name, name.unwrap_or_default());
     coverage::prefill(&mut form, std::iter::empty());
+    if let Some(name) = for_page {
+        form.set(PAGE, name);
+        form.set(NO_ALERTS.field.name, "on");
+    }
     page(&viewer, (service, None), &form, &html! {})
 }
 
@@ -253,7 +265,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
         return response;
     }
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
-        Ok(Applied::Saved) => return viewer.redirect(PATH),
+        Ok(Applied::Saved) => return viewer.redirect(&back(&form)),
         Ok(Applied::Invalid) => (html! {}, form.status()),
         Ok(Applied::Changed(current)) => {
             service = current;
@@ -352,13 +364,26 @@ async fn apply(
         }
     };
     if form.get("action") != "test" {
-        save(viewer, &editor, &name, document.root.into_value()).await?;
+        let settings = document.root.into_value();
+        match form.get(PAGE) {
+            "" => save(viewer, &editor, &name, settings).await?,
+            page => editor.add_channel(page, &name, settings).await?,
+        }
         return Ok(Applied::Saved);
     }
     drop(editor);
     sinks::check_addresses(handle, &sink).await?;
     sinks::trial(&viewer.app, sink).await?;
     Ok(Applied::Tested)
+}
+
+/// The page that the form has come from.
+fn back(form: &Form) -> String {
+    match form.get(PAGE) {
+        "" => PATH.to_owned(),
+        DEFAULT => "/page".to_owned(),
+        name => format!("/page?name={}", encode_segment(name)),
+    }
 }
 
 /// Stores valid settings, unless the sink has them already.
@@ -394,10 +419,19 @@ fn page(
     form: &Form,
     result: &Markup,
 ) -> Response {
+    let is_channel = !form.get(PAGE).is_empty();
     let (title, action) = match edited {
         Some(name) => (format!("Edit {name}"), path(name, "edit")),
         None => (
-            format!("Add a notification: {}", service.label),
+            format!(
+                "Add a {}: {}",
+                if is_channel {
+                    "channel for customers"
+                } else {
+                    "notification"
+                },
+                service.label
+            ),
             format!("{PATH}/new?kind={}", service.kind),
         ),
     };
@@ -430,10 +464,16 @@ fn page(
             @if setting.field.name == "password" { (form.masked(setting.field)) } @else { (setting.show(form)) }
         }
         @if edited.is_none() { (form.input(NAME)) }
-        @if notify::carries_bulletins(service.kind) { (NO_ALERTS.show(form)) }
-        (message::fields(service.kind, form))
+        @if is_channel {
+            input type="hidden" name=(PAGE) value=(form.get(PAGE));
+            input type="hidden" name=(NO_ALERTS.field.name) value="on";
+            p.quiet { "It receives the notices and announced maintenance of the status page, and no alerts." }
+        } @else {
+            @if notify::carries_bulletins(service.kind) { (NO_ALERTS.show(form)) }
+            (message::fields(service.kind, form))
+        }
         details.filters open[is_open] {
-            @if service.kind == SWITCH {
+            @if service.kind == SWITCH || is_channel {
                 summary { "Other settings" }
                 div { (form.textarea(REST, 3)) }
             } @else {
@@ -456,10 +496,10 @@ fn page(
         p.buttons {
             button.primary #save name="action" value="save" { "Save" }
             button #test name="action" value="test" title="Send a test notification without saving" { "Test" }
-            @if notify::has_message(service.kind) {
+            @if notify::has_message(service.kind) && !is_channel {
                 button #preview name="action" value="preview" title="Show sample messages without sending or saving" { "Preview" }
             }
-            a.button href=(PATH) { "Cancel" }
+            a.button href=(back(form)) { "Cancel" }
         }
     };
     viewer.page(form.status(), &title, &viewer.form(&action, &fields))

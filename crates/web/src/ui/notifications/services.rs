@@ -146,7 +146,7 @@ pub(super) fn find(kind: &str) -> Option<&'static Service> {
     SERVICES.iter().find(|service| service.kind == kind)
 }
 
-pub(super) fn label(kind: &str) -> &'static str {
+pub(in crate::ui) fn label(kind: &str) -> &'static str {
     match find(kind) {
         Some(service) => service.label,
         None if kind == "exec" => "Program",

@@ -5,14 +5,13 @@ use std::fmt::Write as _;
 use agent::handle::NodeHandle;
 use agent::handle::latency::{last_known, recent};
 use agent::handle::recent::{Mark, Recent};
-use agent::storage::history::Uptime;
 use base::{Duration, Time, Wall};
 use config::Role;
 use config_reader::text::{self, encode_target};
 use health::alerting::Warning;
-use health::history::TargetHistory;
 use health::{Audience, CheckResult, OpenRow, Row, State};
 use maud::{Markup, html};
+use service::reports::uptime::{Histories, History};
 use service::targets::alerts::{is_flapping, quiet as suppression, suppression_label};
 use service::targets::failure::error_of;
 use service::targets::filter::Filter;
@@ -55,7 +54,7 @@ impl Shown {
 pub(super) fn show(
     viewer: &Viewer,
     shown: &Shown,
-    histories: &[TargetHistory],
+    histories: &[Histories<'_>],
     options: &ListOptions,
 ) -> Markup {
     let handle = &*viewer.app.handle;
@@ -79,8 +78,8 @@ pub(super) fn show(
                     (heading(Column::Latency, "latency", "Latency", options))
                     th.error scope="col" { "Problem" }
                 } }
-                tbody { @for (row, periods) in shown.rows.iter().zip(histories) {
-                    (line(handle, &row.open(), periods, times, may_select, viewer.audience()))
+                tbody { @for (row, history) in shown.rows.iter().zip(histories) {
+                    (line(handle, &row.open(), &history.own, times, may_select, viewer.audience()))
                 } }
             }
             (paging(options, shown))
@@ -116,7 +115,7 @@ fn heading(column: Column, class: &str, label: &str, options: &ListOptions) -> M
 fn line(
     handle: &NodeHandle,
     row: &OpenRow,
-    periods: &TargetHistory,
+    history: &History,
     (now, wall): (Time, Wall),
     may_select: bool,
     audience: Audience,
@@ -152,7 +151,7 @@ fn line(
                 @if row.is_overall() { (zones(handle, row, now)) }
             }
             td.since { (parts::ago(status.since, wall)) }
-            @let uptime = Uptime::of_target(row.row(), periods, WINDOW, wall);
+            @let uptime = history.uptime(WINDOW, wall);
             td.beats {
                 (checks(recent))
                 @if uptime.percent().is_some() || uptime.coverage.matters() { span { (uptime.label()) " in 24 h" } }

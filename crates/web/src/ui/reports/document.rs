@@ -2,12 +2,15 @@
 
 use std::cmp::Reverse;
 
-use api::{Report, ReportIncident, ReportRow};
+use api::{Report, ReportFigures, ReportIncident, ReportNotice, ReportRow};
 use base::Duration;
 use config_reader::text::thousands;
+use health::notice::Impact;
 use maud::{Markup, html};
 
+use crate::markdown;
 use crate::ui::common::format;
+use crate::ui::status_page::notices::impact_label;
 
 /// The number of rows that the summary names.
 const NAMED_MAX: usize = 10;
@@ -42,18 +45,73 @@ pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
             div.scroll role="region" aria-label="Figures" tabindex="0" { (table(report, &rows)) }
             p.quiet {
                 "As of " (Report::local(&report.generated_at)) ". Pauses and maintenance count as neither up nor down. "
-                "Targets count with the group and labels that they had at the time."
+                @if report.page.is_some() { "A service is down whenever one of its parts is." }
+                @else { "Targets count with the group and labels that they had at the time." }
             }
         }
+        @if let Some(page) = report.page.as_ref().filter(|it| !it.notices.is_empty()) {
+            section.card.report #notices { h2 { "Notices" } @for it in &page.notices { (notice(it)) } }
+        }
         section.card.report #incidents {
-            h2 { "Incidents" }
+            h2 { @if report.page.is_some() { "Measured outages" } @else { "Incidents" } }
             (cut(report.incidents.len(), "longest incidents"))
             @if listed.is_empty() {
-                p.quiet { "No incidents are stored for this range." }
+                p.quiet { @if report.page.is_some() { "None in this range." } @else { "No incidents are stored for this range." } }
             } @else {
-                div.scroll role="region" aria-label="Incidents" tabindex="0" { (incidents(&listed)) }
+                div.scroll role="region" aria-label="Incidents" tabindex="0" { (incidents(report, &listed)) }
             }
             @if let Some(text) = report.omission() { p.quiet { (text) } }
+        }
+        @if !report.exclusions.is_empty() {
+            section.card.report #exclusions {
+                h2 { "Not counted" }
+                div.scroll role="region" aria-label="Outages that are not counted" tabindex="0" { (exclusions(report)) }
+            }
+        }
+    }
+}
+
+fn subject(report: &Report) -> &'static str {
+    report.page.as_ref().map_or("Target", |_| "Service")
+}
+
+fn notice(it: &ReportNotice) -> Markup {
+    let impact = Impact::ALL
+        .into_iter()
+        .find(|known| *known != Impact::None && known.name() == &*it.impact);
+    html! {
+        article.notice {
+            h3 dir="auto" { (it.title) @if let Some(impact) = impact { " " span.badge { (impact_label(impact)) } } }
+            p.quiet {
+                (Report::local(&it.started_at)) " to "
+                @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "now" }
+                @if !it.services.is_empty() { " · " (it.services.join(", ")) }
+            }
+            div.written dir="auto" { (markdown::html(&it.text)) }
+        }
+    }
+}
+
+fn exclusions(report: &Report) -> Markup {
+    html! {
+        table {
+            thead {
+                tr {
+                    th scope="col" { (subject(report)) } th scope="col" { "Began" } th scope="col" { "Ended" }
+                    th.number scope="col" { "Duration in range" } th scope="col" { "Reason" }
+                }
+            }
+            tbody {
+                @for it in &report.exclusions {
+                    tr {
+                        th scope="row" { (it.target()) }
+                        td.when { (Report::local(&it.began_at)) }
+                        td.when { (Report::local(&it.ended_at)) }
+                        td.number { (duration(it.duration_ms)) }
+                        td.cause { (it.reason) }
+                    }
+                }
+            }
         }
     }
 }
@@ -62,11 +120,13 @@ fn summary(report: &Report) -> Markup {
     let total = &report.total.without_maintenance;
     let worst = report.worst();
     let is_missed = total.objective_met == Some(false);
+    let counted = report.incidents.iter().filter(|it| !it.in_maintenance);
+    let longest = counted.map(|it| it.duration_ms).max();
     html! {
         section.card.report #summary {
             dl {
-                div { dt { "Total uptime" } dd .down[is_missed] { (total.uptime()) } }
-                div { dt { "Total downtime" } dd { (duration(total.down_ms)) } }
+                div { dt { "Total uptime" } dd .down[is_missed] { (report.uptime(total)) } }
+                div { dt { "Longest outage" } dd { (longest.map_or("none".to_owned(), duration)) } }
                 div { dt { "Incidents" } dd { (thousands(total.incidents)) } }
             }
             h2 { (report.conclusion()) }
@@ -75,7 +135,7 @@ fn summary(report: &Report) -> Markup {
                     @for row in worst.iter().take(NAMED_MAX) {
                         li {
                             span { (report.name_of(row)) } " "
-                            b .down[report.objective_percent.is_some()] { (row.without_maintenance.uptime()) }
+                            b .down[report.objective_percent.is_some()] { (report.uptime(&row.without_maintenance)) }
                         }
                     }
                     @if worst.len() > NAMED_MAX { li.quiet { "and " (thousands(worst.len() - NAMED_MAX)) " more" } }
@@ -99,6 +159,7 @@ fn duration(millis: u64) -> String {
 fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     let has_objective = report.objective_percent.is_some();
     let shared = report.shared_reasons();
+    let uptime = |figures: &ReportFigures| report.uptime(figures);
     let line = |name: &str, row: &ReportRow| {
         let figures = &row.without_maintenance;
         let is_missed = figures.objective_met == Some(false);
@@ -113,10 +174,11 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
                     }
                 }
                 td.number {
-                    (figures.uptime())
-                    @for note in row.observed().into_iter().chain(row.maintenance()) { " " small.quiet { (note) } }
+                    (uptime(figures))
+                    @for note in row.observed().into_iter().chain(row.maintenance(uptime)).chain(row.as_measured(uptime)) { " " small.quiet { (note) } }
                 }
-                td.number { (duration(figures.down_ms)) }
+                // The sum of many targets' downtime would read like one long outage.
+                td.number { @if !std::ptr::eq(row, &report.total) { (duration(figures.down_ms)) } }
                 td.number { (thousands(figures.incidents)) }
                 @if has_objective {
                     td.number {
@@ -131,7 +193,10 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     };
     let total = format!(
         "Total of {}",
-        format::count(report.total.targets as usize, "target")
+        format::count(
+            report.total.targets as usize,
+            &subject(report).to_lowercase()
+        )
     );
     html! {
         table {
@@ -150,13 +215,13 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     }
 }
 
-fn incidents(listed: &[(usize, &ReportIncident)]) -> Markup {
+fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Markup {
     html! {
         table {
             thead {
                 tr {
-                    th scope="col" { "Target" } th scope="col" { "Began" } th scope="col" { "Ended" }
-                    th.number scope="col" { "Duration in range" } th scope="col" { "Cause" }
+                    th scope="col" { (subject(report)) } th scope="col" { "Began" } th scope="col" { "Ended" }
+                    th.number scope="col" { "Duration in range" } @if report.page.is_some() { td {} } @else { th scope="col" { "Cause" } }
                 }
             }
             tbody {

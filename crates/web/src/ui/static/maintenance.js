@@ -90,8 +90,10 @@
 
   // ---- Status page ----
 
-  const guess = document.querySelector("[data-guess] code");
-  if (guess) guess.textContent = byId("open-page").href;
+  // The browser knows the page's address better than a node that was not told.
+  const guesses = document.querySelectorAll("[data-guess] code");
+  const guessed = guesses[0]?.textContent;
+  for (const code of guesses) code.textContent = code.textContent.replaceAll(guessed, byId("open-page").href);
 
   // Both must fit in one item. The page shows the logo 44 px high, on screens with up to three times that density.
   const IMAGES = { logo: { bytes: 32 * 1024, height: 132 }, icon: { bytes: 6 * 1024, height: 64 } };
@@ -142,4 +144,46 @@
       target.value = "";
     });
   }
+}
+
+// Buttons in place of the positions in the order of a status page.
+for (const list of document.querySelectorAll(".order ol")) {
+  const field = (item) => item.querySelector(":scope > div > input");
+  const movable = () => [...list.children].filter(field);
+  const arrange = (items) => {
+    list.prepend(...items);
+    items.forEach((item, at) => {
+      field(item).value = at + 1;
+    });
+  };
+  arrange(movable().sort((a, b) => field(a).value - field(b).value));
+  for (const item of movable()) {
+    field(item).type = "hidden";
+    for (const [step, arrow, word] of [[-1, "↑", "up"], [1, "↓", "down"]]) {
+      const button = Object.assign(document.createElement("button"), { type: "button", textContent: arrow });
+      button.setAttribute("aria-label", `Move ${item.firstElementChild.firstElementChild.textContent} ${word}`);
+      button.addEventListener("click", () => {
+        const items = movable();
+        const at = items.indexOf(item);
+        if (!items[at + step]) return;
+        [items[at], items[at + step]] = [items[at + step], item];
+        arrange(items);
+        button.focus();
+      });
+      item.firstElementChild.append(button);
+    }
+  }
+}
+
+// A picker beside the accent colour. The text field stays, because a picker cannot be empty.
+for (const text of document.querySelectorAll("input#accent")) {
+  const picker = Object.assign(document.createElement("input"), { type: "color", className: "colour", value: text.value || text.placeholder });
+  picker.setAttribute("aria-label", "Choose the accent colour");
+  picker.addEventListener("input", () => {
+    text.value = picker.value;
+  });
+  text.addEventListener("input", () => {
+    if (/^#[0-9a-f]{6}$/i.test(text.value)) picker.value = text.value;
+  });
+  text.after(picker);
 }

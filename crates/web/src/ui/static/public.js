@@ -131,9 +131,27 @@ async function refresh() {
   document.title = main.ownerDocument.title;
   document.documentElement.lang = main.ownerDocument.documentElement.lang;
   replace(document.querySelector("main"), main);
+  showFeed();
+}
+
+// Only the browser knows the address at which a proxy publishes the page.
+function showFeed() {
+  const feed = document.getElementById("feed");
+  const copy = document.getElementById("copy");
+  if (!feed) return;
+  feed.textContent = feed.href;
+  copy.hidden = false;
+  copy.onclick = async () => {
+    getSelection().selectAllChildren(feed);
+    // The clipboard API needs HTTPS.
+    if (navigator.clipboard) await navigator.clipboard.writeText(feed.href);
+    else document.execCommand("copy");
+    copy.textContent = copy.dataset.done;
+  };
 }
 
 localize();
+showFeed();
 // Feed readers keep links to the anchors of notices that have since left the overview.
 const anchored = /^#notice-([\w-]+)$/.exec(location.hash)?.[1];
 if (anchored && !document.getElementById(`notice-${anchored}`)) location.replace(`?incident=${anchored}`);

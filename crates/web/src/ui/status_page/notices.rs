@@ -1,6 +1,7 @@
 //! `/notices`: the pages for posting, updating, resolving and deleting incident notices.
 
 pub(in crate::ui) mod corrections;
+mod times;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,11 +10,13 @@ use agent::handle::NodeHandle;
 use axum::response::Response;
 use config::Role;
 use config::status_page::{DEFAULT, StatusPage};
+use config_reader::text::{encode_segment, parse_rfc3339};
 use health::Row;
-use health::notice::{Notice, Progress, Update};
+use health::notice::{Impact, Notice, Progress, Update};
 use maud::{Markup, html};
 use serde_json::json;
 use service::edits::notices;
+use service::published::names::Names;
 use service::published::{self, public_name};
 
 use crate::extract::{Name, Query};
@@ -47,6 +50,12 @@ const STATE: Field = Field {
     hint: "",
     example: "",
 };
+const IMPACT: Field = Field::new(
+    "impact",
+    "Impact",
+    "",
+    "While the notice is open, its services are shown as at least this bad, even if their checks pass. With no service ticked, that applies to all.",
+);
 const TEXT: Field = Field {
     name: "text",
     label: "Text",
@@ -69,13 +78,51 @@ const fn label(progress: Progress) -> &'static str {
     }
 }
 
-/// `GET /notices`, with `page` or `target` to prefill the form.
+pub(in crate::ui) const fn impact_label(impact: Impact) -> &'static str {
+    match impact {
+        Impact::None => "None (an announcement)",
+        Impact::Degraded => "Degraded",
+        Impact::PartialOutage => "Partial outage",
+        Impact::Outage => "Outage",
+    }
+}
+
+/// The link to a new notice about an outage, if a page shows its target.
+pub(in crate::ui) fn link_for(viewer: &Viewer, outage: &api::Incident) -> Option<String> {
+    let handle = &*viewer.app.handle;
+    let is_public = !places(handle, handle.view.load().get(&outage.target)?).is_empty();
+    let [target, started] = [outage.target.as_str(), &outage.began_at].map(encode_segment);
+    let ended = outage
+        .ended_at
+        .as_ref()
+        .map(|at| format!("&ended={}", encode_segment(at)));
+    is_public.then(|| {
+        format!(
+            "{PATH}?target={target}&started={started}{}",
+            ended.unwrap_or_default()
+        )
+    })
+}
+
+/// `GET /notices`, with `page`, or with `target` and the times of its outage, to prefill the form.
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
     let mut form = Form::default();
     let handle = &*viewer.app.handle;
     let view = viewer.app.handle.view.load();
     let target = query.get("target").and_then(|name| view.resolve(name));
     let places = target.map(|row| places(handle, row)).unwrap_or_default();
+    let ongoing = target.filter(|row| row.is_outage()).map(Row::since);
+    let started = query.get("started").and_then(parse_rfc3339).or(ongoing);
+    let ended = query.get("ended").and_then(parse_rfc3339);
+    times::fill(&mut form, times::STARTED, started);
+    times::fill(&mut form, times::ENDED, ended);
+    if ended.is_some() {
+        form.set(STATE.name, Progress::Resolved.name());
+    }
+    form.set(
+        IMPACT.name,
+        target.map_or(Impact::Degraded, |_| Impact::Outage).name(),
+    );
     for (page, service) in &places {
         form.set(&format!("{PAGE}{page}"), "on");
         form.set(&format!("{SERVICE}{service}"), "on");
@@ -87,7 +134,10 @@ pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
         ),
         // The title must not reveal what another page calls the target.
         Some((_, service)) if places.iter().all(|it| it.1 == *service) => {
-            form.set(TITLE.name, format!("{service} is unavailable"));
+            form.set(
+                TITLE.name,
+                format!("{service} {} unavailable", ended.map_or("is", |_| "was")),
+            );
             form.focus(TEXT.name);
         }
         Some(_) => {}
@@ -189,26 +239,65 @@ pub(in crate::ui) async fn show(viewer: Viewer, Name(id): Name) -> Response {
 
 /// The form for the next update.
 fn current(viewer: &Viewer, notice: &Notice) -> Form {
-    let progress = notice.latest().progress;
-    filled(viewer, (notice.title(), progress, notice.services()), "")
+    let values = Update {
+        title: Some(notice.title().into()),
+        progress: notice.latest().progress,
+        services: Some(notice.services().to_vec()),
+        impact: Some(notice.impact()),
+        ..Update::default()
+    };
+    filled(viewer, notice, &values)
 }
 
-/// A form with saved values and their revision.
-fn filled(
-    viewer: &Viewer,
-    (title, progress, services): (&str, Progress, &[Arc<str>]),
-    text: &str,
-) -> Form {
+/// A form with saved values of `notice`, and their revision.
+fn filled(viewer: &Viewer, notice: &Notice, saved: &Update) -> Form {
+    let title = saved.title.as_deref().unwrap_or_default();
+    let impact = saved.impact.unwrap_or_default().name();
+    let services = present_names(
+        viewer,
+        notice,
+        saved.services.as_deref().unwrap_or_default(),
+    );
     let mut form = Form::default();
     form.set(TITLE.name, title);
-    form.set(STATE.name, progress.name());
-    form.set(TEXT.name, text);
-    for service in services {
+    form.set(STATE.name, saved.progress.name());
+    form.set(IMPACT.name, impact);
+    form.set(TEXT.name, &*saved.text);
+    for service in &services {
         form.set(&format!("{SERVICE}{service}"), "on");
     }
-    let values = json!([title, progress.name(), services.join("\n"), text]);
+    let times = [saved.started, saved.ended].map(|at| at.map(|it| it.0));
+    let values = json!([
+        title,
+        saved.progress.name(),
+        services,
+        &*saved.text,
+        impact,
+        times
+    ]);
     form.set_revision(viewer.revision(&values));
     form
+}
+
+/// What the pages of `notice` call these services now.
+fn present_names(viewer: &Viewer, notice: &Notice, services: &[Arc<str>]) -> Vec<String> {
+    let handle = &*viewer.app.handle;
+    let view = handle.view.load();
+    let pages = Vec::from_iter(
+        pages(viewer, Some(notice))
+            .iter()
+            .map(|page| Names::read(handle, &view, page)),
+    );
+    let mut names = BTreeSet::new();
+    for service in services {
+        let mut present = pages
+            .iter()
+            .filter_map(|it| it.of_then(service, notice.services_listed_at()))
+            .peekable();
+        names.extend(present.peek().is_none().then_some(&**service));
+        names.extend(present);
+    }
+    names.into_iter().map(str::to_owned).collect()
 }
 
 /// The title and the updates, newest first.
@@ -216,6 +305,10 @@ fn updates(notice: &Notice) -> Markup {
     html! {
         h2 dir="auto" { (notice.title()) }
         @if !notice.services().is_empty() { p.quiet { "Affects " (notice.services().join(", ")) } }
+        p.quiet {
+            "Started " (parts::time(notice.started()))
+            @if let Some(at) = notice.ended() { ", ended " (parts::time(at)) }
+        }
         ul.updates {
             @for update in notice.updates().iter().rev() {
                 li {
@@ -262,6 +355,10 @@ fn states(form: &Form) -> Markup {
     form.select(STATE, &Progress::ALL.map(|it| (it.name(), label(it))))
 }
 
+fn impacts(form: &Form) -> Markup {
+    form.select(IMPACT, &Impact::ALL.map(|it| (it.name(), impact_label(it))))
+}
+
 fn preview(form: &Form) -> Markup {
     html! {
         @if form.has("preview") && form.is_valid() {
@@ -302,12 +399,17 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
         @if notice.is_some() { (form.revision_fields()) }
         (form.input(TITLE))
         (states(form))
+        (impacts(form))
         (form.textarea(TEXT, 5))
         (preview(form))
         @if notice.is_none() && (names.len() > 1 || form.invalid(PAGES.name).is_some()) {
             (form.checkboxes(PAGES, PAGE, &names))
         }
         (services(viewer, notice, form))
+        (times::show(form, &[times::STARTED, times::ENDED], match notice {
+            Some(_) => "Fill these in only to change them. The end defaults to when you resolve the notice.",
+            None => "The start defaults to now, and the end to when you resolve the notice.",
+        }))
         p.buttons {
             button.primary { "Publish " @if notice.is_some() { "update" } @else { "notice" } }
             @if notice.is_some_and(Notice::is_open) {
@@ -330,7 +432,7 @@ fn fail(form: &mut Form, errors: notices::FieldErrors) {
 fn is_stale(form: &mut Form, saved: &Form) -> bool {
     let is_stale = !form.revision().is_empty() && form.revision() != saved.revision();
     if is_stale {
-        form.merge(saved, &[TITLE, STATE, TEXT]);
+        form.merge(saved, &[TITLE, STATE, IMPACT, TEXT]);
     }
     is_stale
 }
@@ -354,6 +456,9 @@ async fn publish(
         title: Some(form.get(TITLE.name).to_owned()),
         text: form.get(TEXT.name).to_owned(),
         state: Some(state.into()),
+        impact: form.has(IMPACT.name).then(|| form.get(IMPACT.name).into()),
+        started_at: times::read(form, times::STARTED, None),
+        ended_at: times::read(form, times::ENDED, None),
         services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
     };
     match notices::validate(&draft, handle, notice, viewer.author()) {

@@ -3,15 +3,16 @@
 mod branding;
 mod fields;
 mod groups;
+mod order;
 mod sinks;
 
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use config::Role;
-use config::shared::{STATUS_PAGE, STATUS_PAGES};
+use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
 use config_reader::Remedy;
 use config_reader::text::encode_segment;
@@ -22,9 +23,10 @@ use service::items::{NAMED_PAGES, PAGE, PAGES, Section};
 use service::published::public_name;
 
 use crate::extract::Query;
+use crate::state::submissions::Effect;
 use crate::ui::common::picker::{self, LISTED_MAX};
 use crate::ui::common::{assets, format, parts};
-use crate::ui::{Form, Viewer};
+use crate::ui::{Form, POLICY, Viewer, respond};
 
 const PATH: &str = "/page";
 const TITLE: &str = "Status page";
@@ -103,13 +105,22 @@ fn revision(viewer: &Viewer, subject: &Subject) -> String {
 }
 
 /// `POST /page`.
-pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
+pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
     let handle = &*viewer.app.handle;
     let subject = Subject::of(&form);
     if picker::is_search(&form) {
         return page(&viewer, &subject, &form, false);
     }
     let (section, name) = subject.item();
+    if form.has("preview") {
+        let settings = fields::read(handle, &subject, &mut form, &viewer.as_author());
+        let parsed =
+            settings.map(|it| config::items::parse(section.key, name, config::items::node_of(&it)));
+        return match parsed {
+            Some(Ok(Resolved::Page(draft))) => preview(&viewer, &draft).await,
+            _ => page(&viewer, &subject, &form, false),
+        };
+    }
     let write = async |form: &mut Form| {
         let editor = viewer.edit().await;
         if matches!(subject, Subject::New(_)) && section.get(handle, name).is_ok() {
@@ -159,6 +170,19 @@ pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
     viewer.submit(form, write, page).await
 }
 
+/// The public page with settings that have not been saved.
+async fn preview(viewer: &Viewer, draft: &Arc<StatusPage>) -> Response {
+    let handle = &viewer.app.handle;
+    let mut response = respond(handle, super::public::preview(handle, draft).await);
+    // The page's own stylesheet is inlined.
+    let policy = POLICY.replace("style-src 'self'", "style-src 'self' data:");
+    let policy = HeaderValue::try_from(policy).expect("the policy is ASCII");
+    response
+        .headers_mut()
+        .insert(header::CONTENT_SECURITY_POLICY, policy);
+    Effect::Tested.of(response)
+}
+
 /// `POST /page/delete`.
 pub(in crate::ui) async fn delete(viewer: Viewer, form: Form) -> Response {
     let editor = viewer.edit().await;
@@ -183,6 +207,7 @@ fn page(viewer: &Viewer, subject: &Subject, form: &Form, is_saved: bool) -> Resp
                     @if viewer.may(Role::Operate) {
                         a.button #new-notice href={ "/notices" @if let Some(name) = &page.name { "?page=" (name) } } { "Post a notice" }
                     }
+                    a.button #page-report href={ "/reports?page=" (page.id()) } { "Report" }
                     a.button #open-page href=(page.path) { "Open" }
                 }
             }
@@ -254,15 +279,8 @@ fn as_file(subject: &Subject, item: &api::Item) -> Value {
 
 fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
     let handle = &*viewer.app.handle;
-    let known = [
-        &page.url,
-        &page.host,
-        &handle.status_page.load().url,
-        &handle.url(),
-    ]
-    .map(Option::is_some);
-    // The node only knows the address that it listens on. The script knows the browser's.
-    let is_guess = !known.contains(&true);
+    // The node only knows an internal address. The script knows the browser's.
+    let is_guess = handle.public_url(page).is_none();
     html! {
         section.card #public-address data-guess[is_guess] {
             h2 { "Public address" }
@@ -276,6 +294,34 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
                 },
                 Access::Password(_) => p.quiet { "Visitors need the password of the page." },
                 Access::Unavailable => p.quiet { "This node refuses all visitors, because it lacks the password in another node's config file or cannot read the settings." },
+            }
+            @if !page.notify.is_empty() && is_guess {
+                p.why.unknown { "Messages to customers have no link to the page, because it has no public address. Set its public URL or host name." }
+            }
+            @if page.access == Access::Open { (badges(handle, page)) }
+        }
+    }
+}
+
+/// The Markdown for the badges of the page and of its first services.
+fn badges(handle: &NodeHandle, page: &StatusPage) -> Markup {
+    const SHOWN: usize = 20;
+    let url = handle.url_of(page);
+    let view = handle.view.load();
+    let services = std::collections::BTreeSet::from_iter(
+        view.rows(None).filter_map(|row| public_name(page, row)),
+    );
+    let copyable =
+        |file: &str| parts::copyable("Copy", &format!("[![Status]({url}/{file})]({url})"));
+    html! {
+        details.optional #badges {
+            summary { "Badges" }
+            p.hint { "Markdown for a README or a wiki. Add ?show=uptime to the image of a service for its uptime." }
+            p { b { "The whole page" } }
+            (copyable("badge.svg"))
+            @for name in services.into_iter().take(SHOWN) {
+                p { b { (name) } }
+                (copyable(&format!("services/{}/badge.svg", encode_segment(name))))
             }
         }
     }

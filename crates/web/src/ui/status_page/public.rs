@@ -22,6 +22,7 @@ use axum::response::Response;
 use config::status_page::StatusPage;
 
 pub(crate) use cache::PublicPages;
+pub(super) use cache::preview;
 pub(crate) use visit::{File, Visit};
 
 pub(crate) const FEED: &str = "/status/feed.atom";

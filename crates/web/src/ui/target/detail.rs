@@ -12,7 +12,6 @@ mod zones;
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, latency};
-use agent::storage::history::{Uptime, slice};
 use api::Incidents;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
@@ -25,8 +24,9 @@ use probes::target::target_to_json;
 use serde_json::json;
 use service::change_log::TARGETS;
 use service::incidents::{Part, find};
+use service::reports::uptime::{ResponseTimes, Uptime, read};
 use service::targets::detail::TargetDetails;
-use service::targets::zones::{recall, selected, zone_title};
+use service::targets::zones::{selected, zone_title};
 
 use super::actions;
 use crate::extract::{Query, TargetName};
@@ -65,7 +65,7 @@ pub(in crate::ui) async fn show(
         Err(why) => return bad_request(&viewer, "Invalid zone", &why),
     };
     // The longest window of each ring holds the others.
-    let slices = [0, 2, 4, 5].map(|at| slice(Uptime::WINDOWS[at].1, handle.clock.wall()));
+    let windows = [0, 2, 4, 5].map(|at| Uptime::WINDOWS[at].1);
     let rows = [row];
     let probed = Vec::from_iter(view.zone_rows(row).map(|it| it.1));
     let selection = Selection {
@@ -76,7 +76,7 @@ pub(in crate::ui) async fn show(
     let (details, of_zones, (histories, _), (), found) = tokio::join!(
         read_details(handle, &rows, viewer.audience()),
         read_details(handle, &probed, viewer.audience()),
-        recall(handle, &view, &rows, slices.to_vec()),
+        read(handle, &view, &rows, &windows, ResponseTimes::Included),
         latency::refresh(handle, &view, &probed, latency::TIMEOUT),
         find(&viewer.app, &viewer.caller, selection, Part::All),
     );
@@ -87,19 +87,19 @@ pub(in crate::ui) async fn show(
         Ok(found) => found,
         Err(why) => return viewer.error(&why),
     };
-    let history = histories.into_iter().next().unwrap_or_default();
-    let sources = history.zones.iter().filter_map(|(zone, _, periods)| {
+    let history = &histories[0];
+    let sources = history.zones.iter().filter_map(|(zone, _, history)| {
         Some(plot::Source {
             name: zone_title(zone),
             details: of_zones.iter().find(|it| it.row.zone() == Some(zone))?,
-            periods,
+            history,
         })
     });
     let mut sources = Vec::from_iter(sources);
     let mut shown = plot::Source {
         name: "",
         details,
-        periods: &history.periods,
+        history: &history.own,
     };
     if let Some(chosen) = sources.iter().find(|it| it.details.row.zone() == zone) {
         (shown, sources) = (*chosen, Vec::new());

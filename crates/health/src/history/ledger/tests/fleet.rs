@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use base::{Duration, Rng, Slot, Time, Version, Wall};
-use model::{Definition, ProbeSpec, Reason, Source, State, Status};
+use model::{Definition, Locations, ProbeSpec, Reason, Source, State, Status};
 
 use crate::history::ledger::{Folder, Ledger, Month, Span, Tally, Timelines};
 use crate::history::{Broken, History, Input, Layout, Note, Output, Pages, Seen, Terms, name_of};
@@ -86,6 +86,9 @@ pub(super) struct Node {
     pub(super) outdated: Option<Vec<Option<Target>>>,
     /// The node runs a release without a ledger.
     pub(super) is_older: bool,
+    /// The node runs by itself, and is no member of the cluster yet.
+    pub(super) is_trial: bool,
+    pub(super) zone: &'static str,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,6 +98,7 @@ pub(super) struct Target {
     pub(super) group: String,
     pub(super) state: State,
     pub(super) is_maintained: bool,
+    pub(super) from: Option<Locations>,
 }
 
 impl Target {
@@ -105,6 +109,7 @@ impl Target {
             group: "web".to_owned(),
             state: State::Up,
             is_maintained: false,
+            from: None,
         }
     }
 
@@ -112,6 +117,7 @@ impl Target {
         let definition = Definition {
             title: self.title.as_deref().map(Arc::from),
             interval: INTERVAL,
+            from: self.from.clone(),
             paused: self.state == State::Paused,
             group: Some(self.group.as_str().into()),
             labels: [("team".into(), "payments".into())].into(),
@@ -233,7 +239,8 @@ impl Fleet {
             let targets = self.targets.iter().flatten();
             let targets = targets.map(|it| (name_of(&it.name), names.iter()));
             let mut layout = Layout::new(&node_name(at), names.clone(), true, targets);
-            layout.is_cut_off = 2 * names.len() <= self.live().len();
+            layout.is_cut_off = !self.nodes[at].is_trial && 2 * names.len() <= self.live().len();
+            layout.zone = self.nodes[at].zone.into();
             self.feed(at, Input::Layout(layout));
         }
     }
@@ -325,21 +332,12 @@ impl Fleet {
 
     /// One node's figures for each group and title.
     pub(super) fn report(&mut self, at: usize, range: Span) -> BTreeMap<(String, String), Tally> {
-        let (now, ledger) = (self.wall, self.ledger(at));
-        let (status, mut timelines) = (ledger.status(), Timelines::default());
-        for month in status.months_of(range) {
-            let (mut bytes, mut offset) = (Vec::new(), 0);
-            while let (more, next) = ledger.archive().read(*month, offset)
-                && !more.is_empty()
-            {
-                bytes.extend(more);
-                offset = next;
-            }
-            timelines.add_month(&bytes, &status.marks);
-        }
+        let now = self.wall;
+        let mut timelines = Timelines::default();
+        self.ledger(at).read(range, &mut timelines);
         let mut rows = BTreeMap::<_, Tally>::new();
-        for timeline in timelines.finish() {
-            let account = timeline.account(range, now, |it| {
+        for course in timelines.finish(now) {
+            let account = course.account(range, |it| {
                 let title = it.title.as_ref().unwrap_or(&it.name);
                 Some((it.group.as_deref()?.to_owned(), title.to_string()))
             });

@@ -1,19 +1,23 @@
 //! `/notices/{id}/correct`: the page for correcting or removing one update.
 
 use axum::response::Response;
-use health::notice::{Notice, Update};
+use base::Wall;
+use health::notice::{Notice, Progress, Update};
 use maud::html;
 use service::Error;
 use service::Parameters;
-use service::edits::notices::corrections::{find_update, sets_services, store, validate};
+use service::edits::notices::corrections::{
+    decides_end, decides_start, find_update, sets_impact, sets_services, store, validate,
+};
 use service::edits::notices::find;
 
 use super::{
-    PATH, SERVICE, STATE, TEXT, TITLE, current, fail, filled, index_page, is_stale, notice_page,
-    preview, services, states,
+    IMPACT, PATH, SERVICE, STATE, TEXT, TITLE, current, fail, filled, impacts, index_page,
+    is_stale, notice_page, preview, services, states, times,
 };
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
+use crate::ui::common::form::Field;
 use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
 
@@ -25,17 +29,33 @@ fn selected<'a>(notice: &'a Notice, query: &Parameters) -> Result<&'a Update, Er
     find_update(notice, query.get("update").unwrap_or("0"))
 }
 
-fn saved(viewer: &Viewer, update: &Update) -> Form {
-    let title = update.title.as_deref().unwrap_or_default();
-    let services = update.services.as_deref().unwrap_or_default();
-    filled(viewer, (title, update.progress, services), &update.text)
+/// The fields for the times of the notice that this update decides, each with its saved value.
+fn time_fields(notice: &Notice, update: &Update) -> Vec<(Field, Option<Wall>)> {
+    let has_end = update.progress == Progress::Resolved && decides_end(notice, update);
+    let start = decides_start(notice, update).then_some((times::STARTED, Some(notice.started())));
+    start
+        .into_iter()
+        .chain(has_end.then_some((times::ENDED, notice.ended())))
+        .collect()
+}
+
+fn saved(viewer: &Viewer, notice: &Notice, update: &Update) -> Form {
+    let mut form = filled(viewer, notice, update);
+    for (field, at) in time_fields(notice, update) {
+        times::fill(&mut form, field, at);
+    }
+    form
 }
 
 /// `GET /notices/{id}/correct?update=ID`.
 pub(in crate::ui) async fn show(viewer: Viewer, Name(id): Name, query: Query) -> Response {
     let response = find(&viewer.app.handle, &id).and_then(|notice| {
         let update = selected(&notice, &query)?;
-        Ok(page(&viewer, (&notice, update), &saved(&viewer, update)))
+        Ok(page(
+            &viewer,
+            (&notice, update),
+            &saved(&viewer, &notice, update),
+        ))
     });
     response.unwrap_or_else(|problem| viewer.error(&problem))
 }
@@ -46,9 +66,11 @@ fn page(viewer: &Viewer, (notice, update): (&Notice, &Update), form: &Form) -> R
         (form.revision_fields())
         @if update.title.is_some() { (form.input(TITLE)) }
         (states(form))
+        @if sets_impact(update) { (impacts(form)) }
         (form.textarea(TEXT, 8))
         (preview(form))
         @if sets_services(update) { (services(viewer, Some(notice), form)) }
+        (times::show(form, &Vec::from_iter(time_fields(notice, update).into_iter().map(|(field, _)| field)), ""))
         p.buttons {
             button.primary { "Save correction" }
             button name="preview" value="true" { "Preview" }
@@ -86,6 +108,9 @@ async fn correct(
         text: given(TEXT.name),
         state: given(STATE.name).map(Into::into),
         title: given(TITLE.name),
+        impact: given(IMPACT.name).map(Into::into),
+        started_at: times::read(form, times::STARTED, Some(notice.started())),
+        ended_at: times::read(form, times::ENDED, notice.ended()),
         services: sets_services(old).then(|| form.checked(SERVICE).map(str::to_owned).collect()),
     };
     let handle = &*viewer.app.handle;
@@ -100,7 +125,7 @@ async fn correct(
         form.focus(TEXT.name);
         return Ok(None);
     }
-    if new != *old && is_stale(form, &saved(viewer, old)) {
+    if new != *old && is_stale(form, &saved(viewer, notice, old)) {
         return Ok(None);
     }
     store(handle, (notice, old), Some(&new), viewer.author()).await?;

@@ -47,6 +47,20 @@ const SUPPORT: Setting = setting(
         "A web address, or mailto: and an email address.",
     ],
 );
+pub(super) const SUBSCRIBE: Setting = setting(
+    &["subscribe_url"],
+    Control::Text,
+    [
+        "Link to your mailing list",
+        "https://lists.example.org/subscribe",
+        "Visitors find it under Get updates.",
+    ],
+);
+const HIDE_TITLE: Setting = setting(
+    &["hide_title"],
+    Control::Flag(true),
+    ["Show the logo instead of the title", "", ""],
+);
 const ACCENT: Setting = setting(&["accent"], Control::Text, ["Accent colour", "#0a66c2", ""]);
 const STYLESHEET: Setting = setting(
     &["stylesheet"],
@@ -81,8 +95,10 @@ const STRINGS: Setting = setting(
     ],
 );
 
-pub(super) const SETTINGS: [Setting; 10] = [
+pub(super) const SETTINGS: [Setting; 12] = [
     LOGO,
+    HIDE_TITLE,
+    SUBSCRIBE,
     ICON,
     DESCRIPTION,
     FOOTER,
@@ -100,6 +116,7 @@ pub(super) fn show(form: &Form) -> Markup {
     let language = [LANGUAGE, TIMEZONE, STRINGS];
     html! {
         (image(form, LOGO))
+        (HIDE_TITLE.show(form))
         details.optional #page-look open[has_any(&look) || has_any(&[ICON])] {
             summary { "Description, colour and icon" }
             @for setting in &look { (setting.show(form)) }

@@ -16,6 +16,7 @@ use service::edits::{Author, pages};
 use service::published::{former_name, public_name};
 
 use super::groups::{self, Groups};
+use super::order::Order;
 use super::{Subject, branding, sinks};
 use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
@@ -234,7 +235,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
             input type="hidden" name=(name) value=(form.raw(&name));
         }
         (TARGETS.show(form, &options, public_name))
-        (groups.show(form))
+        (groups.show(form, &Order::of(handle, &view, &stored)))
         @if !form.get(GROUPS.name).is_empty() { (form.textarea(GROUPS, 4)) }
     }
 }
@@ -257,7 +258,8 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
         (MATCH.show(form))
         (form.masked(PASSWORD.field))
         (DAYS.show(form))
-        (sinks::show(handle, form))
+        (sinks::show(handle, subject, form))
+        (branding::SUBSCRIBE.show(form))
         (branding::show(form))
         details.optional open[has_more] {
             summary { "Address, embedding and other settings" }
@@ -267,7 +269,10 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
             (EMBED.show(form))
             (form.textarea(YAML, 3))
         }
-        p.buttons { button.primary #save { "Save" } }
+        p.buttons {
+            button.primary #save { "Save" }
+            button #preview name="preview" value="true" formtarget="_blank" title="Open the page in a new tab without saving" { "Preview" }
+        }
     }
 }
 
@@ -325,7 +330,8 @@ pub(super) fn read(
     {
         let view = handle.view.load();
         let stored = saved(handle, subject).1.unwrap_or_default();
-        let values = Groups::of(&view, &stored, form).read(&new, form);
+        let values =
+            Groups::of(&view, &stored, form).read(&new, &Order::of(handle, &view, &stored), form);
         if !values.is_empty() {
             document.set(form, TARGETS.field, &[GROUPS.name], &values.into());
         }

@@ -1,7 +1,7 @@
 //! The groups of a status page, which the form shows as a field beside each public target.
 //!
-//! A save applies these fields to the stored groups. It therefore keeps what they cannot express: the order
-//! of the services, and services that have no row.
+//! A save applies these fields to the stored groups. It therefore keeps what they cannot express: services
+//! that have no row.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,17 +12,14 @@ use maud::{Markup, html};
 use serde_json::{Value, json};
 use service::published::{former_name, public_name};
 
+use super::order::{self, Order, POSITION};
 use crate::ui::Form;
-use crate::ui::common::form::Field;
 use crate::ui::common::picker::{self, LISTED_MAX};
 
 /// The prefix of the field with each target's group.
 const GROUP: &str = "group:";
-/// The prefix of the field with each group's position.
-const POSITION: &str = "position:";
 /// A hidden field. A form without it states all groups as text, as in earlier releases.
 pub(super) const KEPT: &str = "keep_groups";
-const ORDER: Field = Field::new("order", "Order of the groups", "", "");
 
 /// The stored groups of a page.
 pub(super) struct Groups<'a> {
@@ -86,7 +83,10 @@ impl<'a> Groups<'a> {
         for target in ticked.chain(others.filter(is_grouped).take(LISTED_MAX)) {
             form.set(&format!("{GROUP}{target}"), self.stored(target));
         }
-        for (at, (group, _)) in (1_usize..).zip(groups).filter(|_| groups.len() > 1) {
+        for (at, group) in (1_usize..)
+            .zip(self.named())
+            .filter(|_| self.named().count() > 1)
+        {
             form.set(&format!("{POSITION}{group}"), at.to_string());
         }
     }
@@ -109,27 +109,24 @@ impl<'a> Groups<'a> {
     }
 
     /// The fields that all rows share.
-    pub(super) fn show(&self, form: &Form) -> Markup {
-        let groups = &self.page.groups;
+    pub(super) fn show(&self, form: &Form, order: &Order) -> Markup {
         html! {
             input type="hidden" name=(KEPT) value="true";
-            datalist #page-groups { @for (group, _) in groups { option value=(group) {} } }
-            @if groups.len() > 1 {
-                fieldset.field.order {
-                    legend { (ORDER.label) }
-                    @for (at, (group, _)) in (1..).zip(groups) {
-                        @let name = format!("{POSITION}{group}");
-                        @let value = form.get(&name).parse::<i64>().unwrap_or(at);
-                        label { input type="number" name=(name) value=(value) required; (group) }
-                    }
-                    (form.notes(ORDER))
-                }
-            }
+            datalist #page-groups { @for group in self.named() { option value=(group) {} } }
+            (order.show(form))
         }
     }
 
+    fn named(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.page
+            .groups
+            .iter()
+            .map(|(name, _)| &**name)
+            .filter(|name| !name.is_empty())
+    }
+
     /// The value of `groups` for the settings `new`.
-    pub(super) fn read(&self, new: &StatusPage, form: &mut Form) -> Vec<Value> {
+    pub(super) fn read(&self, new: &StatusPage, order: &Order, form: &mut Form) -> Vec<Value> {
         // Targets can share a service. An edited field then wins over the others.
         let mut rows = Vec::from_iter(&self.entered);
         rows.retain(|it| !it.1.is_empty() || self.is_edited(it.0));
@@ -158,34 +155,74 @@ impl<'a> Groups<'a> {
             }
         }
         self.sort(&mut groups, form);
+        let ungrouped = BTreeSet::from_iter(
+            wanted
+                .iter()
+                .filter(|(_, group)| group.is_empty())
+                .map(|(name, _)| *name),
+        );
         for (service, group) in wanted.into_iter().filter(|it| !it.1.is_empty()) {
             match groups.iter_mut().find(|it| it.0 == group) {
                 Some((_, services)) => services.push(service),
                 None => groups.push((group, vec![service])),
             }
         }
-        let entry = |(name, services): (&str, Vec<&str>)| match services.is_empty() {
-            true => json!({ "name": picker::value(name) }),
-            false => {
-                json!({ "name": picker::value(name), "services": Value::from_iter(services.into_iter().map(picker::value)) })
+        let shown =
+            BTreeSet::from_iter(self.view.rows(None).filter_map(|row| public_name(new, row)));
+        for (group, mut sorted) in order.changes(form) {
+            // The same save may have hidden a service, or moved it to another group.
+            let is_elsewhere = |name: &&str| {
+                groups
+                    .iter()
+                    .any(|(other, services)| *other != group && services.contains(name))
+            };
+            sorted.retain(|name| {
+                shown.contains(name) && !is_elsewhere(name) && !ungrouped.contains(name)
+            });
+            match groups.iter_mut().find(|(name, _)| *name == group) {
+                Some((_, services)) => {
+                    services.retain(|name| !sorted.contains(name));
+                    services.splice(..0, sorted);
+                }
+                None if sorted.is_empty() => {}
+                None => {
+                    // Listed groups come first, so those before this one must be listed to keep their places.
+                    for earlier in order.groups_before(group) {
+                        if groups.iter().all(|(name, _)| *name != earlier) {
+                            groups.push((earlier, Vec::new()));
+                        }
+                    }
+                    groups.push((group, sorted));
+                }
             }
+        }
+        groups.retain(|(name, services)| !name.is_empty() || !services.is_empty());
+        let entry = |(name, services): (&str, Vec<&str>)| {
+            let mut entry = json!({});
+            if !name.is_empty() {
+                entry["name"] = picker::value(name);
+            }
+            if !services.is_empty() {
+                entry["services"] = services.into_iter().map(picker::value).collect();
+            }
+            entry
         };
         groups.into_iter().map(entry).collect()
     }
 
     fn sort(&self, groups: &mut [(&str, Vec<&str>)], form: &mut Form) {
         let mut places = BTreeMap::new();
-        for (old, (group, _)) in (1_i64..).zip(&self.page.groups) {
+        for (old, group) in (1_i64..).zip(self.named()) {
             let text = form.get(&format!("{POSITION}{group}"));
             let position = text.parse::<i64>().ok();
             if position.is_none() && !text.is_empty() {
                 form.fail(
-                    ORDER.name,
+                    order::FIELD.name,
                     format!("the position of '{group}' must be a number"),
                 );
             }
             // A group that takes the position of another passes it.
-            places.insert(&**group, (position.unwrap_or(old), Reverse(old)));
+            places.insert(group, (position.unwrap_or(old), Reverse(old)));
         }
         groups.sort_by_key(|it| places.get(it.0).copied());
     }

@@ -4,21 +4,22 @@ use std::collections::BTreeSet;
 
 use agent::handle::NodeHandle;
 use config::items::sink::kind_of;
-use config::status_page::StatusPage;
+use config::status_page::{DEFAULT, StatusPage};
 use maud::{Markup, html};
 use serde_json::Value;
 use service::edits::pages::check_sinks;
 use service::items::SINKS;
 
-use crate::ui::Form;
+use super::Subject;
 use crate::ui::common::form::Field;
 use crate::ui::common::picker;
+use crate::ui::{Form, notifications};
 
 pub(super) const FIELD: Field = Field::new(
     "notify",
     "Send notices and announced maintenance to",
     "",
-    "A mailing list or a chat channel for customers. Add it under Notifications first.",
+    "A mailing list or a chat channel for customers. A new one receives no alerts.",
 );
 const PREFIX: &str = "notify:";
 
@@ -33,12 +34,30 @@ pub(super) fn read(form: &Form) -> Vec<Value> {
 }
 
 /// A ticked sink that has been deleted stays in the list, so that it can be unticked.
-pub(super) fn show(handle: &NodeHandle, form: &Form) -> Markup {
+pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup {
     let mut sinks = SINKS.list(handle);
     sinks.retain(|it| notify::carries_bulletins(kind_of(&it.settings.clone().into())));
     let mut names = BTreeSet::from_iter(sinks.iter().map(|it| it.name.as_str()));
     names.extend(form.checked(PREFIX));
-    form.checkboxes(FIELD, PREFIX, &Vec::from_iter(names))
+    let page = match subject {
+        Subject::Default => Some(DEFAULT),
+        Subject::Named(name) => Some(name.as_str()),
+        Subject::New(_) => None,
+    };
+    html! {
+        (form.checkboxes(FIELD, PREFIX, &Vec::from_iter(names)))
+        @if let Some(page) = page {
+            details.optional #add-channel {
+                summary { "Add a channel for customers" }
+                p.hint { "Save your other changes first." }
+                p.buttons {
+                    @for kind in notify::config::kinds().filter(|kind| notify::carries_bulletins(kind)) {
+                        a.button href={ "/notifications/new?kind=" (kind) "&page=" (page) } { (notifications::label(kind)) }
+                    }
+                }
+            }
+        }
+    }
 }
 
 pub(super) fn warnings(handle: &NodeHandle, page: &StatusPage) -> Markup {

@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use base::{Duration, Wall};
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
-use health::notice::Notice;
+use health::history::ledger::Figures;
+use health::notice::{Impact, Notice};
 use maud::{Markup, PreEscaped, html};
-use service::status_pages::calendar::{Calendar, Day};
-use service::status_pages::notice::{self, Shown, printable};
+use service::published::notices::Shown;
+use service::status_pages::calendar::Calendar;
+use service::status_pages::notice::{self, printable};
 use service::status_pages::services::Summary;
 use service::status_pages::topic::Topic;
 use service::status_pages::{dates, words};
@@ -30,27 +32,36 @@ pub(super) struct Bars<'a> {
     labels: Vec<(String, Markup)>,
     /// The notices of each service, with the positions of their first and last days.
     notices: BTreeMap<&'a str, Vec<(usize, usize, &'a Notice)>>,
+    /// The same for the notices that affect all services.
+    general: Vec<(usize, usize, &'a Notice)>,
     now: Wall,
 }
 
 /// A day of one service.
 struct Story<'a> {
-    day: Day,
+    day: Figures,
     notices: Vec<&'a Notice>,
 }
 
 impl Story<'_> {
     fn is_eventful(&self) -> bool {
-        self.day.down_ms > 0 || !self.notices.is_empty()
+        self.day.down > 0 || !self.notices.is_empty()
     }
 
     fn look(&self) -> &'static str {
-        match self.day.down_ms {
-            0 if self.day.up_ms == 0 => "none",
-            0 => "noted",
-            1..300_000 => "brief",
-            300_000..3_600_000 => "long",
-            _ => "severe",
+        let measured = match self.day.down {
+            0 => Impact::None,
+            1..300_000 => Impact::Degraded,
+            300_000..3_600_000 => Impact::PartialOutage,
+            _ => Impact::Outage,
+        };
+        let impacts = self.notices.iter().map(|it| it.worst_impact());
+        match impacts.fold(measured, Impact::max) {
+            Impact::None if self.day.observed == 0 => "none",
+            Impact::None => "noted",
+            Impact::Degraded => "brief",
+            Impact::PartialOutage => "long",
+            Impact::Outage => "severe",
         }
     }
 }
@@ -68,11 +79,13 @@ impl<'a> Bars<'a> {
             (date, quiet)
         });
         let mut notices = BTreeMap::<_, Vec<_>>::new();
+        let mut general = Vec::new();
         for it in shown {
-            if let Some(last) = calendar.position(it.notice.resolved().unwrap_or(now)) {
-                let first = calendar.position(it.notice.created()).unwrap_or(0);
+            if let Some(last) = calendar.position(it.notice.ended().unwrap_or(now)) {
+                let first = calendar.position(it.notice.started()).unwrap_or(0);
+                let days = (first.min(last), last, it.notice);
+                general.extend(it.affects_all().then_some(days));
                 for name in &it.services {
-                    let days = (first.min(last), last, it.notice);
                     notices.entry(*name).or_default().push(days);
                 }
             }
@@ -82,6 +95,7 @@ impl<'a> Bars<'a> {
             calendar,
             labels: labels.collect(),
             notices,
+            general,
             now,
         }
     }
@@ -91,7 +105,7 @@ impl<'a> Bars<'a> {
             day: service.month.days.get(at).copied().unwrap_or_default(),
             notices: Vec::new(),
         }));
-        for (first, last, notice) in self.notices.get(name).into_iter().flatten() {
+        for (first, last, notice) in self.notices_of(name) {
             for story in &mut stories[*first..=*last] {
                 story.notices.push(*notice);
             }
@@ -99,17 +113,23 @@ impl<'a> Bars<'a> {
         // The start of an outage takes a moment to reach history, and today must not be green meanwhile.
         if let Some(since) = service.down_since
             && let (Some(today), Some((_, start))) = (stories.last_mut(), self.calendar.0.last())
-            && today.day.down_ms == 0
+            && today.day.down == 0
         {
-            today.day.down_ms = (self.now.0 - since.max(*start).0).max(1).unsigned_abs();
+            today.day.down = (self.now.0 - since.max(*start).0).max(1);
+            today.day.observed += today.day.down;
         }
         stories
+    }
+
+    fn notices_of(&self, name: &str) -> impl Iterator<Item = &(usize, usize, &'a Notice)> {
+        let own = self.notices.get(name).into_iter().flatten();
+        own.chain(&self.general)
     }
 
     pub(super) fn row(&self, name: &str, service: &Summary) -> Markup {
         let page = self.page;
         let count = self.labels.len();
-        let mut notices = self.notices.get(name).into_iter().flatten();
+        let mut notices = self.notices_of(name);
         let open = notices.find(|it| it.2.is_open()).map(|it| it.2);
         let first = self.calendar.0.first().map(|it| it.0.to_string());
         html! {
@@ -152,11 +172,11 @@ impl<'a> Bars<'a> {
                 // A row is one tab stop, from which the script's arrow keys reach the other days.
                 @let is_today = at + 1 == stories.len();
                 @if story.is_eventful() || is_today {
-                    @let look = (story.is_eventful() || story.day.up_ms == 0).then(|| story.look());
+                    @let look = (story.is_eventful() || story.day.observed == 0).then(|| story.look());
                     i class=[look] tabindex=(if is_today { "0" } else { "-1" }) {
                         span.tip { b { (date) } (self.account(story, links[at])) }
                     }
-                } @else if story.day.up_ms == 0 {
+                } @else if story.day.observed == 0 {
                     i.none data-day=(date) {}
                 } @else {
                     (PreEscaped(quiet.0.as_str()))
@@ -170,10 +190,12 @@ impl<'a> Bars<'a> {
         let strings = &self.page.strings;
         html! {
             span {
-                @if story.day.down_ms > 0 {
-                    @let duration = dates::duration(self.page, Duration::from_millis(story.day.down_ms));
+                @if story.day.down > 0 {
+                    @let duration = dates::duration(self.page, Duration::from_millis(story.day.down_ms()));
                     (strings.fill(Text::Downtime, &[("duration", &duration)]))
-                } @else if story.day.up_ms > 0 {
+                } @else if let Some(word) = story.notices.iter().map(|it| it.worst_impact()).max().and_then(notice::impact_word) {
+                    (strings.get(word))
+                } @else if story.day.observed > 0 {
                     (strings.get(Text::NoDowntime))
                 } @else {
                     (strings.get(Text::NoData))

@@ -12,11 +12,13 @@ use config::status_page::strings::Text;
 use health::alerting::Quiet;
 use health::notice::Notice;
 use maud::{Markup, html};
+use service::published::names::Names;
+use service::published::notices::{self, Shown};
 use service::status_pages::calendar::Calendar;
 use service::status_pages::maintenance;
 use service::status_pages::month::Months;
 use service::status_pages::news::{self, Announcement};
-use service::status_pages::notice::{self, Shown};
+use service::status_pages::notice;
 use service::status_pages::services::{self, Sign, Summary};
 use service::status_pages::topic::Topic;
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -143,12 +145,22 @@ pub(super) struct Cache {
     /// The state of the whole page.
     pub(super) sign: Sign,
     services: BTreeMap<String, Summary>,
-    /// See [`service::renamed`].
-    renamed: BTreeMap<String, String>,
+    names: Names,
     rendered: Wall,
     expires: Time,
     sources: Sources,
     months: Months,
+}
+
+/// The overview of settings that have not been saved, for a page of the web UI.
+pub(in crate::ui) async fn preview(handle: &Arc<NodeHandle>, page: &Arc<StatusPage>) -> Markup {
+    let mut cache = Cache::default();
+    cache.render(handle, page).await;
+    let frame = Frame {
+        preview: Some(&cache.style.0),
+        ..cache.frame(&Topic::Overview, false)
+    };
+    frame.around(None, &cache.overview)
 }
 
 impl Cache {
@@ -183,6 +195,7 @@ impl Cache {
             has_slash,
             style: self.style.1,
             now: self.rendered,
+            preview: None,
         }
     }
 
@@ -200,6 +213,9 @@ impl Cache {
                 let content = incidents::history(page, &self.notices(), *number)?;
                 frame.around(Some(page.strings.get(Text::History)), &content)
             }
+            Topic::Updates => {
+                frame.around(Some(page.strings.get_updates()), &frame.subscriptions())
+            }
             Topic::Service(name) => {
                 let (name, service) = self.service(name)?;
                 let bars = Bars::new(page, &self.months.calendar, &self.notices(), self.rendered);
@@ -213,15 +229,17 @@ impl Cache {
     }
 
     fn notices(&self) -> Vec<Shown<'_>> {
-        let place = (&*self.sources.page, &*self.sources.items);
-        let is_service = |name: &str| self.services.contains_key(name);
-        notice::of_page(&self.sources.notices, place, &self.renamed, is_service)
+        notices::of_page(
+            &self.sources.notices,
+            &self.sources.page,
+            &self.sources.items,
+            &self.names,
+        )
     }
 
     /// The service that has or had this name, with its current name.
     pub(super) fn service(&self, name: &str) -> Option<(&String, &Summary)> {
-        let current = self.renamed.get(name).map_or(name, String::as_str);
-        self.services.get_key_value(current)
+        self.services.get_key_value(self.names.of(name)?)
     }
 
     pub(super) fn feed(&mut self, handle: &NodeHandle) -> Bytes {
@@ -232,32 +250,26 @@ impl Cache {
             ..
         } = &self.sources;
         let render = || {
-            let notices = notice::published(notices, (page, items), &self.renamed, |it| {
-                self.services.contains_key(it)
-            });
+            let notices = notices::recent(notices, page, items, &self.names);
             Bytes::from(feed::render(handle, page, &notices, &self.announcements).into_string())
         };
         self.feed.get_or_insert_with(render).clone()
     }
 
-    async fn render(&mut self, handle: &NodeHandle, page: &Arc<StatusPage>) {
+    async fn render(&mut self, handle: &Arc<NodeHandle>, page: &Arc<StatusPage>) {
         let view = handle.view.load_full();
         let now = handle.clock.wall();
         let sources = Sources::of(handle, page);
         let began = handle.clock.now();
-        let services = services::services(handle, &view, page, now);
-        let days = (Calendar::of(page, now), now);
-        self.months.refresh(handle, &view, &services, days).await;
-        let renamed = services::renamed(&services).into_iter();
-        let renamed: BTreeMap<String, String> = renamed
-            .map(|(name, title)| (name.into(), title.into()))
-            .collect();
-        let place = (&**page, &*sources.items);
-        let is_service = |it: &str| services.contains_key(it);
-        let names = self.services.keys().map(String::as_str);
-        let is_same = self.renamed == renamed && names.eq(services.keys().copied());
-        if !is_same || !self.sources.is(&sources) {
-            let recent = notice::published(&sources.notices, place, &renamed, is_service);
+        let mut services = services::services(handle, &view, page, now);
+        let names = services::names(handle, page, &services);
+        self.months
+            .refresh(handle, &view, &services, &names, Calendar::of(page, now))
+            .await;
+        let notices = notices::of_page(&sources.notices, page, &sources.items, &names);
+        services::apply_notices(&mut services, &notices);
+        if !self.names.has_same_names(&names) || !self.sources.is(&sources) {
+            let recent = notices::recent(&sources.notices, page, &sources.items, &names);
             let style = theme::stylesheet(page);
             let hash = hash64(style.as_bytes());
             self.incidents = incidents::sections(page, &recent);
@@ -271,18 +283,18 @@ impl Cache {
             let summary = Summary {
                 sign: service.sign(),
                 down_since: service.down_since,
-                month: self.months.of(service),
+                month: self.months.of(name),
             };
             ((*name).to_owned(), summary)
         });
         self.services = summaries.collect();
-        let notices = notice::of_page(&sources.notices, place, &renamed, is_service);
-        let headline = Headline::of(&services, notices.iter().any(|it| it.notice.is_open()));
+        let headline = Headline::of(&services, &notices);
         self.overview = Page {
             config: page,
             headline: &headline,
             incidents: &self.incidents,
             services: &services,
+            names: &names,
             summaries: &self.services,
             periods: &maintenance::periods(&sources.quiet, &services, now),
             bars: &Bars::new(page, &self.months.calendar, &notices, now),
@@ -290,7 +302,9 @@ impl Cache {
         }
         .render();
         self.documents.clear();
-        (self.sign, self.renamed, self.rendered) = (headline.sign, renamed, now);
+        self.sign = headline.sign;
+        self.names = names;
+        self.rendered = now;
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
         // A maintenance window starts and ends on time.

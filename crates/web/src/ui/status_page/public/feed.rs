@@ -7,9 +7,10 @@ use config::status_page::strings::Text;
 use config_reader::text::rfc3339;
 use maud::{Markup, PreEscaped, html};
 use ring::digest::{SHA256, digest};
+use service::published::notices::Shown;
 use service::status_pages::maintenance::AHEAD_MS;
 use service::status_pages::news::{self, Announcement};
-use service::status_pages::notice::{self, Shown, printable};
+use service::status_pages::notice::{self, printable};
 use service::status_pages::words;
 
 use super::markup;
@@ -20,7 +21,12 @@ pub(super) fn render(
     notices: &[Shown<'_>],
     announcements: &[Announcement],
 ) -> Markup {
-    let url = handle.url_of(page);
+    // Readers resolve a relative link against the address from which they have fetched the feed.
+    let absolute = handle.public_url(page);
+    let url = absolute.as_deref().unwrap_or("./");
+    let own = absolute
+        .as_ref()
+        .map_or("feed.atom".to_owned(), |url| format!("{url}/feed.atom"));
     let title = printable(&page.title);
     let announcements = announcements.iter().filter(|it| !it.paragraphs.is_empty());
     let updated = notices.iter().map(|it| it.notice.updated());
@@ -36,7 +42,7 @@ pub(super) fn render(
             title { (title) }
             updated { (rfc3339(updated.unwrap_or_default())) }
             author { name { (title) } }
-            link rel="self" type="application/atom+xml" href={ (url) "/feed.atom" } {}
+            link rel="self" type="application/atom+xml" href=(own) {}
             link rel="alternate" type="text/html" href=(url) {}
             @for shown in notices {
                 @let notice = shown.notice;

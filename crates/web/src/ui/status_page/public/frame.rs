@@ -1,6 +1,8 @@
 //! What surrounds the content of every document of a page: the head, the header and the footer.
 
 use base::Wall;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use maud::{DOCTYPE, Markup, html};
@@ -41,12 +43,27 @@ pub(super) struct Frame<'a> {
     /// The hash of the page's own stylesheet.
     pub(super) style: u64,
     pub(super) now: Wall,
+    /// The stylesheet of settings that have not been saved. Their files have no addresses, so they are inlined.
+    pub(super) preview: Option<&'a [u8]>,
+}
+
+fn data_url(media_type: &str, bytes: &[u8]) -> String {
+    format!("data:{media_type};base64,{}", BASE64_STANDARD.encode(bytes))
 }
 
 impl Frame<'_> {
     /// `subject` precedes the page's title in the document's.
     pub(super) fn around(&self, subject: Option<&str>, content: &Markup) -> Markup {
         let page = self.page;
+        if let Some(style) = self.preview {
+            let head = html! { title { "Preview – " (&*page.title) } link rel="stylesheet" href=(data_url("text/css", style)); };
+            // Its links would lead to the saved page, or nowhere.
+            let body = html! {
+                p.draft role="status" { "Preview. Nothing has been saved." }
+                main inert { (self.header("")) (content) (self.footer()) }
+            };
+            return document(page, "", &head, &body);
+        }
         let base = link_base(self.page, self.has_slash);
         let head = html! {
             title { @if let Some(subject) = subject { (subject) " – " } (&*page.title) }
@@ -70,16 +87,39 @@ impl Frame<'_> {
         document(page, &base, &head, &body)
     }
 
+    /// The content of [`Topic::Updates`]. The script completes the address of the feed.
+    pub(super) fn subscriptions(&self) -> Markup {
+        let strings = &self.page.strings;
+        let feed = link_base(self.page, self.has_slash) + "/feed.atom";
+        html! {
+            section.subscribe {
+                h2 { (strings.get_updates()) }
+                @if let Some(url) = &self.page.subscribe_url {
+                    p { a.button.primary #subscribe href=(&**url) rel="noopener" { (strings.get(Text::Subscribe)) } }
+                }
+                h3 { (strings.get(Text::Feed)) }
+                p.quiet { (strings.get(Text::FeedHint)) }
+                p.address {
+                    a #feed href=(feed) { "feed.atom" }
+                    button.button #copy type="button" hidden data-done=(strings.get(Text::Copied)) { (strings.get(Text::Copy)) }
+                }
+            }
+        }
+    }
+
     fn header(&self, base: &str) -> Markup {
         let page = self.page;
         html! {
             header {
                 div.brand {
-                    @if let Some(logo) = &page.logo { img src={ (base) "/logo?v=" (logo.hash) } alt=""; }
-                    h1 { (&*page.title) }
+                    @if let Some(logo) = &page.logo {
+                        @if self.preview.is_some() { img src=(data_url(logo.media_type, &logo.bytes)) alt=""; }
+                        @else { img src={ (base) "/logo?v=" (logo.hash) } alt=""; }
+                    }
+                    h1 class=[(page.hides_title && page.logo.is_some()).then_some("unseen")] { (&*page.title) }
                 }
                 p.buttons {
-                    a.button href={ (base) "/feed.atom" } { (page.strings.get(Text::Feed)) }
+                    a.button #get-updates href=(Topic::Updates.link()) { (page.strings.get_updates()) }
                     @if let Some(url) = &page.support_url {
                         a.button.primary.support href=(&**url) rel="noopener" { (page.strings.get(Text::Support)) }
                     }

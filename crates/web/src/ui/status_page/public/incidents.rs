@@ -6,7 +6,8 @@ use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::notice::{Notice, Progress, Update};
 use maud::{Markup, html};
-use service::status_pages::notice::{self, Shown, printable};
+use service::published::notices::Shown;
+use service::status_pages::notice::{self, printable};
 use service::status_pages::topic::Topic;
 use service::status_pages::{dates, words};
 
@@ -74,12 +75,12 @@ pub(super) fn report(page: &StatusPage, shown: &Shown<'_>) -> Markup {
 
 fn newest_first<'a, 'b>(all: &'b [Shown<'a>]) -> Vec<&'b Shown<'a>> {
     let mut past = Vec::from_iter(all.iter().filter(|it| !it.notice.is_open()));
-    past.sort_by_key(|it| Reverse(it.notice.created()));
+    past.sort_by_key(|it| Reverse(it.notice.started()));
     past
 }
 
 fn by_day(page: &StatusPage, past: &[&Shown<'_>], has_updates: bool) -> Markup {
-    let date = |it: &Shown<'_>| dates::local(page, it.notice.created()).date();
+    let date = |it: &Shown<'_>| dates::local(page, it.notice.started()).date();
     html! {
         @if past.is_empty() { p.quiet { (page.strings.get(Text::NoIncidents)) } }
         @for day in past.chunk_by(|a, b| date(a) == date(b)) {
@@ -95,7 +96,7 @@ fn article(page: &StatusPage, shown: &Shown<'_>, has_updates: bool) -> Markup {
     let notice = shown.notice;
     let earlier = &notice.updates()[..notice.updates().len() - 1];
     html! {
-        article class={ "incident " (notice.latest().progress.name()) } id={ "notice-" (&*notice.id) } {
+        article class={ "incident " (notice.latest().progress.name()) } data-impact=(notice.impact().name()) id={ "notice-" (&*notice.id) } {
             h3 dir="auto" { a href=(notice::link(notice)) { (printable(notice.title())) } }
             (affected(page, shown, NAMES_SHOWN))
             @if !notice.is_open() { (times(page, notice)) }
@@ -122,16 +123,19 @@ fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
 
 fn times(page: &StatusPage, notice: &Notice) -> Markup {
     let strings = &page.strings;
-    let start = notice.created();
-    // A notice that was posted as resolved does not record how long the incident lasted.
-    let was_open = notice
+    let start = notice.started();
+    // A notice that was posted as resolved, without any times, does not record how long the incident lasted.
+    let has_length = notice
         .updates()
         .iter()
-        .any(|it| it.progress != Progress::Resolved);
+        .any(|it| it.progress != Progress::Resolved || it.ended.is_some());
     html! {
         dl.times {
+            @if let Some(word) = notice::impact_word(notice.worst_impact()) {
+                div { dt { (strings.get(Text::Impact)) } dd { (strings.get(word)) } }
+            }
             div { dt { (strings.get(Text::Started)) } dd { (markup::time(page, start)) } }
-            @if let Some(end) = notice.resolved().filter(|_| was_open) {
+            @if let Some(end) = notice.ended().filter(|_| has_length) {
                 div { dt { (strings.get(Text::Ended)) } dd { (markup::time(page, end)) } }
                 div { dt { (strings.get(Text::Duration)) } dd { (dates::duration(page, between(start, end))) } }
             }

@@ -1,11 +1,14 @@
-//! The overview of a page: the headline, open incidents, services, maintenance and past incidents.
+//! The overview of a page: the headline, open incidents, maintenance, services and past incidents.
 
 use std::collections::BTreeMap;
 
 use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
+use health::notice::Impact;
 use maud::{Markup, html};
+use service::published::names::Names;
+use service::published::notices::Shown;
 use service::status_pages::maintenance::{PERIODS_SHOWN, Periods};
 use service::status_pages::notice::printable;
 use service::status_pages::services::{Condition, Services, Sign, Summary, grouped};
@@ -29,7 +32,15 @@ pub(super) struct Headline<'a> {
 }
 
 impl<'a> Headline<'a> {
-    pub(super) fn of(services: &Services<'a>, has_open_notice: bool) -> Self {
+    pub(super) fn of(services: &Services<'a>, notices: &[Shown<'_>]) -> Self {
+        let open = notices.iter().filter(|it| it.notice.is_open());
+        let has_open_notice = open.clone().next().is_some();
+        // Notices have changed the states of their services, but a page may have none.
+        let general = open.filter(|it| it.affects_all());
+        let impact = general
+            .map(|it| it.notice.impact())
+            .max()
+            .unwrap_or_default();
         let named = |condition: Condition| {
             let all = services.iter();
             let matching = all.filter(|(_, service)| service.condition == condition);
@@ -38,13 +49,22 @@ impl<'a> Headline<'a> {
         let mut checked = services
             .values()
             .filter(|it| it.condition != Condition::Paused);
-        let outage = match checked.all(|it| it.sign() == Sign::OUTAGE) {
-            true => (Sign::OUTAGE, Text::HeadlineOutage),
-            false => (Sign::PARTIAL_OUTAGE, Text::HeadlinePartialOutage),
+        let has_outage = services.values().any(|it| it.condition == Condition::Down);
+        let outage = if impact == Impact::Outage
+            || has_outage && checked.all(|it| it.sign() == Sign::OUTAGE)
+        {
+            (Sign::OUTAGE, Text::HeadlineOutage)
+        } else {
+            (Sign::PARTIAL_OUTAGE, Text::HeadlinePartialOutage)
         };
         let cause = |(sign, text): (Sign, Text), condition: Condition| {
             let names = named(condition);
-            (!names.is_empty()).then_some(Self { sign, text, names })
+            let is_noticed = match condition {
+                Condition::Down => impact >= Impact::PartialOutage,
+                Condition::Degraded => impact == Impact::Degraded,
+                _ => false,
+            };
+            (is_noticed || !names.is_empty()).then_some(Self { sign, text, names })
         };
         let plain = |sign: Sign, text: Text| Self {
             sign,
@@ -80,6 +100,7 @@ pub(super) struct Page<'a> {
     /// The sections of the open and the past incidents.
     pub(super) incidents: &'a [Markup; 2],
     pub(super) services: &'a Services<'a>,
+    pub(super) names: &'a Names,
     pub(super) summaries: &'a BTreeMap<String, Summary>,
     pub(super) periods: &'a Periods<'a>,
     pub(super) bars: &'a Bars<'a>,
@@ -90,7 +111,6 @@ impl Page<'_> {
     pub(super) fn render(&self) -> Markup {
         let headline = self.headline;
         let [open, past] = self.incidents;
-        let is_maintained = self.periods.keys().any(|(from, ..)| *from <= self.now);
         html! {
             div class={ "why " (headline.sign.look) } {
                 p { (self.config.strings.get(headline.text)) }
@@ -99,15 +119,14 @@ impl Page<'_> {
                 }
             }
             (open)
-            @if is_maintained { (self.maintenance()) }
+            (self.maintenance())
             (self.groups())
-            @if !is_maintained { (self.maintenance()) }
             (past)
         }
     }
 
     fn groups(&self) -> Markup {
-        let groups = grouped(self.services, self.config);
+        let groups = grouped(self.services, self.config, self.names);
         let strings = &self.config.strings;
         html! {
             @for (group, services) in &groups {
@@ -138,7 +157,11 @@ impl Page<'_> {
                             @let state = if *from <= self.now { Text::InProgress } else { Text::Scheduled };
                             li {
                                 p { b { (strings.get(state)) } " " span { (markup::with_markup(page, Text::Period, &times)) } }
-                                @if let Some(text) = text { p.announcement dir="auto" { (printable(text)) } }
+                                @if let Some(text) = text {
+                                    @let (title, rest) = text.split_once('\n').unwrap_or((text, ""));
+                                    h3 dir="auto" { (printable(title.trim())) }
+                                    @if !rest.trim().is_empty() { p.announcement dir="auto" { (printable(rest.trim())) } }
+                                }
                                 p.quiet {
                                     @if names.len() == total && total > 1 {
                                         (words::affects(page, &[strings.get(Text::AllServices)], 1))

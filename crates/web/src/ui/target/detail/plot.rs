@@ -8,15 +8,16 @@ mod svg;
 
 use std::sync::Arc;
 
-use agent::storage::history::{cell_percent, format_percent};
 use api::Incident;
 use base::Wall;
 use config_reader::text::{millis, parse_rfc3339, whole_millis};
 use health::alerting::Silence;
-use health::history::{Cell, Ring, Sum, TargetHistory};
+use health::history::{Ring, ledger};
 use health::{CheckRecord, CheckResult};
 use maud::{Markup, html};
 use serde::Serialize;
+use service::format::format_percent;
+use service::reports::uptime::{History, Period};
 use service::targets::detail::TargetDetails;
 use service::targets::failure::failure;
 use service::targets::zones::zone_title;
@@ -34,7 +35,7 @@ const TEXT_MAX: usize = 120;
 pub(super) struct Source<'a> {
     pub(super) name: &'a str,
     pub(super) details: &'a TargetDetails,
-    pub(super) periods: &'a TargetHistory,
+    pub(super) history: &'a History,
 }
 
 #[derive(Serialize)]
@@ -163,7 +164,7 @@ impl Plot {
 
 /// The periods of a source that have data, followed by single checks.
 struct Samples<'a> {
-    periods: Vec<((i64, i64), Cell)>,
+    periods: Vec<Period>,
     checks: &'a [CheckRecord],
     /// For how long a check describes the target.
     validity: i64,
@@ -181,15 +182,18 @@ impl<'a> Samples<'a> {
             false => &[],
         };
         let end = checks.first().map_or(window.uptime.until, |it| it.at).0;
-        let mut periods = Vec::from_iter(cells(source, window).filter(|it| !it.1.is_empty()));
+        let periods = source.history.periods(&window.uptime);
+        let mut periods = Vec::from_iter(periods.filter(|it| it.figures.observed > 0));
         // The data may begin in the middle of the first period.
-        if let Some(((from, until), cell)) = periods.first_mut() {
-            *from = (*until - cell.seen_ms().cast_signed()).max(*from);
+        if let Some(first) = periods.first_mut()
+            && let Some(began) = source.history.first_record(Wall(first.span.from))
+        {
+            first.span.from = began.0;
         }
         let least = checks.first().map_or(0, |_| interval.cast_signed());
-        periods.retain_mut(|((from, until), _)| {
-            *until = end.min(*until);
-            *until - *from > least
+        periods.retain_mut(|period| {
+            period.span.until = end.min(period.span.until);
+            period.span.length() > least
         });
         Self {
             periods,
@@ -202,11 +206,14 @@ impl<'a> Samples<'a> {
     fn line(&self, name: &str, class: String, rank: u64) -> Line {
         let mut points = Vec::new();
         let mut end = None;
-        for ((from, until), cell) in &self.periods {
-            points.extend(end.filter(|end| end < from).map(|end| (end, None)));
-            let time = Sum::of([*cell]).latency(rank);
-            points.push((from.midpoint(*until), time.map(|it| it as f64 / 1e3)));
-            end = Some(*until);
+        for Period { span, times, .. } in &self.periods {
+            points.extend(end.filter(|end| *end < span.from).map(|end| (end, None)));
+            let time = times.latency(rank);
+            points.push((
+                span.from.midpoint(span.until),
+                time.map(|it| it as f64 / 1e3),
+            ));
+            end = Some(span.until);
         }
         end = end.map(|end| end + self.validity);
         for check in self.checks {
@@ -224,28 +231,33 @@ impl<'a> Samples<'a> {
     }
 
     fn strip(&self, now: i64, outages: &[&Span]) -> Vec<Span> {
-        let periods = self.periods.iter().flat_map(|(time, cell)| {
-            let within = outages
-                .iter()
-                .map(|it| (it.from.max(time.0), it.until.min(time.1)));
-            let within = within.filter(|(from, until)| from < until);
-            let mut spans =
-                Vec::from_iter(within.map(|time| Span::new(time, "down", "Down".into())));
-            let mut whole = Span::new(*time, "up", "Up".into());
-            // The cell of the last period also counts the time of the single checks.
-            let end = if self.checks.first().is_some_and(|it| it.at.0 == time.1) {
-                now
-            } else {
-                time.1
-            };
-            if cell.down_ms > 0 && !outages.iter().any(|it| it.from < end && time.0 < it.until) {
-                // A short outage must be visible.
-                whole.down = (f64::from(cell.down_ms) / cell.seen_ms() as f64).max(0.3);
-                whole.text = cell_percent(cell).map_or_else(String::new, format_percent) + " up";
-            }
-            spans.insert(0, whole);
-            spans
-        });
+        let periods = self
+            .periods
+            .iter()
+            .flat_map(|Period { span, figures, .. }| {
+                let time = (span.from, span.until);
+                let within = outages
+                    .iter()
+                    .map(|it| (it.from.max(time.0), it.until.min(time.1)));
+                let within = within.filter(|(from, until)| from < until);
+                let mut spans =
+                    Vec::from_iter(within.map(|time| Span::new(time, "down", "Down".into())));
+                let mut whole = Span::new(time, "up", "Up".into());
+                // The last period also counts the time of the single checks.
+                let end = if self.checks.first().is_some_and(|it| it.at.0 == time.1) {
+                    now
+                } else {
+                    time.1
+                };
+                if figures.down > 0 && !outages.iter().any(|it| it.from < end && time.0 < it.until)
+                {
+                    // A short outage must be visible.
+                    whole.down = (figures.down as f64 / figures.observed as f64).max(0.3);
+                    whole.text = figures.percent().map_or_else(String::new, format_percent) + " up";
+                }
+                spans.insert(0, whole);
+                spans
+            });
         let checks = self.checks.iter().enumerate().map(|(at, check)| {
             let next = self.checks.get(at + 1).map_or(now, |next| next.at.0);
             let (class, text) = match check.result {
@@ -265,30 +277,23 @@ impl<'a> Samples<'a> {
     }
 }
 
-/// The stored periods of the window, with their start and end.
-fn cells<'a>(
-    source: &Source<'a>,
-    window: &Window,
-) -> impl Iterator<Item = ((i64, i64), Cell)> + use<'a> {
-    let ring = window.uptime.ring;
-    let (first, last) = window.uptime.periods;
-    let now = window.uptime.until;
-    let all = source.periods.range((ring, first)..=(ring, last));
-    all.map(move |((_, at), cell)| ((ring.start(*at).0, ring.start(at + 1).min(now).0), *cell))
-}
-
 /// The periods in which maintenance hid an outage, unless the exact time of the window is still known.
 fn excluded(shown: &Source<'_>, window: &Window, known: &[Arc<Silence>]) -> Vec<Span> {
-    let periods = cells(shown, window).filter(|((from, until), cell)| {
-        // Older releases set the flag on all periods, so also require that some time is missing.
-        let lacks_time = until - from - cell.seen_ms().cast_signed() > 1_000;
-        let is_known = known
+    let is_known = |span: ledger::Span| {
+        known
             .iter()
-            .any(|it| it.from.0 < *until && *from < it.until.0);
-        cell.has_exclusion && lacks_time && !is_known
-    });
-    let span = |(time, _)| Span::new(time, "planned", "Maintenance in this period".to_owned());
-    periods.map(span).collect()
+            .any(|it| it.from.0 < span.until && span.from < it.until.0)
+    };
+    let periods = shown.history.periods(&window.uptime);
+    let periods = periods.filter(|it| it.has_planned_outage && !is_known(it.span));
+    let shade = |it: Period| {
+        Span::new(
+            (it.span.from, it.span.until),
+            "planned",
+            "Maintenance in this period".to_owned(),
+        )
+    };
+    periods.map(shade).collect()
 }
 
 /// The outages of the target, or only those of its checks from `zone`.

@@ -1,9 +1,9 @@
 //! The uptime card: the uptime of each window, and the chart and the figures of the chosen one.
 
-use agent::storage::history::Uptime;
-use base::Duration;
+use base::{Duration, Wall};
 use config_reader::text;
 use maud::{Markup, html};
+use service::reports::uptime::Uptime;
 
 use super::plot::{Plot, Source};
 use crate::ui::common::format;
@@ -42,19 +42,15 @@ impl Window {
 }
 
 fn all(shown: &Source<'_>) -> [Uptime; 6] {
-    let row = shown.details.row.row();
     let now = shown.details.wall;
-    Uptime::WINDOWS.map(|(_, over)| Uptime::of_target(row, shown.periods, over, now))
+    Uptime::WINDOWS.map(|(_, over)| shown.history.uptime(over, now))
 }
 
 /// The time since the oldest data.
 fn age(shown: &Source<'_>) -> Duration {
     let now = shown.details.wall;
-    let cells = shown.periods.iter().filter(|it| !it.1.is_empty());
-    let ages = cells.map(|((ring, at), cell)| {
-        format::between(ring.start(at + 1), now) + Duration::from_millis(cell.seen_ms())
-    });
-    ages.max().unwrap_or_default()
+    let first = shown.history.first_record(Wall(0));
+    format::between(first.unwrap_or(now), now)
 }
 
 pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {

@@ -1,12 +1,11 @@
 //! The table of zones of a target with `each`.
 
 use agent::handle::{NodeHandle, latency};
-use agent::storage::history::Uptime;
 use base::{Duration, Wall};
 use config_reader::text::{self, encode_segment};
-use health::history::TargetHistory;
 use health::{Audience, Row};
 use maud::{Markup, html};
+use service::reports::uptime::History;
 use service::targets::order;
 use service::targets::zones::{zone_error, zone_title};
 
@@ -15,7 +14,7 @@ use crate::ui::common::{parts, timeline};
 /// One row per zone, with its uptime in `window`. Each links to the details of its checks.
 pub(super) fn card(
     handle: &NodeHandle,
-    zones: &[(&str, &Row, TargetHistory)],
+    zones: &[(&str, &Row, History)],
     chosen: Option<&str>,
     (key, window): (&str, Duration),
     wall: Wall,
@@ -40,8 +39,8 @@ pub(super) fn card(
                     th.beats scope="col" { "Uptime, " (key) } th.latency scope="col" { "Latency" }
                     th.error scope="col" { "Error" }
                 } }
-                tbody { @for (zone, row, periods) in zones {
-                    @let uptime = Uptime::of_target(row, periods, window, wall);
+                tbody { @for (zone, row, history) in zones {
+                    @let uptime = history.uptime(window, wall);
                     @let status = handle.status(row, now);
                     tr data-key={ "z" (zone) } {
                         td {
@@ -54,7 +53,7 @@ pub(super) fn card(
                             @if let Some(owner) = order(handle, row).first() { span.address { "checked by " (owner) } }
                         }
                         td.since { (parts::ago(status.since, wall)) }
-                        td.beats { (timeline::bar(periods, &uptime)) span { (uptime.label()) } }
+                        td.beats { (timeline::bar(&Vec::from_iter(history.periods(&uptime)), &uptime)) span { (uptime.label()) } }
                         td.latency { @if let Some(latency) = latency::last_known(handle, row) { (text::latency(latency)) } }
                         td.error { (zone_error(handle, row, audience).unwrap_or_default()) }
                     }

@@ -1,0 +1,60 @@
+//! The fields for the start and the end of an incident. The script converts them to the browser's time zone.
+
+use base::Wall;
+use config_reader::text::rfc3339;
+use jiff::civil::DateTime;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use maud::{Markup, html};
+
+use crate::ui::Form;
+use crate::ui::common::form::Field;
+
+pub(super) const STARTED: Field = Field::new("started_at", "Started", "", "");
+pub(super) const ENDED: Field = Field::new("ended_at", "Ended", "", "");
+/// A hidden field. Without it, the times are in UTC.
+const ZONE: &str = "times_zone";
+
+/// Sets a field, in UTC and to the second.
+pub(super) fn fill(form: &mut Form, field: Field, at: Option<Wall>) {
+    if let Some(at) = at {
+        form.set(field.name, &rfc3339(at)[..19]);
+    }
+}
+
+/// `hint` says what an empty field means.
+pub(super) fn show(form: &Form, fields: &[Field], hint: &str) -> Markup {
+    let zone = Some(form.get(ZONE)).filter(|it| !it.is_empty());
+    html! {
+        @if !fields.is_empty() {
+            div data-local-times {
+                input type="hidden" name=(ZONE) value=(form.get(ZONE));
+                div.fields { @for field in fields { (form.typed(*field, "datetime-local", None)) } }
+                p.hint { (hint) " Times are in " span.zone { (zone.unwrap_or("UTC")) } "." }
+            }
+        }
+    }
+}
+
+/// The time in a field, unless that is empty or has the `saved` time. Invalid text is returned as it is, so that
+/// the rules of notices report it.
+pub(super) fn read(form: &Form, field: Field, saved: Option<Wall>) -> Option<api::Time> {
+    let text = Some(form.get(field.name)).filter(|it| !it.is_empty())?;
+    let zone = match form.get(ZONE) {
+        "" => Some(TimeZone::UTC),
+        // Browsers report some zones under a former name, which the system's database may lack.
+        name => TimeZone::get(name)
+            .or_else(|_| TimeZoneDatabase::bundled().get(name))
+            .ok(),
+    };
+    let local = text.parse::<DateTime>().ok();
+    let Some(at) = local
+        .zip(zone)
+        .and_then(|(local, zone)| local.to_zoned(zone).ok())
+    else {
+        return Some(text.into());
+    };
+    // In the hour that a change of the clocks repeats, the field cannot say which of two times it has.
+    let shown = saved.and_then(|it| jiff::Timestamp::from_second(it.0 / 1_000).ok());
+    let is_saved = shown.is_some_and(|it| at.time_zone().to_datetime(it) == at.datetime());
+    (!is_saved).then(|| at.timestamp().to_string().into())
+}
