@@ -119,7 +119,7 @@ fn line(item: &api::Uptime) -> [String; 8] {
             None => plain(item.title.as_ref().unwrap_or(&item.target)),
         },
         coverage.marked(figures.uptime_percent.map_or_else(nothing, format_percent)),
-        span(Duration::from_millis(figures.down_ms)),
+        span(service::format::whole_downtime(figures.down_ms)),
         span(Duration::from_millis(
             figures.up_ms.saturating_add(figures.down_ms),
         )),

@@ -50,6 +50,8 @@ pub(super) struct Accumulator {
     omitted_ms: u32,
     /// The time of the last valid result; `None` while this node does not have to check the target.
     checked: Option<Wall>,
+    /// The last check passed.
+    has_passed: bool,
     /// No result was expected at the last check.
     is_excused: bool,
     /// What this node last saved and shared with peers: (period number, observed milliseconds). A save does
@@ -88,6 +90,7 @@ impl Accumulator {
             is_excluded: false,
             omitted_ms: 0,
             checked: None,
+            has_passed: false,
             is_excused: false,
             shared: None,
             inherited: None,
@@ -150,6 +153,7 @@ impl Accumulator {
         }
         self.advance(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
+        self.has_passed = seen.passed.is_some();
         self.enter(seen.state);
         // A result that leaves the state unknown adds no uptime, so it does not end a gap in the history.
         if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
@@ -271,6 +275,11 @@ impl Accumulator {
 
     pub(super) fn trust(&mut self) {
         self.until = self.inherited.take().unwrap_or(self.until);
+    }
+
+    /// Whether a passed check of this node's own is still valid at `now`.
+    pub(super) fn sees_up(&self, now: Wall) -> bool {
+        self.has_passed && self.state == State::Up && now < self.until
     }
 
     /// Records a change of state.

@@ -65,6 +65,8 @@ const READY_WITHIN: Duration = Duration::from_mins(5);
 /// A node counts as cut off for this much longer at both ends, because it notices a partition late, and then
 /// needs time to catch up.
 const CUT_OFF_MARGIN: Duration = Duration::from_secs(30);
+/// A shorter loss of the majority is not recorded. A returning node's suspicions cause one on its peers.
+const CUT_OFF_MIN: Duration = Duration::from_secs(2);
 
 /// What a reader needs besides the chunks.
 #[derive(Clone, Debug, Default)]
@@ -121,7 +123,9 @@ pub struct Ledger {
     verified: Month,
     joined_at: Option<Time>,
     is_ready: bool,
-    /// When this node last had no majority; the end of time while it has none.
+    /// Since when this node has had no majority.
+    cut_off_since: Option<Time>,
+    /// When it was last without one for long enough.
     cut_off_until: Option<Time>,
     /// What the log's part of this month says about that.
     is_logged_as_cut_off: bool,
@@ -151,6 +155,7 @@ impl Ledger {
             verified: Month::UNDATED,
             joined_at: None,
             is_ready: false,
+            cut_off_since: None,
             cut_off_until: None,
             is_logged_as_cut_off: false,
             held: None,
@@ -234,8 +239,7 @@ impl Ledger {
     }
 
     fn keeps_rosters(&self) -> bool {
-        let is_cut_off = self.cut_off_until == Some(Time(u64::MAX));
-        self.is_first() && !is_cut_off && self.gossip.silent(self.now).is_empty()
+        self.is_first() && self.cut_off_since.is_none() && self.gossip.silent(self.now).is_empty()
     }
 
     /// Reads the months of a range at once. The agent reads them in pieces instead, so that recording goes on.
@@ -317,11 +321,10 @@ impl Ledger {
             self.log
                 .state_zone(self.zone.insert(Arc::clone(&layout.zone)));
         }
-        self.cut_off_until = match layout.is_cut_off {
-            true => Some(Time(u64::MAX)),
-            false => self.cut_off_until.map(|at| at.min(self.now)),
-        };
         self.log_cut_off(self.wall);
+        self.cut_off_since = layout
+            .is_cut_off
+            .then(|| self.cut_off_since.unwrap_or(self.now));
         if layout.is_joined && self.joined_at.is_none() {
             (self.joined_at, self.gossip.progress_at) = (Some(self.now), self.now);
         }
@@ -372,7 +375,7 @@ impl Ledger {
         let sum = self
             .catalog
             .checksum()
-            .filter(|_| self.cut_off_until != Some(Time(u64::MAX)));
+            .filter(|_| self.cut_off_since.is_none());
         if std::mem::replace(&mut self.held, sum) != sum {
             self.append(self.log.month, [Record::Holds(at, sum)]);
         }
@@ -450,6 +453,12 @@ impl Ledger {
 
     /// Records a change in whether this node has a majority. One without may not know of windows and pauses.
     fn log_cut_off(&mut self, at: Wall) {
+        if self
+            .cut_off_since
+            .is_some_and(|at| self.now.since(at) >= CUT_OFF_MIN)
+        {
+            self.cut_off_until = Some(self.now);
+        }
         let is_recent = |until| self.now.since(until) < CUT_OFF_MARGIN;
         let is_cut_off = self.cut_off_until.is_some_and(is_recent);
         if std::mem::replace(&mut self.is_logged_as_cut_off, is_cut_off) != is_cut_off {

@@ -6,6 +6,7 @@
 use base::{Duration, Slot, Wall};
 use model::State;
 
+use super::NOTES_LAG;
 use super::accumulator::{Accumulator, Seen, Terms, is_set_back};
 use super::{Defect, History, Ring};
 
@@ -94,13 +95,21 @@ impl History {
                 self.trust(slot);
             }
             Note::StateChanged(name, at, to) => {
+                // After a partition, the other side's old failure arrives although this node has seen the target up.
+                let now = self.wall;
+                let is_old = self.corrected_time(at).0 < now.0 - NOTES_LAG;
+                let slot = self.by_name.get(&name).copied();
+                let accumulator = slot.and_then(|slot| self.at(slot));
+                if to == State::Down && is_old && accumulator.is_some_and(|it| it.sees_up(now)) {
+                    return;
+                }
                 // The state change may be old, or timed by another node's clock. Clamp `at` to this period.
                 let at = self
                     .corrected_time(at)
                     .max(Ring::Minutes.start(self.period))
                     .min(self.wall);
-                if let Some(slot) = self.by_name.get(&name) {
-                    self.update(*slot, at, |accumulator| accumulator.turned(at, to));
+                if let Some(slot) = slot {
+                    self.update(slot, at, |accumulator| accumulator.turned(at, to));
                 }
             }
             Note::Left(slot) => {

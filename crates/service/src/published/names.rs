@@ -119,12 +119,16 @@ impl Names {
         self.former == other.former && self.lineup.keys().eq(other.lineup.keys())
     }
 
-    /// The present services and those at the end of `range`, each with the targets that it had during `range`.
-    /// Retiring a service therefore changes no closed month.
+    /// The services at the end of `range`, each with the targets that it had during `range`. Adding or retiring one
+    /// therefore changes no closed month. If the page had no record then, its present services count.
     pub fn members(&self, range: Span) -> Members {
         let mut members = self.roster.services(self.now);
         let earlier = self.roster.services_at(Wall(range.until - 1), self.now);
-        members.retain(|service, _| self.lineup.contains_key(service) || earlier.contains(service));
+        if earlier.is_empty() {
+            members.retain(|service, _| self.lineup.contains_key(service));
+        } else {
+            members.retain(|service, _| earlier.contains(service));
+        }
         for targets in members.values_mut() {
             targets.retain(|_, times| times.overlap(range) > 0);
         }

@@ -15,7 +15,7 @@ use health::{Row, State, View};
 
 use super::coverage::Coverage;
 use super::past::Past;
-use crate::format::format_percent;
+use crate::format::{format_percent, whole_downtime};
 
 /// The milliseconds by which the ledger may follow a status.
 const LAG: i64 = 10_000;
@@ -238,6 +238,11 @@ impl Uptime {
     /// The time that the target was down.
     pub const fn down(&self) -> Duration {
         Duration::from_millis(self.figures.down_ms())
+    }
+
+    /// That time as pages show it.
+    pub const fn shown_down(&self) -> Duration {
+        whole_downtime(self.figures.down_ms())
     }
 
     /// The part of the window that was not observed or is excluded.

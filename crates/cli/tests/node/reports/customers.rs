@@ -6,6 +6,7 @@ use super::{assert_down, boot_at, outage, print, report};
 use crate::cluster::Cluster;
 use crate::history::{millis, uptime};
 use crate::support::assert_has;
+use crate::support::client::{column, list};
 use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
@@ -97,6 +98,14 @@ fn all_figures_agree_on_every_node_after_the_owner_is_killed_during_an_outage() 
     assert!(down > 4_000, "{down} ms");
     for node in &cluster.nodes {
         assert_eq!(millis(node, "t0", "down_ms"), down);
+        // Each rounds up to whole seconds.
+        let seconds = down.unsigned_abs().div_ceil(1_000);
+        assert_has(
+            &node.cli(&["uptime"]).success(),
+            &[&format!(" {seconds}s ")],
+        );
+        assert_has(&print(node, PAGE), &[&format!(" {seconds}s ")]);
+        node.wait_shows("/status", &format!("Downtime: {seconds} s"));
         for arguments in [ALL, PAGE] {
             let figures = &report(node, arguments)["rows"][0]["without_maintenance"];
             assert_eq!(figures["down_ms"], down, "{figures}");
@@ -176,7 +185,7 @@ fn a_service_keeps_its_past_notices_and_badge_when_it_is_renamed_and_gets_anothe
 }
 
 #[test]
-fn a_retired_service_stays_in_the_report_of_a_closed_month() {
+fn the_report_of_a_closed_month_keeps_the_services_that_the_page_had_then() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
     };
@@ -188,8 +197,8 @@ fn a_retired_service_stays_in_the_report_of_a_closed_month() {
     node.write_config(&config(&targets, "t1", "Blog"));
     boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
     let october = report(&node, "--page default --month 2025-10");
-    assert_eq!(october["rows"][1]["name"], "Shop", "{october}");
-    assert_down(&october["rows"][1], duration, 1);
+    assert_eq!(column(&list(&october["rows"]), "name"), ["Shop"]);
+    assert_down(&october["rows"][0], duration, 1);
     let november = print(&node, "--page default --month 2025-11");
     assert!(!november.contains("Shop"), "{november}");
 }

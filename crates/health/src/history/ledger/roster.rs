@@ -268,7 +268,13 @@ impl Roster {
         if recorded == *lineup {
             return Vec::new();
         }
-        let mut renames = renames(&recorded, lineup);
+        // A service that has taken all its targets from another one may be the first step of a rename.
+        let is_offshoot = |new: &Arc<str>, old: &Arc<str>| {
+            recorded[new]
+                .iter()
+                .all(|target| self.has_left(target, old, now))
+        };
+        let mut renames = renames(&recorded, lineup, is_offshoot);
         renames.retain(|_, _| self.renames.len() < RENAMES_MAX);
         let new_name_of = |key: &Key| {
             let name = name_of(key);
@@ -303,6 +309,7 @@ impl Roster {
             }
         }
         let known = BTreeSet::from_iter(self.members.keys().map(new_name_of));
+        let public = BTreeSet::from_iter(recorded.values().flatten());
         for (service, targets) in lineup {
             for target in targets.iter().filter(|it| !staying.contains(it)) {
                 records.push(Record::Membership(Box::new(Membership {
@@ -312,12 +319,25 @@ impl Roster {
                         since: at,
                         service: Arc::clone(service),
                     },
-                    is_founder: !known.contains(service),
+                    // The past of a target that was public stays with the service that it had then.
+                    is_founder: !known.contains(service) && !public.contains(target),
                     until: None,
                 })));
             }
         }
         records
+    }
+
+    /// Whether a target once belonged to the service with this present name.
+    fn has_left(&self, target: &Arc<str>, service: &Arc<str>, now: Wall) -> bool {
+        let first = Key {
+            target: Arc::clone(target),
+            since: Wall(i64::MIN),
+            service: Arc::default(),
+        };
+        let keys = self.members.range(first..).map(|(key, _)| key);
+        let mut own = keys.take_while(|key| key.target == *target);
+        own.any(|key| self.name_now(&key.service, key.since, now) == *service)
     }
 
     /// The present memberships whose latest record is in `month` or earlier.
@@ -331,8 +351,13 @@ impl Roster {
 }
 
 /// The new name of each service whose targets have all moved to one other name. If the old name has stayed with
-/// other targets, or the new one was in use, only the targets have moved, unless these services are renamed too.
-fn renames(before: &Lineup, after: &Lineup) -> BTreeMap<Arc<str>, Arc<str>> {
+/// other targets, or the new one was in use for other targets, only the targets have moved, unless these services
+/// are renamed too.
+fn renames(
+    before: &Lineup,
+    after: &Lineup,
+    is_offshoot: impl Fn(&Arc<str>, &Arc<str>) -> bool,
+) -> BTreeMap<Arc<str>, Arc<str>> {
     let services = after
         .iter()
         .flat_map(|(service, targets)| targets.iter().map(move |it| (it, service)));
@@ -351,7 +376,8 @@ fn renames(before: &Lineup, after: &Lineup) -> BTreeMap<Arc<str>, Arc<str>> {
         let taken = BTreeSet::from_iter(earlier.values());
         moves.retain(|old, new| {
             let is_given_up = !after.contains_key(old) || taken.contains(old);
-            let is_free = !before.contains_key(new) || earlier.contains_key(new);
+            let is_free =
+                !before.contains_key(new) || earlier.contains_key(new) || is_offshoot(new, old);
             is_given_up && is_free
         });
         if moves.len() == earlier.len() {

@@ -8,7 +8,7 @@ use base::{Duration, Wall};
 use model::{DownIf, Locations, State};
 
 use super::{Caveat, Month, Span, Tally};
-use crate::history::Input;
+use crate::history::{Input, Note, name_of};
 use fleet::{Fleet, INTERVAL, month};
 
 const HOUR: i64 = 3_600_000;
@@ -257,6 +257,28 @@ fn an_outage_of_the_minority_counts_only_if_the_majority_did_not_observe_the_tar
     assert!(!overruled.caveats.contains(Caveat::Estimated));
     let unobserved = outage_of_the_minority(Fleet::start(1, 3, 1), State::Unknown);
     assert_eq!(unobserved.without.down, 60_000);
+}
+
+#[test]
+fn the_end_of_a_partition_adds_none_of_the_minoritys_downtime() {
+    let mut fleet = Fleet::start(1, 3, 1);
+    fleet.cut_off(2);
+    let outdated = fleet.nodes[2].outdated.as_mut().unwrap();
+    outdated[0].as_mut().unwrap().state = State::Down;
+    fleet.check();
+    let failed = fleet.wall;
+    fleet.settle();
+    // The owner suspects its peer for a moment, and adopts the status of the node that returns.
+    fleet.nodes[0].side = 2;
+    fleet.connect();
+    fleet.pass(Duration::from_millis(5));
+    fleet.heal();
+    let adopted = Note::StateChanged(name_of("shop-0"), failed, State::Down);
+    fleet.feed(0, Input::Notes(vec![adopted]));
+    fleet.pass(Duration::from_secs(1));
+    fleet.check();
+    fleet.settle();
+    assert_eq!(fleet.total(1, fleet.so_far()).without.down, 0);
 }
 
 #[test]

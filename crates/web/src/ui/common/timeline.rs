@@ -35,7 +35,7 @@ pub(crate) fn summary(uptime: &Uptime) -> String {
     };
     let mut text = format!("{} up", format_percent(percent));
     if !uptime.down().is_zero() {
-        text += &format!(", down for {}", format::span(uptime.down()));
+        text += &format!(", down for {}", format::span(uptime.shown_down()));
     }
     uptime.coverage.marked(text)
 }

@@ -318,7 +318,7 @@ impl Fleet {
         let seen = Seen {
             at: self.wall,
             state: target.state,
-            passed: None,
+            passed: (target.state == State::Up).then_some(Duration::from_millis(20)),
             counts: !target.is_maintained,
             is_excused: target.is_maintained,
         };

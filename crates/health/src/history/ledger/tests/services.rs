@@ -99,6 +99,21 @@ fn services_keep_their_past_through_renames_and_a_swap_of_names() {
 }
 
 #[test]
+fn a_service_is_renamed_one_target_at_a_time() {
+    let mut fleet = Fleet::start(1, 1, 2);
+    fleet.publish(&[("shop-0", "Old"), ("shop-1", "Old")]);
+    fleet.fail(0, 1);
+    fleet.fail(1, 2);
+    fleet.publish(&[("shop-0", "New"), ("shop-1", "Old")]);
+    fleet.assert_downtimes(&[("New", 0), ("Old", 3)]);
+    fleet.publish(&[("shop-0", "New"), ("shop-1", "New")]);
+    fleet.assert_downtimes(&[("New", 3)]);
+    let now = fleet.wall;
+    let roster = fleet.ledger(0).archive().rosters().of(PAGE);
+    assert_eq!(&*roster.former_names(now)["Old"], "New");
+}
+
+#[test]
 fn a_page_inherits_nothing_from_a_deleted_one_with_its_name() {
     let mut fleet = Fleet::start(1, 2, 2);
     fleet.publish(&[("shop-0", "API")]);

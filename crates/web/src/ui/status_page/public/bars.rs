@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
-use base::{Duration, Wall};
+use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
 use health::history::ledger::Figures;
 use health::notice::{Impact, Notice};
 use maud::{Markup, PreEscaped, html};
+use service::format::whole_downtime;
 use service::published::notices::Shown;
 use service::status_pages::calendar::Calendar;
 use service::status_pages::notice::{self, printable};
@@ -191,7 +192,7 @@ impl<'a> Bars<'a> {
         html! {
             span {
                 @if story.day.down > 0 {
-                    @let duration = dates::duration(self.page, Duration::from_millis(story.day.down_ms()));
+                    @let duration = dates::duration(self.page, whole_downtime(story.day.down_ms()));
                     (strings.fill(Text::Downtime, &[("duration", &duration)]))
                 } @else if let Some(word) = story.notices.iter().map(|it| it.worst_impact()).max().and_then(notice::impact_word) {
                     (strings.get(word))
