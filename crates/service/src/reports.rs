@@ -21,6 +21,7 @@ use base::{Duration, Wall};
 use config_reader::text::thousands;
 use health::history::ledger::{Profile, Record, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
+use health::zone_check_name;
 use health::{Row, View};
 
 use crate::error::{Error, ErrorKind};
@@ -187,7 +188,7 @@ fn read(
     Ok(timelines)
 }
 
-/// The journal's outages that overlap a span, by target and oldest first.
+/// The journal's outages that overlap a span, by the name of the target or of the zone's check, and oldest first.
 fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, Vec<Incident>> {
     let selection = Selection {
         kind: Some(IncidentKind::Outage),
@@ -198,10 +199,13 @@ fn outages(handle: &NodeHandle, view: &View, span: Span) -> BTreeMap<Arc<str>, V
     };
     let mut by_target: BTreeMap<Arc<str>, Vec<Incident>> = BTreeMap::new();
     let found = handle.journal().incidents(view, &selection).into_iter();
-    // An outage of single zones is no downtime of the target.
-    for incident in found.rev().filter(|it| it.zone.is_none()) {
-        let of_target = by_target.entry(Arc::clone(&incident.target));
-        of_target.or_default().push(incident);
+    for incident in found.rev() {
+        // An outage of a single zone is no downtime of the target.
+        let name = match &incident.zone {
+            Some(zone) => zone_check_name(&incident.target, zone),
+            None => Arc::clone(&incident.target),
+        };
+        by_target.entry(name).or_default().push(incident);
     }
     by_target
 }

@@ -1,6 +1,6 @@
 //! One figure of uptime for operators and customers: in reports, the API, badges and status pages.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{assert_down, boot_at, outage, print, report};
 use crate::cluster::Cluster;
@@ -71,9 +71,10 @@ fn pause(node: &Node) {
 fn all_figures_agree_on_every_node_after_the_owner_is_killed_during_an_outage() {
     let targets = Targets::start();
     let mut cluster = Cluster::converged(3, &config(&targets, "t0", "Shop"));
+    cluster.wait_state("t0", "up");
     let owner = cluster.nodes[0].get("/v1/targets/t0")["owner"].clone();
-    let is_owner = |node: &Node| owner == node.name;
-    let at = cluster.nodes.iter().position(is_owner).expect("an owner");
+    let at = (0..3).find(|at| owner == format!("n{at}"));
+    let at = at.unwrap_or_else(|| panic!("the owner is {owner}"));
     let other = (at + 1) % 3;
     let grows = |node: &Node, key: &str| {
         let before = millis(node, "t0", key);
@@ -234,5 +235,5 @@ fn the_report_of_a_page_has_nothing_that_the_page_hides() {
         }
         assert!(!text.contains("127.0.0.1"), "{text}");
     }
-    assert_eq!(node.get_or_null("/v1/report?page=missing"), Value::Null);
+    assert_eq!(node.status("/v1/report?page=missing"), Some(404));
 }

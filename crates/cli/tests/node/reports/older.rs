@@ -1,11 +1,11 @@
 //! Reports for the time in which an older release ran.
 
 use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage};
-use crate::cluster::{Cluster, config};
+use crate::cluster::config;
 use crate::history::{millis, uptime};
 use crate::support::node::Node;
 use crate::support::process::released;
-use crate::support::targets::Targets;
+use crate::support::targets::{Mode, Targets};
 
 #[test]
 fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted() {
@@ -35,25 +35,35 @@ fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted()
 
 #[test]
 fn the_history_of_a_zone_from_before_the_ledger_keeps_its_downtime() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
     let targets = Targets::start();
     let config = format!(
         "defaults: {{ interval: 500ms, timeout: 400ms }}\n\
-         targets: [{{ name: t0, http: '{}', from: {{ each: [eu] }} }}]",
+         targets: [{{ name: t0, http: '{}', from: {{ each: [eu, us], down_if: all }} }}]",
         targets.url(0)
     );
-    let mut node = Cluster::in_zones(&[("n0", "eu")], &config).nodes.remove(0);
-    fail_and_recover(&targets, &node, 1_500);
-    let downtime = |node: &Node| uptime(node, "t0")["zones"][0]["down_ms"].as_i64();
-    let before = downtime(&node).expect("a zone");
-    assert!(before > 1_000, "{before} ms");
+    let mut node = Node::prepare(&[], &[], &config);
+    node.set_identity("zone: eu");
+    boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
+    let figure = |node: &Node, key: &str| uptime(node, "t0")["zones"][0][key].as_i64();
+    for (mode, key) in [
+        (Mode::Up, "up_ms"),
+        (Mode::Status503, "down_ms"),
+        (Mode::Up, "up_ms"),
+    ] {
+        let before = figure(&node, key).unwrap_or(0);
+        targets.set(0, mode);
+        node.wait(key, || figure(&node, key) > Some(before + 2_500));
+    }
+    let before = figure(&node, "down_ms").expect("a zone");
     node.stop();
     std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
-    // A zone's downtime is spread over its period, which lasts some seconds beyond the stop.
-    std::thread::sleep(std::time::Duration::from_secs(6));
-    node.boot();
+    boot_at(&mut node, &faketime, "2025-10-15 14:00:00");
     node.wait_log("ledger_converted");
     // The history rounds each outage to tenths of a second.
-    let after = downtime(&node);
+    let after = figure(&node, "down_ms");
     assert!(
         after.is_some_and(|it| it.abs_diff(before) <= 100),
         "{before} ms, then {after:?}"
