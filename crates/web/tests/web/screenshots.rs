@@ -46,6 +46,11 @@ fn screenshots_of_a_company() {
     browser.eval("document.cookie = 'roundsman_first_steps=hidden; path=/'");
     for (name, path, folder) in [
         ("report", report.as_str(), "guides/images"),
+        (
+            "page-report",
+            &format!("{report}&page=default"),
+            "guides/images",
+        ),
         ("status-page", "/status", "guides/images"),
         ("incident", "/targets/Payments?over=30d", "guides/images"),
         ("add-target", "/new-target", "guides/images"),
