@@ -191,7 +191,7 @@ impl Course {
             pace = pace.max(stretch.profile.pace_ms);
         }
         // Gaps that are each too short to make a check overdue can still add up, as on a flapping uplink.
-        let is_lacking = total.unobserved > i64::from(pace) + SLACK;
+        let is_lacking = total.unobserved > 2 * (i64::from(pace) + SLACK);
         total.caveats.mark(Caveat::Unchecked, is_lacking);
         total
     }
