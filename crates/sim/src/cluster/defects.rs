@@ -71,7 +71,7 @@ pub enum EdgeDefect {
     LogTwice,
     /// An inconclusive check counts as a recent result.
     InconclusiveIsResult,
-    /// The ledger is not told which targets exist, so it expects no results.
+    /// The ledger receives no list of targets, so it expects no results.
     ForgetDowntime,
     /// The node does not learn of its own faults.
     HideFault,
