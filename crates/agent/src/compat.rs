@@ -28,7 +28,7 @@ pub enum Feature {
     AccessSettings,
     /// The newer keys of a status page. An older member would serve the page without its password.
     PageSettings,
-    /// The newer keys of a sink, such as `hours`. An older member would send nothing to that sink.
+    /// The newer keys of a sink, such as `hours`, and the filter `urlencode`. An older member would send nothing to that sink.
     SinkSettings,
     /// Outages that do not count. An older member would show other figures.
     Exclusions,
@@ -127,6 +127,10 @@ pub fn require_targets<'d>(
 
 /// Fails if a member cannot read a key in the settings of the sink `name`.
 pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), String> {
+    if uses_urlencode(settings) {
+        let subject = format!("the filter 'urlencode' of sink '{name}'");
+        require(view, Feature::SinkSettings, &subject)?;
+    }
     let Some(pointer) = SINK_SETTINGS
         .iter()
         .find(|it| settings.pointer(it).is_some())
@@ -139,6 +143,19 @@ pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), Str
         Feature::SinkSettings,
         &format!("'{key}' of sink '{name}'"),
     )
+}
+
+/// Whether a template among `settings` applies the filter `urlencode`.
+fn uses_urlencode(settings: &Value) -> bool {
+    match settings {
+        Value::String(text) => text.match_indices("urlencode").any(|(start, _)| {
+            let before = text[..start].trim_end();
+            before.ends_with('|') || before.ends_with("filter")
+        }),
+        Value::Array(items) => items.iter().any(uses_urlencode),
+        Value::Object(keys) => keys.values().any(uses_urlencode),
+        Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
 }
 
 /// Fails if a member cannot read a key of a status page.

@@ -23,6 +23,7 @@ mod notices;
 pub mod openapi;
 pub mod operations;
 mod pauses;
+pub mod phrases;
 mod reports;
 mod targets;
 mod text;

@@ -280,7 +280,7 @@ impl Client {
             Ok(problem) if !problem.title.is_empty() => {
                 Err(read_problem(status.as_u16(), &problem))
             }
-            _ if text.trim() == "this port requires https" => Err(RequestError::Unreachable {
+            _ if text.trim() == api::phrases::HTTPS_REQUIRED => Err(RequestError::Unreachable {
                 bases: self.base.clone(),
                 why: "the node requires TLS; pass --api with a URL that starts with https://"
                     .to_owned(),

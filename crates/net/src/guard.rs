@@ -104,6 +104,12 @@ impl Guard {
         error.find(CONFIG_LINE).map(|start| error.split_at(start))
     }
 
+    /// The remedy of an error of [`Self::check`] that was stored as text. Other errors have none.
+    #[must_use]
+    pub fn remedy_of(error: &str) -> Option<config_reader::Remedy> {
+        Self::split_config_line(error).map(|_| config_reader::Remedy::AddToFile)
+    }
+
     /// Fails like [`Self::check`] if `host`, a name or an IP address, has only denied addresses.
     ///
     /// This reports a mistake early, but does not replace the check of each connection: a name

@@ -45,6 +45,8 @@ pub(crate) struct Keys<'a, 'e, 'f> {
     pub(crate) decoder: &'a mut Decoder<'e>,
     pub(crate) fields: &'a mut Fields<'f>,
     pub(crate) endpoint: &'a mut Endpoint,
+    /// The required key that is absent, if there is one.
+    missing: &'static str,
 }
 
 impl Keys<'_, '_, '_> {
@@ -57,6 +59,19 @@ impl Keys<'_, '_, '_> {
         let secret = config_reader::values::secret(self.decoder, self.fields, (key, file_key))?;
         self.endpoint.redacted.push(secret.clone());
         Some(secret)
+    }
+
+    /// Like [`Self::secret`]. If the secret is absent, the sink's error is about `key`.
+    pub(crate) fn required_secret(
+        &mut self,
+        key: &'static str,
+        file_key: &'static str,
+    ) -> Option<Secret> {
+        let secret = self.secret(key, file_key);
+        if secret.is_none() {
+            self.missing = key;
+        }
+        secret
     }
 }
 
@@ -87,7 +102,7 @@ impl Endpoint {
         let mut fields = decoder.fields("the sink's settings", node)?;
         let headers = fields.take("headers");
         let url = fields.read(decoder, "url", url).or(default_url);
-        let key = if url.is_none() { "url" } else { "" };
+        let mut key = if url.is_none() { "url" } else { "" };
         let parsed = url.ok_or("a 'url'").and_then(|url| {
             let mut endpoint = Self::new(url, &parser.route);
             let headers = headers.and_then(|node| decoder.pairs("'headers'", node));
@@ -95,11 +110,13 @@ impl Endpoint {
                 let value = Secret::new(&decoder.expanded(&key.text, &value).unwrap_or_default());
                 endpoint.headers.push((key.text.into_owned(), value));
             }
-            let rest = rest(&mut Keys {
+            let mut keys = Keys {
                 decoder,
                 fields: &mut fields,
                 endpoint: &mut endpoint,
-            })?;
+                missing: "",
+            };
+            let rest = rest(&mut keys).inspect_err(|_| key = keys.missing)?;
             Ok((endpoint, rest))
         });
         fields.finish(decoder, &[]);

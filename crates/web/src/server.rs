@@ -146,7 +146,8 @@ async fn handle_connection(
     if matches!(begun, Ok(Ok(1))) && first[0].is_ascii_alphabetic() {
         // Unread input would cause a reset, which discards the response.
         let _ = stream.try_read(&mut [0; 8_192]);
-        let _ = stream.try_write(HTTPS_REQUIRED);
+        let response = format!("{BAD_REQUEST_HEAD}{}\n", ::api::phrases::HTTPS_REQUIRED);
+        let _ = stream.try_write(response.as_bytes());
         return;
     }
     let acceptor = TlsAcceptor::from(secured.0);
@@ -164,9 +165,8 @@ async fn handle_connection(
     }
 }
 
-const HTTPS_REQUIRED: &[u8] = b"HTTP/1.1 400 Bad Request\r\n\
-    content-type: text/plain\r\nconnection: close\r\n\r\n\
-this port requires https\n";
+const BAD_REQUEST_HEAD: &str = "HTTP/1.1 400 Bad Request\r\n\
+    content-type: text/plain\r\nconnection: close\r\n\r\n";
 
 async fn serve_http<S>(stream: S, site: Site, handle: Arc<NodeHandle>, permit: OwnedSemaphorePermit)
 where

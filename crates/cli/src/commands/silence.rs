@@ -138,10 +138,8 @@ fn hint(node: &Client, targets: &[String]) -> String {
     let get = |name: &String| node.get::<api::Target>(&format!("/v1/targets/{}", segment(name)));
     let error = targets.first().and_then(|name| get(name).err());
     let error = error.map(|it| it.to_string()).unwrap_or_default();
-    // A node of any release ends its error with the most similar name, if there is one.
-    let start = error.rfind("did you mean");
-    start
-        .map_or("check the spelling", |at| &error[at..])
+    api::phrases::suggestion_in(&error)
+        .unwrap_or("check the spelling")
         .to_owned()
 }
 

@@ -29,6 +29,14 @@ fn a_sink_with_hours_is_refused_until_the_older_member_is_gone() {
         "{problem:?}"
     );
 
+    let with_filter =
+        r#"{"webhook": {"url": "http://127.0.0.1:1/", "body": {"a": "{{ title | urlencode }}"}}}"#;
+    let problem = new.send("PUT", "/v1/sinks/chat", with_filter);
+    assert!(
+        problem.status == 409 && problem.text.contains("'urlencode' of sink 'chat'"),
+        "{problem:?}"
+    );
+
     new.write_config(
         "alerts: [{ name: chat, webhook: 'http://127.0.0.1:1/', hours: 'mon-fri 09:00-17:00' }]",
     );

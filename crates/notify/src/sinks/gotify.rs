@@ -14,7 +14,7 @@ impl Service for Gotify {
     const NAME: &'static str = "gotify";
 
     fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
-        let token = keys.secret("token", "token_file");
+        let token = keys.required_secret("token", "token_file");
         let token = token.ok_or("a mapping with 'url' and 'token' (or 'token_file')")?;
         keys.endpoint.headers.push(("x-gotify-key".into(), token));
         keys.endpoint.append_path("/message");

@@ -30,7 +30,7 @@ impl Service for PagerDuty {
     const KEEPS_OPEN: bool = true;
 
     fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
-        let key = keys.secret("key", "key_file").map(Self);
+        let key = keys.required_secret("key", "key_file").map(Self);
         key.ok_or("a routing key, or a mapping with 'key' or 'key_file'")
     }
 

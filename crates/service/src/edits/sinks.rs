@@ -8,6 +8,7 @@ use config::items::node_of;
 use config::shared::ALERTS;
 use config_reader::{ConfigError, Node};
 use health::alerting::{Answer, Message};
+use net::Guard;
 use net::http_client::HttpClient;
 use notify::{SinkConfig, recovery_of, test_message};
 use serde_json::Value;
@@ -112,5 +113,9 @@ fn delivered(name: &str, answer: Answer) -> Result<(), Error> {
         Answer::Later(wait, why) => format!("{why}; retry after {wait:?}"),
     };
     let detail = format!("delivery to '{name}' failed: {why}");
-    Err(Error::new(ErrorKind::Undelivered, detail))
+    let error = Error::new(ErrorKind::Undelivered, detail);
+    match Guard::remedy_of(&why) {
+        Some(remedy) => Err(error.with_remedy(remedy)),
+        None => Err(error),
+    }
 }

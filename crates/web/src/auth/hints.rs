@@ -2,6 +2,7 @@
 //! this node's config file.
 
 use agent::handle::NodeHandle;
+use api::phrases::suggestion;
 use axum::response::{IntoResponse, Response};
 use config::Role;
 use config_reader::Remedy;
@@ -18,7 +19,7 @@ pub(super) fn add(handle: &NodeHandle, caller: &Caller, mut response: Response) 
     let unknown = problem.unknown_target().map(str::to_owned);
     let hint = |remedy: Option<Remedy>| match &unknown {
         Some(_) if !caller.may(Role::Read) => None,
-        Some(name) => nearest(&handle.view.load(), name).map(|it| format!("did you mean '{it}'?")),
+        Some(name) => nearest(&handle.view.load(), name).map(suggestion),
         None => handle
             .config_source
             .advice(remedy?, caller.may(Role::Admin)),

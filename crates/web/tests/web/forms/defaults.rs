@@ -146,6 +146,9 @@ async fn errors_name_fields_and_offer_no_files() {
     let slack = Filled::open(&user, "/notifications/new?kind=slack", "slack").await;
     let target = Filled::open(&user, "/new-target", "/new-target").await;
     let target = target.with(&[("address", "http://127.0.0.1:9/")]);
+    let pager = Filled::open(&user, "/notifications/new?kind=pagerduty", "pagerduty").await;
+    let without_key = pager.with(&[("key", "${KEY}")]).send(&user).await;
+    assert!(without_key.status == 422 && !without_key.text.contains("key_file"));
     for (form, expected) in [
         (
             mail.with(&[("user", "ann")]),
