@@ -127,6 +127,8 @@ pub struct HistoryTotals {
     pub last_run: Option<LastRun>,
     /// The ledger has dropped the months before this time.
     pub expired_before: Option<Wall>,
+    /// Incidents that ended before this time are no longer kept.
+    pub incidents_expired_before: Option<Wall>,
     /// The history of an older release has yet to be added to the ledger.
     pub has_older: bool,
 }
@@ -359,6 +361,7 @@ impl History {
             is_ready: self.replication.is_ready && ledger.is_none_or(Ledger::is_ready),
             last_run: self.last_run,
             expired_before: ledger.and_then(Ledger::expired_before),
+            incidents_expired_before: ledger.and_then(Ledger::incidents_expired_before),
             has_older: ledger.is_some_and(Ledger::has_older),
         }
     }

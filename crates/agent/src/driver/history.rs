@@ -122,7 +122,7 @@ impl Driver {
         (self.history.at, self.history.is_due) = (now, false);
         self.find_next_window();
         // Incidents expire with the ledger's months, which a wrong clock cannot erase.
-        let expired = self.handle.history.totals().expired_before;
+        let expired = self.handle.history.totals().incidents_expired_before;
         if std::mem::replace(&mut self.history.expired_before, expired) != expired {
             expired
                 .into_iter()

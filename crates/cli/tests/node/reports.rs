@@ -311,7 +311,7 @@ fn a_finished_month_outlasts_its_targets_windows_labels_and_node() {
 }
 
 #[test]
-fn incidents_expire_with_the_months_of_the_reports() {
+fn a_short_retention_expires_incidents_but_not_the_uptime_of_a_year() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
     };
@@ -330,4 +330,9 @@ fn incidents_expire_with_the_months_of_the_reports() {
     let incidents = || node.text("/v1/incidents?target=t0&kind=outage");
     node.wait("July expires", || !incidents().contains("2025-07-15"));
     assert!(incidents().contains("2025-09-15"), "{}", incidents());
+    let july = report(&node, "--month 2025-07");
+    assert!(
+        july["total"]["without_maintenance"]["down_ms"].as_i64() > Some(0),
+        "{july}"
+    );
 }

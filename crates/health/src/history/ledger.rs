@@ -40,7 +40,7 @@ pub use excerpt::Excerpt;
 pub use month::Month;
 pub use record::{Activity, Mark, Phase, Profile, Record, Summary, Texts};
 pub(super) use recovery::{Buckets, Marker, PEERS_KEPT};
-pub use roster::{Lineup, Membership, Rename, Roster, Rosters};
+pub use roster::{Lineup, Membership, PageEvent, Rename, Roster, Rosters};
 pub use span::{Span, Spans};
 pub use tally::{Account, Caveat, Caveats, Figures, Outage, Tally};
 pub use timelines::Timelines;
@@ -53,6 +53,8 @@ use catalog::Catalog;
 use gossip::Gossip;
 use log::Log;
 
+/// The finished months that the longest window of pages, badges and the uptime API needs.
+const MONTHS_MIN: u32 = 12;
 /// The least time between two chunks of changes.
 const WRITE_SPACING: Duration = Duration::from_millis(250);
 /// How often a log gets a chunk although nothing has changed, and one month's file is verified.
@@ -163,7 +165,7 @@ impl Ledger {
         }
     }
 
-    /// Sets the number of finished months that are kept.
+    /// Sets the number of finished months for which incidents are kept. Uptime is kept as long, and at least a year.
     pub const fn set_retention(&mut self, months: u32) {
         self.retention = months;
     }
@@ -220,9 +222,9 @@ impl Ledger {
         let records = roster
             .recorded_by(expiring)
             .chain(roster.changes(&page.into(), lineup, at));
-        let (renames, members): (Vec<_>, Vec<_>) =
-            records.partition(|it| matches!(it, Record::Rename(_)));
-        for (month, records) in [(Month::UNDATED, renames), (month, members)] {
+        let (members, lasting): (Vec<_>, Vec<_>) =
+            records.partition(|it| matches!(it, Record::Membership(_)));
+        for (month, records) in [(Month::UNDATED, lasting), (month, members)] {
             if !records.is_empty() {
                 self.append(month, records);
             }
@@ -262,6 +264,11 @@ impl Ledger {
     /// The start of the oldest month that is kept, if the ledger is full.
     pub(super) fn expired_before(&self) -> Option<Wall> {
         self.first_month().map(Month::start)
+    }
+
+    /// The start of the oldest month whose incidents are kept, once enough months are recorded.
+    pub(super) fn incidents_expired_before(&self) -> Option<Wall> {
+        self.first_of_last(self.retention).map(Month::start)
     }
 
     /// Continues as a new log. [`Self::begin`] must follow.
@@ -502,18 +509,28 @@ impl Ledger {
         months.filter(|it| *it != Month::UNDATED && *it <= self.log.month)
     }
 
-    /// The oldest month that a report can cover. A month expires only if it is old, and enough newer ones are
-    /// recorded, so a clock jump of any size costs at most one month.
+    /// The oldest month that a report can cover.
     fn oldest_month(&self) -> Month {
-        let by_age = Month(self.log.month.0.saturating_sub(self.retention));
-        let by_count = self.past_months().take(self.retention as usize + 1).last();
+        self.oldest_of_last(self.retention.max(MONTHS_MIN))
+    }
+
+    /// The oldest month to store, once enough are recorded.
+    fn first_month(&self) -> Option<Month> {
+        self.first_of_last(self.retention.max(MONTHS_MIN))
+    }
+
+    /// The oldest of the last finished `months`. A month expires only if it is old, and enough newer ones are
+    /// recorded, so a clock jump of any size costs at most one month.
+    fn oldest_of_last(&self, months: u32) -> Month {
+        let by_age = Month(self.log.month.0.saturating_sub(months));
+        let by_count = self.past_months().take(months as usize + 1).last();
         by_count.map_or(by_age, |it| it.min(by_age))
     }
 
-    /// The oldest month to store, once enough are recorded. It is a spare one for [`Status::months_of`].
-    fn first_month(&self) -> Option<Month> {
-        self.past_months().nth(self.retention as usize)?;
-        Some(Month(self.oldest_month().0.saturating_sub(1)))
+    /// The month before those, once they are all recorded. It is a spare one for [`Status::months_of`].
+    fn first_of_last(&self, months: u32) -> Option<Month> {
+        self.past_months().nth(months as usize)?;
+        Some(Month(self.oldest_of_last(months).0.saturating_sub(1)))
     }
 
     /// Since when no log had run at the time `at`; `at` itself if one ran.

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
-use super::roster::{Membership, Rename};
+use super::roster::{Membership, PageEvent, Rename};
 use super::{Caveats, Month, Span};
 use crate::cluster::fixed;
 use crate::history::name_of;
@@ -185,8 +185,8 @@ pub enum Record {
     Membership(Box<Membership>),
     /// A service of a status page has a new name.
     Rename(Box<Rename>),
-    /// The status page with this name was deleted. A later one with the name has a roster of its own.
-    PageDeleted(Wall, Arc<str>),
+    /// The status page with this name was deleted, or exists again.
+    Page(Wall, Arc<str>, PageEvent),
     /// Like [`Self::Converted`], for the checks of single zones. Release 0.3.0 did not convert them.
     ZonesConverted(Wall),
 }
@@ -253,9 +253,10 @@ impl Encoder {
             Record::Zone(zone) => w.field(18, |w| w.bytes(zone.as_bytes())),
             Record::Membership(it) => w.field(19, |w| it.put(w)),
             Record::Rename(it) => w.field(20, |w| it.put(w)),
-            Record::PageDeleted(at, page) => w.field(21, |w| {
+            Record::Page(at, page, event) => w.field(21, |w| {
                 w.signed(at.0 - base.0);
                 w.bytes(page.as_bytes());
+                w.number(*event as u64);
             }),
             Record::ZonesConverted(at) => w.field(22, |w| w.signed(at.0 - base.0)),
         }
@@ -380,7 +381,7 @@ impl<'a> Decoder<'a> {
             18 => Record::Zone(r.text()?.into()),
             19 => Record::Membership(Box::new(Membership::get(r)?)),
             20 => Record::Rename(Box::new(Rename::get(r)?)),
-            21 => Record::PageDeleted(time(r, base)?, r.text()?.into()),
+            21 => Record::Page(time(r, base)?, r.text()?.into(), PageEvent::get(r)?),
             22 => Record::ZonesConverted(time(r, base)?),
             _ => return Ok(None),
         }))

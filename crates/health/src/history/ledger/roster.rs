@@ -46,6 +46,27 @@ pub struct Rename {
     to: Arc<str>,
 }
 
+/// What has happened to a page as a whole.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PageEvent {
+    /// The page was deleted. Its roster is kept, because the deletion may be undone.
+    Deleted = 0,
+    /// The page is back, with some target in the same service as before.
+    Restored = 1,
+    /// Another page has taken the name, and inherits nothing.
+    Replaced = 2,
+}
+
+impl PageEvent {
+    pub(super) fn get(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(match r.number()? {
+            0 => Self::Deleted,
+            1 => Self::Restored,
+            _ => Self::Replaced,
+        })
+    }
+}
+
 impl Membership {
     pub(super) fn put(&self, w: &mut Writer) {
         for text in [&self.page, &self.key.target, &self.key.service] {
@@ -104,7 +125,7 @@ impl Rosters {
         let page = match record {
             Record::Membership(it) => &it.page,
             Record::Rename(it) => &it.page,
-            Record::PageDeleted(_, page) => page,
+            Record::Page(_, page, _) => page,
             _ => return,
         };
         Arc::make_mut(self.0.entry(Arc::clone(page)).or_default()).add(month, record);
@@ -128,13 +149,17 @@ pub struct Roster {
     /// The new name by the old name and the time.
     renames: BTreeMap<(Arc<str>, Wall), Arc<str>>,
     /// The records until this time belong to an earlier page with the same name.
-    deleted_at: Wall,
+    replaced_at: Wall,
+    /// The time of the latest [`PageEvent`].
+    event_at: Wall,
+    /// Whether that was a deletion.
+    is_deleted: bool,
 }
 
 impl Roster {
     fn add(&mut self, month: Month, record: &Record) {
         match record {
-            Record::Membership(new) if new.key.since > self.deleted_at => {
+            Record::Membership(new) if new.key.since > self.replaced_at => {
                 let (known, latest) = self
                     .members
                     .entry(new.key.clone())
@@ -143,12 +168,8 @@ impl Roster {
                 known.is_founder |= new.is_founder;
                 *latest = month.max(*latest);
             }
-            Record::PageDeleted(at, _) => {
-                self.deleted_at = self.deleted_at.max(*at);
-                self.members.retain(|key, _| key.since > *at);
-                self.renames.retain(|(_, renamed), _| renamed > at);
-            }
-            Record::Rename(it) if it.at > self.deleted_at => {
+            Record::Page(at, _, event) => self.add_event(*at, *event),
+            Record::Rename(it) if it.at > self.replaced_at => {
                 let to = self
                     .renames
                     .entry((Arc::clone(&it.from), it.at))
@@ -156,6 +177,19 @@ impl Roster {
                 *to = Arc::clone(to).max(Arc::clone(&it.to));
             }
             _ => {}
+        }
+    }
+
+    fn add_event(&mut self, at: Wall, event: PageEvent) {
+        let is_deleted = event == PageEvent::Deleted;
+        if (at, is_deleted) > (self.event_at, self.is_deleted) {
+            self.event_at = at;
+            self.is_deleted = is_deleted;
+        }
+        if event == PageEvent::Replaced {
+            self.replaced_at = self.replaced_at.max(at);
+            self.members.retain(|key, _| key.since > at);
+            self.renames.retain(|(_, renamed), _| *renamed > at);
         }
     }
 
@@ -229,13 +263,13 @@ impl Roster {
         let times = joined
             .chain(renamed)
             .filter(|it| it.0 < now.0 + TOLERANCE.cast_signed());
-        let latest = times.fold(self.deleted_at, Wall::max);
+        let latest = times.fold(self.event_at, Wall::max);
         now.max(Wall(latest.0 + 1))
     }
 
-    /// The record that ends this roster.
+    /// The record of the page's deletion.
     pub(super) fn deletion(&self, page: &str, now: Wall) -> Record {
-        Record::PageDeleted(self.next_time(now), page.into())
+        Record::Page(self.next_time(now), page.into(), PageEvent::Deleted)
     }
 
     /// The roster as it will be once `lineup` has been recorded.
@@ -251,6 +285,30 @@ impl Roster {
 
     /// The records that make `lineup` the present state.
     pub(super) fn changes(&self, page: &Arc<str>, lineup: &Lineup, now: Wall) -> Vec<Record> {
+        if !self.is_deleted {
+            return self.service_changes(page, lineup, now);
+        }
+        let is_still_listed = |key: &Key| {
+            let service = self.name_now(&key.service, key.since, now);
+            lineup
+                .get(&service)
+                .is_some_and(|it| it.contains(&key.target))
+        };
+        let event = if self.members.keys().any(is_still_listed) {
+            PageEvent::Restored
+        } else {
+            PageEvent::Replaced
+        };
+        let at = self.next_time(now);
+        let mut roster = self.clone();
+        roster.add_event(at, event);
+
+        let mut records = vec![Record::Page(at, Arc::clone(page), event)];
+        records.extend(roster.service_changes(page, lineup, now));
+        records
+    }
+
+    fn service_changes(&self, page: &Arc<str>, lineup: &Lineup, now: Wall) -> Vec<Record> {
         let at = self.next_time(now);
         let name_of = |key: &Key| self.name_now(&key.service, key.since, now);
         let open = self

@@ -100,10 +100,10 @@ fn a_short_lived_target_costs_under_300_bytes() {
 }
 
 #[test]
-fn a_wrong_clock_expires_at_most_one_month() {
+fn a_year_is_kept_with_any_retention_and_a_wrong_clock_expires_at_most_one_month() {
     let mut fleet = Fleet::start(1, 1, 1);
     fleet.ledger(0).set_retention(3);
-    fleet.run_until(month("2026-06").from);
+    fleet.run_until(month("2027-03").from);
     fleet.settle();
     let oldest = |fleet: &mut Fleet| fleet.ledger(0).status().months[0].to_string();
     assert_eq!(oldest(&mut fleet), "2026-02");

@@ -121,9 +121,27 @@ fn a_page_inherits_nothing_from_a_deleted_one_with_its_name() {
     fleet.fail(1, 2);
     let now = fleet.wall;
     fleet.ledger(0).delete_page(PAGE, now);
-    fleet.assert_downtimes(&[]);
     fleet.publish(&[("shop-1", "API")]);
     fleet.assert_downtimes(&[("API", 2)]);
+}
+
+#[test]
+fn a_page_whose_deletion_is_undone_keeps_the_outages_of_replaced_targets() {
+    let mut fleet = Fleet::start(1, 2, 3);
+    fleet.publish(&[("shop-0", "API")]);
+    fleet.fail(0, 1);
+    fleet.fail(1, 2);
+    fleet.publish(&[("shop-1", "API")]);
+    let now = fleet.wall;
+    fleet.ledger(0).delete_page(PAGE, now);
+    fleet.fail(1, 4);
+    fleet.publish(&[("shop-1", "API")]);
+    fleet.assert_downtimes(&[("API", 1 + 4)]);
+
+    fleet.publish(&[("shop-2", "API")]);
+    (0..2).for_each(|at| fleet.kill(at));
+    (0..2).for_each(|at| fleet.boot(at));
+    fleet.assert_downtimes(&[("API", 1 + 4)]);
 }
 
 #[test]
