@@ -26,6 +26,8 @@ pub enum Feature {
     Items,
     /// The settings of the Access page. An older member would leave reads open.
     AccessSettings,
+    /// The declaration of a member's credentials. An older member may have an API token that no other knows of.
+    Declarations,
     /// The newer keys of a status page. An older member would serve the page without its password.
     PageSettings,
     /// The newer keys of a sink, such as `hours`, and the filter `urlencode`. An older member would send nothing to that sink.
@@ -45,7 +47,9 @@ impl Feature {
             Self::Target(wire) => wire,
             Self::Pauses => 4,
             Self::Items => 5,
-            Self::AccessSettings | Self::PageSettings | Self::SinkSettings => 6,
+            Self::AccessSettings | Self::Declarations | Self::PageSettings | Self::SinkSettings => {
+                6
+            }
             Self::Exclusions | Self::PageLayout => 7,
         }
     }

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use agent::compat::{Feature, lacking};
 use agent::handle::NodeHandle;
 use agent::handle::items::{ApiItems, StoredItem};
 use health::MemberState;
@@ -51,11 +52,12 @@ pub(super) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
         || is_declared(handle, items, |it| it.configured == Some(true))
 }
 
-/// A member that runs an older release, and so may have credentials without declaring them.
+/// A member that runs an older release, and so may have credentials without declaring them. The declaration
+/// of a newer member may merely be late, which must not end any session.
 fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
     let view = handle.view.load();
     let cluster = view.cluster_view()?;
-    let member = cluster.members.iter().find(|it| {
+    let member = lacking(&view, Feature::Declarations).find(|it| {
         let is_starting = it.state == MemberState::Alive && it.is_draining;
         it.name != cluster.me && !is_starting && !DECLARATIONS.has(items, &it.name)
     });

@@ -26,8 +26,9 @@ pub const TOKEN_FILE: &str = "token";
 /// A member that finds no peer becomes ready well within this time. One that loses its peers during
 /// its first sync never does.
 const READY_WITHIN: Duration = Duration::from_secs(15);
-/// The time that a member has to create the token `owner` before the next one tries.
-const TURN: Duration = Duration::from_secs(2);
+/// The time that a member has to create the token `owner` before the next one tries. It covers a commit on
+/// each of two slow disks.
+const TURN: Duration = Duration::from_secs(6);
 /// How long the first node of a cluster delays its link, so that the link works on the other nodes too.
 const FIRST_PEER: Duration = Duration::from_secs(30);
 

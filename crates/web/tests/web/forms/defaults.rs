@@ -147,9 +147,11 @@ async fn errors_name_fields_and_offer_no_files() {
     let target = Filled::open(&user, "/new-target", "/new-target").await;
     let target = target.with(&[("address", "http://127.0.0.1:9/")]);
     let pager = Filled::open(&user, "/notifications/new?kind=pagerduty", "pagerduty").await;
-    let without_key = pager.with(&[("key", "${KEY}")]).send(&user).await;
-    assert!(without_key.status == 422 && !without_key.text.contains("key_file"));
     for (form, expected) in [
+        (
+            pager.with(&[("settings", "pagerduty: { url: 'http://127.0.0.1:9/' }")]),
+            "key' is required",
+        ),
         (
             mail.with(&[("user", "ann")]),
             "'User name' and 'Password' must be set together",
