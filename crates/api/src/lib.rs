@@ -1,7 +1,7 @@
 //! The requests and responses of the HTTP API, for both the server and the CLI.
 //!
 //! The comments on types and fields are their descriptions in `/openapi.json`. Start reading at
-//! [`operations`]. Does not know paths, roles or handlers, which are in the agent's table of routes.
+//! [`operations`]. Does not know paths, roles or handlers, which are in the table of routes in `web`.
 //!
 //! The CLI may talk to an older or a newer node. A response therefore has a default for every field,
 //! and a name from a fixed list is a string.

@@ -1,4 +1,4 @@
-//! The parameters and responses of each route. The agent's table gives its method, path and role.
+//! The parameters and responses of each route. The table in `web` gives its method, path and role.
 
 #![expect(
     clippy::must_use_candidate,

@@ -216,6 +216,13 @@ impl From<RequestError> for Error {
 
 impl From<Error> for Diagnostic {
     fn from(error: Error) -> Self {
+        // The detail only counts several errors.
+        if error.invalid_parts.len() > 1 {
+            return Self::join(error.invalid_parts.into_iter().map(|part| Self {
+                remedy: part.remedy,
+                ..part.error.message.into()
+            }));
+        }
         Self {
             remedy: error.remedy,
             ..error.detail.into()

@@ -194,7 +194,7 @@ impl Plan {
             .map_err(Diagnostic::join)?
         {
             Resolved::Window(it) if is_scheduled(handle, &it) => return Ok(false),
-            Resolved::Window(it) => windows::reject_over(&it, handle.clock.wall())?,
+            Resolved::Window(it) => windows::admit(&it, handle.clock.wall())?,
             Resolved::Page(page) => pages::admit(handle, author, &page)?,
             Resolved::Sink(_) | Resolved::List(_) => {}
         }
@@ -217,14 +217,11 @@ impl Plan {
         for (at, _, settings) in self.others.iter().filter(|it| it.1.key == ALERTS) {
             let at = *at;
             let handle = Arc::clone(handle);
-            let node = node_of(settings);
+            let settings = settings.clone();
             let name = self.outcomes.items[at].name.clone();
             checks.spawn(async move {
-                let why = match sinks::parse(&handle, &name, node).await {
-                    Ok((sink, _)) => sinks::check_addresses(&handle, &sink).await.err()?.into(),
-                    Err(errors) => Diagnostic::join(errors),
-                };
-                Some((at, why))
+                let why = sinks::admit(&handle, &name, &settings).await.err()?;
+                Some((at, why.into()))
             });
         }
         let guard = Guard::opening(handle.settings.load().allow_targets.clone());

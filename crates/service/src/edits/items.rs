@@ -58,11 +58,12 @@ impl Editor {
         let handle = self.handle();
         titles::resolve_settings(&handle.view.load(), section.key, &mut settings);
         match section.kind {
-            ItemKind::Sink => (_, settings) = sinks::validate(handle, name, &settings).await?,
-            ItemKind::Settings => settings = settings::validate(handle, &settings)?,
+            ItemKind::Sink => (_, settings) = sinks::admit(handle, name, &settings).await?,
+            ItemKind::Settings => settings = settings::admit(handle, &settings)?,
             ItemKind::Window => {
                 if let Resolved::Window(window) = resolve(section, name, &settings)? {
-                    windows::admit(handle, &window, section.limit).await?;
+                    windows::admit(&window, handle.clock.wall())?;
+                    windows::make_room(handle, &window, section.limit).await?;
                 }
             }
             ItemKind::Page => {

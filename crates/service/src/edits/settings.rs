@@ -35,7 +35,7 @@ pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
 }
 
 /// Validates new settings. Returns them without the keys that have their default.
-pub(super) fn validate(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
+pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Error> {
     let before = stored(handle);
     let mut after = Map::new();
     let invalid = |message| Error::refused(vec![message]);

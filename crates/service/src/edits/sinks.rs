@@ -47,7 +47,7 @@ pub async fn check_addresses(handle: &NodeHandle, sink: &SinkConfig) -> Result<(
 }
 
 /// [`parse`] and [`check_addresses`] for the body of a request.
-pub async fn validate(
+pub async fn admit(
     handle: &NodeHandle,
     name: &str,
     settings: &Value,

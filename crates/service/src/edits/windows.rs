@@ -27,7 +27,7 @@ pub fn window_of(item: &StoredItem) -> Option<&MaintenanceWindow> {
 }
 
 /// Refuses a window that would have no effect.
-pub fn reject_over(window: &MaintenanceWindow, now: Wall) -> Result<(), Error> {
+pub fn admit(window: &MaintenanceWindow, now: Wall) -> Result<(), Error> {
     window.why_over(now).map_or(Ok(()), |why| {
         let message = format!("this window {why}; choose a time in the future");
         Err(Error::refused(vec![message]))
@@ -36,14 +36,13 @@ pub fn reject_over(window: &MaintenanceWindow, now: Wall) -> Result<(), Error> {
 
 /// Prepares for the write of `new`. Deletes the windows that ended over a year ago, and as many other ended
 /// ones as `limit` requires.
-pub(super) async fn admit(
+pub(super) async fn make_room(
     handle: &NodeHandle,
     new: &MaintenanceWindow,
     limit: usize,
 ) -> Result<(), Error> {
     let now = handle.clock.wall();
     let stored = handle.items.load_full();
-    reject_over(new, now)?;
     let others = Vec::from_iter(stored.section(MAINTENANCE).filter(|it| *it.0 != new.name));
     let ends = others
         .iter()

@@ -3,7 +3,7 @@
 use api::{Accepted, ItemSettings};
 use axum::body::Body;
 use axum::extract::State;
-use service::edits::sinks::{trial, validate};
+use service::edits::sinks::{admit, trial};
 
 use crate::api::{JsonResult, alerts};
 use crate::extract::{App, Name, NoQuery, read_json};
@@ -16,7 +16,7 @@ pub(crate) async fn test(
     body: Body,
 ) -> JsonResult<Accepted> {
     let ItemSettings(settings) = read_json(body, "sink").await?;
-    let (sink, _) = validate(&app.handle, &name, &settings.into()).await?;
+    let (sink, _) = admit(&app.handle, &name, &settings.into()).await?;
     trial(&app, sink).await?;
     Ok(alerts::heard())
 }

@@ -190,7 +190,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     let Some((mut settings, window)) = read(form, &name) else {
         return Ok(None);
     };
-    if let Err(problem) = windows::reject_over(&window, handle.clock.wall()) {
+    if let Err(problem) = windows::admit(&window, handle.clock.wall()) {
         form.reject(schedule::last_field(&window), &problem);
     }
     let previous = editable(handle, &original).ok();
