@@ -36,6 +36,8 @@ pub enum Feature {
     Exclusions,
     /// The keys of a status page that release 0.3.0 lacks. It would refuse all visitors of that page.
     PageLayout,
+    /// `notify` of a discovery source, and `match: none` or `default` of a sink. An older member would skip that item.
+    Routing,
 }
 
 impl Feature {
@@ -50,7 +52,7 @@ impl Feature {
             Self::AccessSettings | Self::Declarations | Self::PageSettings | Self::SinkSettings => {
                 6
             }
-            Self::Exclusions | Self::PageLayout => 7,
+            Self::Exclusions | Self::PageLayout | Self::Routing => 7,
         }
     }
 }
@@ -122,6 +124,8 @@ pub fn require_targets<'d>(
     };
     let part = if target.from.is_some() && oldest < Locations::WIRE {
         "'from'"
+    } else if !target.notify().is_empty() && oldest < Feature::Routing.wire() {
+        "'notify'"
     } else {
         "the probe"
     };
@@ -131,6 +135,20 @@ pub fn require_targets<'d>(
 
 /// Fails if a member cannot read a key in the settings of the sink `name`.
 pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), String> {
+    if settings["match"].is_string() {
+        require(
+            view,
+            Feature::Routing,
+            &format!("'match: none' of sink '{name}'"),
+        )?;
+    }
+    if settings.get("default").is_some() {
+        require(
+            view,
+            Feature::Routing,
+            &format!("'default' of sink '{name}'"),
+        )?;
+    }
     if uses_urlencode(settings) {
         let subject = format!("the filter 'urlencode' of sink '{name}'");
         require(view, Feature::SinkSettings, &subject)?;
@@ -174,9 +192,14 @@ pub fn require_page(view: &View, page: &StatusPage) -> Result<(), String> {
     Ok(())
 }
 
-/// Fails if a member cannot read a target, a sink or a status page of a config file.
+/// Fails if a member cannot read a part of a config file.
 pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
     require_targets(view, &config.targets)?;
+    let mut sources = config.discover.iter().flat_map(|it| it.iter());
+    if let Some(source) = sources.find(|it| it.sinks().next().is_some()) {
+        let subject = format!("'notify' of the discovery source '{}'", source.name);
+        require(view, Feature::Routing, &subject)?;
+    }
     let mut pages = config.status_page.iter().chain(&config.status_pages);
     pages.try_for_each(|page| require_page(view, page))?;
     require_sinks(view, config.shared.items(ALERTS))

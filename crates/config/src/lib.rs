@@ -52,7 +52,7 @@ use tls::ServerTls;
 pub use api_access::{CLOSE_READS, ReadCredentials, open_reads_warning};
 pub use config_reader::values::check_node_name;
 pub use directory::{read, reject_empty};
-pub use lint::covers;
+pub use lint::is_routed_to;
 pub use oidc::Oidc;
 pub use outline::Outline;
 pub use schema::schema;

@@ -42,7 +42,7 @@ fn unrouted(alerting: &Alerting, targets: &[Arc<Definition>]) -> Option<String> 
     let sinks: Vec<&SinkConfig> = sinks.filter(|it| it.sink.subscriptions.down).collect();
     let is_routed = |target: &Arc<Definition>| {
         let mut sinks = sinks.iter();
-        sinks.any(|route| route.sink.of.iter().all(|m| covers(m, target)))
+        sinks.any(|route| is_routed_to(&route.sink, target))
     };
     let unrouted = targets
         .iter()
@@ -64,9 +64,7 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
             *parent = Some(target);
         }
     }
-    let receives = |sink: &Sink, target| {
-        sink.subscriptions.down && sink.of.iter().all(|it| covers(it, target))
-    };
+    let receives = |sink: &Sink, target| sink.subscriptions.down && is_routed_to(sink, target);
     for (target, name) in pairs {
         let sinks = config.alerting.sinks.iter().map(|it| &it.sink);
         let mut sinks = sinks.filter(|sink| receives(sink, target)).peekable();
@@ -294,9 +292,14 @@ fn abbreviate(names: &[&str]) -> String {
     }
 }
 
-/// Whether the matcher selects some kind of alert about the target.
+/// Whether some kind of alert about the target is routed to the sink.
 #[must_use]
-pub fn covers(matcher: &Matcher, target: &Definition) -> bool {
+pub fn is_routed_to(sink: &Sink, target: &Definition) -> bool {
+    sink.is_routed(target.notify(), |matcher| covers(matcher, target))
+}
+
+/// Whether the matcher selects some kind of alert about the target.
+fn covers(matcher: &Matcher, target: &Definition) -> bool {
     let selects = |kind| matcher.selects(target, kind, Patterns(pattern_matches));
     match &*matcher.name {
         "alertname" => Kind::ALL.iter().copied().any(selects),

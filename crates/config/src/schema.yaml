@@ -123,6 +123,7 @@ defaults:
   rise: 1..65535 | public | The number of consecutive passes that mark a target as up. Defaults to 2.
   confirm: 0..255 | public | The number of other nodes that vote before a target goes down. Defaults to 2.
   from: some text or each_zone | public | The zones that check the target. Defaults to 'any'.
+  notify: text or list of text | public | The sinks that receive the target's alerts, besides those whose 'match' selects it
 each_zone:
   each!: some text | public | The zones that each check the target, or 'all'
   down_if: any/majority/all | public | How many zones must report the target as down. Defaults to majority.

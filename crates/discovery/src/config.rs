@@ -25,7 +25,7 @@ pub(crate) const MODULE: &str = "module";
 /// The maximum number of networks in `allow_targets`. Every target stores them.
 const NETWORKS_MAX: usize = 256;
 /// Keys that an item of `discover` shares with a target.
-pub(crate) const SHARED: [&str; 11] = [
+pub(crate) const SHARED: [&str; 12] = [
     "interval",
     "timeout",
     "fall",
@@ -37,6 +37,7 @@ pub(crate) const SHARED: [&str; 11] = [
     "group",
     "warn",
     "depends_on",
+    "notify",
 ];
 
 /// Whether a discovered target has the restrictions of one that was created through the API.
@@ -85,7 +86,17 @@ impl Discovery {
 
     /// The names in `depends_on`, apart from those with variables.
     pub fn parents(&self) -> impl Iterator<Item = &str> {
-        let keys = self.template.keys.iter().filter(|it| it.0 == "depends_on");
+        self.names_in("depends_on")
+    }
+
+    /// The names in its own `notify` and in that of `defaults`, apart from those with variables.
+    pub fn sinks(&self) -> impl Iterator<Item = &str> {
+        let inherited = self.template.defaults.notify().iter();
+        self.names_in("notify").chain(inherited.map(|name| &**name))
+    }
+
+    fn names_in(&self, key: &'static str) -> impl Iterator<Item = &str> {
+        let keys = self.template.keys.iter().filter(move |it| it.0 == key);
         let items = keys.flat_map(|(_, node)| match &node.kind {
             Kind::List(items) => items,
             _ => std::slice::from_ref(node),

@@ -11,6 +11,7 @@ mod probe;
 mod push;
 pub mod secret;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Duration;
@@ -52,7 +53,7 @@ pub struct Definition {
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
     /// The group in the web UI and in the summary.
     pub group: Option<Arc<str>>,
-    /// Warning thresholds and dependencies; `None` for the defaults.
+    /// Warning thresholds, dependencies and sinks; `None` for the defaults.
     pub alerting: Option<Box<Alerting>>,
     /// The only networks that the probe may connect to, in CIDR notation and separated by spaces. The list
     /// comes from a discovery source and is stored here so that every node enforces it.
@@ -102,6 +103,21 @@ impl Definition {
     pub fn with_title(self, title: &str) -> Self {
         let title = (*title != *self.name).then(|| title.into());
         Self { title, ..self }
+    }
+
+    /// The sinks that the target names.
+    #[must_use]
+    pub fn notify(&self) -> &[Arc<str>] {
+        self.alerting.as_ref().map_or(&[], |it| &it.notify)
+    }
+
+    /// This target, naming exactly these sinks.
+    #[must_use]
+    pub fn with_notify(self, sinks: impl IntoIterator<Item = Arc<str>>) -> Self {
+        let mut alerting = self.alerting.unwrap_or_default();
+        alerting.notify = BTreeSet::from_iter(sinks).into_iter().collect();
+        let alerting = (*alerting != Alerting::default()).then_some(alerting);
+        Self { alerting, ..self }
     }
 
     /// Replaces each dependency for which `replacement` returns another name.
@@ -165,7 +181,9 @@ impl Definition {
     #[must_use]
     pub fn wire_version(&self) -> u8 {
         let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
-        probe.max(self.from.as_ref().map_or(0, |_| Locations::WIRE))
+        let from = self.from.as_ref().map_or(0, |_| Locations::WIRE);
+        let notify = self.notify().first().map_or(0, |_| Alerting::NOTIFY_WIRE);
+        probe.max(from).max(notify)
     }
 
     /// Whether the target's status is derived from separate checks in several zones. Such a target runs no

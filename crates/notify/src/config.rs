@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base::Duration;
 use config_reader::decode::{Decoder, Fields, one_of};
 use config_reader::error::quote;
-use config_reader::yaml::Node;
+use config_reader::yaml::{Kind, Node};
 use model::alerting::{Hours, Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
@@ -17,6 +17,8 @@ use crate::sinks::KINDS;
 use crate::style::StyleKeys;
 
 const SINKS_MAX: usize = 100;
+/// The value of `match` for a sink that receives only the alerts of the targets that name it.
+pub const MATCH_NONE: &str = "none";
 
 pub(crate) const NO_STATES: Subscriptions = Subscriptions {
     down: false,
@@ -143,6 +145,10 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     } else if channel.as_ref().is_some_and(crate::Channel::keeps_open) && !wants.up {
         parser.warn("incidents stay open without the recovery; add 'up' to 'states' of");
     }
+    let matches_all = !parser.sink.matches_none && parser.sink.of.is_empty();
+    if parser.sink.is_default && matches_all {
+        parser.warn("'default' has no effect without a filter; add 'match: none' to");
+    }
     if is_switch_filtered {
         parser.warn(
             "'states', 'unchecked', 'match', 'after' and 'remind' have no effect on 'alive'; remove them from",
@@ -179,8 +185,12 @@ pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) ->
     }
     sink.remind = fields.read(decoder, "remind", Decoder::duration);
     if let Some(node) = fields.take("match") {
-        sink.of = matchers(decoder, node);
+        match &node.kind {
+            Kind::Scalar { text, .. } if text == MATCH_NONE => sink.matches_none = true,
+            _ => sink.of = matchers(decoder, node),
+        }
     }
+    sink.is_default = fields.read(decoder, "default", Decoder::boolean) == Some(true);
     if fields.read(decoder, "alerts", Decoder::boolean) == Some(false) {
         sink.subscriptions = NO_STATES;
     }
@@ -198,7 +208,7 @@ pub fn hours(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Hours
 pub(crate) fn name(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Arc<str>> {
     let name = decoder.expanded(key, node)?;
     let limit = Sink::NAME_MAX;
-    let is_valid = (1..=limit).contains(&name.len()) && !name.contains(char::is_control);
+    let is_valid = Sink::is_valid_name(&name);
     let message = || format!("'name' must have 1 to {limit} bytes and no control characters");
     decoder.value(node.at, is_valid.then(|| name.into()).ok_or_else(message))
 }

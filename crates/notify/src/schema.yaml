@@ -6,7 +6,8 @@ sink:
   alerts: boolean | public | Whether the sink receives alerts. Set it to false for the subscribers of a status page. Defaults to true.
   states: some down/unknown/up/warning | public | The kinds of notification to send. Defaults to all.
   unchecked: boolean | public | Whether the state down includes targets that cannot be checked. Defaults to true.
-  match: map of some text | public | The labels of the targets to notify about, each with one or more values
+  match: =none or map of some text | public | The labels of the targets to notify about, besides those that name the sink in 'notify'. Defaults to all targets.
+  default: boolean | public | Whether targets that are added through the web UI or the API name this sink, unless they choose others. Defaults to false.
   after: duration or 0..0 | public | How long an alert must last before it is sent. Defaults to 0s.
   remind: duration | public | The interval between reminders. Defaults to never.
   hours: some text | public | When new alerts and reminders are sent, such as "mon-fri 09:00-17:00". Defaults to always.

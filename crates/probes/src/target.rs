@@ -246,7 +246,7 @@ fn definition_from(
         let group = r.expanded(k, n)?;
         Some(r.intern(&group))
     });
-    let alerting = alerting::read(decoder, &mut fields);
+    let alerting = alerting::read(decoder, &mut fields, &defaults.notify);
     fields.finish(decoder, &LATER);
     if decoder.errors.count() > before {
         // Report this error too, unless it could result from a value that failed to parse.

@@ -91,6 +91,15 @@ impl Section {
 
     /// Like [`Self::list`], with the errors that `audience` may read.
     pub fn list_for(self, handle: &NodeHandle, audience: Audience) -> Vec<api::Item> {
+        self.list_where(handle, audience, |_| true)
+    }
+
+    fn list_where(
+        self,
+        handle: &NodeHandle,
+        audience: Audience,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Vec<api::Item> {
         let show = |error: Private| error.show_error(audience).to_owned();
         let object = |value| match value {
             Value::Object(fields) => fields,
@@ -102,7 +111,8 @@ impl Section {
             .sections
             .get(self.key)
             .into_iter()
-            .flat_map(|it| &it.items);
+            .flat_map(|it| &it.items)
+            .filter(|item| is_wanted(&item.name));
         let in_files = in_files.map(|item| api::Item {
             name: item.name.to_string(),
             source: "file".into(),
@@ -113,17 +123,20 @@ impl Section {
                 .and_then(|it| it.error.map(show)),
             ..api::Item::default()
         });
-        let in_api = stored.section(self.key).map(|(name, item)| api::Item {
-            name: name.to_string(),
-            source: "api".into(),
-            settings: object(without_secrets(self.key, &item.settings)),
-            updated_at: Some(time(item.at)),
-            updated_by: Some(item.by.to_string()),
-            error: item
-                .resolved
-                .as_ref()
-                .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
-        });
+        let in_api = stored
+            .section(self.key)
+            .filter(|(name, _)| is_wanted(name))
+            .map(|(name, item)| api::Item {
+                name: name.to_string(),
+                source: "api".into(),
+                settings: object(without_secrets(self.key, &item.settings)),
+                updated_at: Some(time(item.at)),
+                updated_by: Some(item.by.to_string()),
+                error: item
+                    .resolved
+                    .as_ref()
+                    .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
+            });
         let mut all = Vec::from_iter(in_files.chain(in_api));
         // The sort is stable, so the file's item stays.
         all.sort_by(|a, b| a.name.cmp(&b.name));
@@ -147,9 +160,8 @@ impl Section {
         name: &str,
         audience: Audience,
     ) -> Result<api::Item, Error> {
-        let mut items = self.list_for(handle, audience).into_iter();
-        let found = items.find(|item| item.name == name);
-        found.ok_or_else(|| self.not_found(name))
+        let found = self.list_where(handle, audience, |it| it == name);
+        found.into_iter().next().ok_or_else(|| self.not_found(name))
     }
 
     /// The error for an item that does not exist.

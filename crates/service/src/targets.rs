@@ -7,6 +7,7 @@ pub mod filter;
 pub mod inventory;
 pub mod nearest;
 pub mod pauses;
+pub mod routing;
 pub mod search;
 pub mod survey;
 pub mod version;

@@ -264,6 +264,8 @@ pub struct Target {
     pub team: String,
     /// The targets whose outages suppress this target's alerts.
     pub depends_on: Names,
+    /// The sinks that receive the target's alerts, whatever their filters.
+    pub notify: Names,
     /// Whether the target has thresholds for warnings about latency and certificate expiry.
     pub warn: bool,
     /// If true, this target must be unrelated to all other targets. To verify that, the simulator repeats the
@@ -319,6 +321,7 @@ impl Default for Target {
             each: None,
             team: String::new(),
             depends_on: Names::default(),
+            notify: Names::default(),
             warn: false,
             unrelated: false,
         }

@@ -54,3 +54,39 @@ fn a_sink_with_hours_is_refused_until_the_older_member_is_gone() {
         new.send("POST", "/-/reload", "").status == 202
     });
 }
+
+#[test]
+fn choosing_sinks_on_a_target_is_refused_while_a_member_would_ignore_it() {
+    let addresses = [free_address(), free_address()];
+    let mut old = member(
+        &[],
+        &["--wire-version", "6"],
+        "old",
+        addresses[1],
+        &addresses,
+        "",
+    );
+    let sink = "alerts: [{ name: chat, webhook: 'http://127.0.0.1:1/' }]";
+    let mut new = member(&[], &[], "new", addresses[0], &addresses, sink);
+    old.spawn();
+    new.boot();
+    new.wait("both are alive", || new.members_in("alive").len() == 2);
+    new.wait_shows("/v1/sinks", "chat");
+    for (path, body) in [
+        ("/v1/targets/job", r#"{"push": "1d", "notify": "chat"}"#),
+        (
+            "/v1/sinks/a",
+            r#"{"webhook": "http://127.0.0.1:1/", "match": "none"}"#,
+        ),
+        (
+            "/v1/sinks/b",
+            r#"{"webhook": "http://127.0.0.1:1/", "default": true}"#,
+        ),
+    ] {
+        let problem = new.send("PUT", path, body);
+        assert!(
+            problem.text.contains("not supported by node 'old'"),
+            "{problem:?}"
+        );
+    }
+}

@@ -130,3 +130,44 @@ fn a_failed_test_does_not_announce_a_retry() {
     node.wait_log("test notification not delivered");
     assert!(!node.log().contains("will retry"));
 }
+
+#[test]
+fn an_outage_reaches_exactly_the_sinks_that_its_target_names_or_whose_filter_matches() {
+    let (phone, to_phone) = Webhook::start();
+    let (chat, to_chat) = Webhook::start();
+    let node = Node::start(&format!(
+        "defaults: {{ notify: chat }}
+alerts:
+  - {{ name: phone, webhook: 'http://{to_phone}/', match: none, default: true }}
+  - {{ name: chat, webhook: 'http://{to_chat}/', match: {{ group: db }} }}
+targets:
+  - {{ name: inherits, push: 1d }}
+  - {{ name: quiet, push: 1d, notify: [] }}
+  - {{ name: both, push: 1d, notify: phone, group: db }}
+"
+    ));
+    for (name, body, status) in [
+        ("added", r#"{"push": "1d"}"#, 201),
+        ("declined", r#"{"push": "1d", "notify": []}"#, 201),
+        ("edited", r#"{"push": "1d", "notify": "chat"}"#, 201),
+        ("edited", r#"{"push": "2d"}"#, 200),
+        ("mistyped", r#"{"push": "1d", "notify": "chta"}"#, 422),
+    ] {
+        let response = node.send("PUT", &format!("/v1/targets/{name}"), body);
+        assert_eq!(response.status, status, "{response:?}");
+    }
+
+    // The quiet targets fail first, so a wrong alert about them would arrive before the others.
+    let names = ["quiet", "declined", "inherits", "edited", "added", "both"];
+    for name in names {
+        node.send("POST", &format!("/v1/push/{name}?exit=1"), "");
+        node.wait_state(name, "down");
+    }
+    let alerted =
+        |hook: &Webhook| Vec::from_iter(names.into_iter().filter(|it| hook.outages(it).0 > 0));
+    node.wait("the alerts arrive", || {
+        alerted(&phone).len() >= 2 && alerted(&chat).len() >= 3
+    });
+    assert_eq!(alerted(&phone), ["added", "both"]);
+    assert_eq!(alerted(&chat), ["inherits", "edited", "both"]);
+}

@@ -49,6 +49,7 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
             }
         }
     }
+    named_sinks(config, warn);
     for window in &config.alerting.windows {
         known.matchers(&window.of, &format!("window '{}'", window.name), warn);
     }
@@ -85,6 +86,32 @@ fn is_alert_name(name: &str) -> bool {
     let selects =
         |kind| Matcher::equal("alertname", name).holds(&example(), kind, Patterns::default());
     OUTAGES.contains(&name) || Kind::ALL.iter().copied().any(selects)
+}
+
+/// Warns once about each name in a `notify` that would receive nothing.
+fn named_sinks(config: &Config, warn: &mut dyn FnMut(String)) {
+    let mut first_users = BTreeMap::<&str, &str>::new();
+    for target in &config.targets {
+        for sink in target.notify() {
+            first_users.entry(sink).or_insert(&target.name);
+        }
+    }
+    for source in config.discover.iter().flat_map(|it| it.iter()) {
+        for sink in source.sinks() {
+            first_users.entry(sink).or_insert(&source.name);
+        }
+    }
+    for (name, user) in first_users {
+        let mut sinks = config.alerting.sinks.iter().map(|it| &it.sink);
+        let problem = match sinks.find(|sink| *sink.name == *name) {
+            None => "is not a sink in this config",
+            Some(sink) if !sink.subscriptions.has_alerts() => "receives no alerts",
+            Some(_) => continue,
+        };
+        warn(format!(
+            "'notify' of '{user}' lists '{name}', which {problem}"
+        ));
+    }
 }
 
 fn is_about_targets(alert: &str) -> bool {

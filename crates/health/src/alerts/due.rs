@@ -135,11 +135,12 @@ impl Evaluation<'_> {
     }
 
     fn matches(&self, subject: &Subject, kind: Kind) -> bool {
-        let mut matchers = self.sink.of.iter();
-        matchers.all(|m| m.holds(subject, kind, self.silences.patterns))
+        let patterns = self.silences.patterns;
+        self.sink
+            .is_routed(&subject.notify, |it| it.holds(subject, kind, patterns))
     }
 
-    /// Whether the sink's `match` and `states` allow the alert about the outage of a dependency or zone.
+    /// Whether the sink receives the alert about the outage of a dependency or zone.
     fn receives_outage(&self, id: &str) -> bool {
         self.subjects.get(id).is_some_and(|cause| {
             // An outage is pending for a moment after a restart, which must not release its dependents.

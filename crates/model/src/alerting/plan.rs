@@ -31,8 +31,13 @@ pub struct Sink {
     pub name: Arc<str>,
     /// Which kinds of alerts the sink receives.
     pub subscriptions: Subscriptions,
-    /// The matchers that an alert must satisfy to be sent to this sink. An empty list accepts all alerts.
+    /// The filter: the matchers that an alert must satisfy unless its target names this sink. An empty list
+    /// accepts all alerts.
     pub of: Box<[Matcher]>,
+    /// Whether the filter accepts nothing, so that only the targets that name the sink reach it.
+    pub matches_none: bool,
+    /// Whether a target that is added through the API or the web UI names this sink, unless it chooses others.
+    pub is_default: bool,
     /// How long an outage must last before the sink is notified. Default 0.
     pub after: Duration,
     /// The interval between reminders of an open incident. Default none.
@@ -54,6 +59,12 @@ impl Sink {
     /// The maximum length of a name, in bytes. A store key must hold a sink's name and a target's name.
     pub const NAME_MAX: usize = 100;
 
+    /// Whether a sink can have this name.
+    #[must_use]
+    pub fn is_valid_name(name: &str) -> bool {
+        (1..=Self::NAME_MAX).contains(&name.len()) && !name.contains(char::is_control)
+    }
+
     /// A sink that receives all alerts without delay.
     #[must_use]
     pub fn new(name: &str) -> Self {
@@ -61,6 +72,8 @@ impl Sink {
             name: name.into(),
             subscriptions: Subscriptions::default(),
             of: Box::default(),
+            matches_none: false,
+            is_default: false,
             after: Duration::ZERO,
             remind: None,
             hours: None,
@@ -69,6 +82,12 @@ impl Sink {
             is_keyed: false,
             servers: Vec::new(),
         }
+    }
+
+    /// Whether an alert is routed to this sink: its target names the sink in `notify`, or the filter accepts it.
+    /// `holds` applies one matcher to the alert.
+    pub fn is_routed(&self, notify: &[Arc<str>], holds: impl FnMut(&Matcher) -> bool) -> bool {
+        notify.contains(&self.name) || !self.matches_none && self.of.iter().all(holds)
     }
 }
 

@@ -46,6 +46,8 @@ pub struct Subject {
     pub group: Option<Arc<str>>,
     /// The target's labels.
     pub labels: Box<[(Arc<str>, Arc<str>)]>,
+    /// The sinks that the target names.
+    pub notify: Box<[Arc<str>]>,
     /// The targets whose outage suppresses this one's alerts.
     pub depends_on: Box<[Arc<str>]>,
     /// The names and titles of those dependencies that have a title.
@@ -190,6 +192,7 @@ impl Subject {
             zones,
             group: definition.group.clone(),
             labels: definition.labels.clone(),
+            notify: definition.notify().into(),
             depends_on: alerting.map_or_else(Box::default, |a| a.depends_on.clone()),
             dependency_titles: Box::default(),
             address: (probes.address)(&definition.probe).into(),
@@ -359,6 +362,7 @@ impl Subject {
             zones: None,
             group: None,
             labels: Box::default(),
+            notify: Box::default(),
             depends_on: Box::default(),
             dependency_titles: Box::default(),
             address: "".into(),

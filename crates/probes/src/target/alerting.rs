@@ -1,13 +1,23 @@
-//! The `warn` and `depends_on` keys of a target.
+//! The `warn`, `depends_on` and `notify` keys of a target.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config_reader::yaml::Kind;
 use config_reader::{Decoder, Fields, Object, escape, put, put_duration, put_object};
+use model::alerting::Sink;
 use model::{Alerting, check_name};
 
-/// Returns `None` if neither key is set.
-pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Box<Alerting>> {
-    let mut alerting = Alerting::default();
+/// Returns `None` if no key has a value. `inherited` applies without `notify`.
+pub(crate) fn read(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+    inherited: &[Arc<str>],
+) -> Option<Box<Alerting>> {
+    let mut alerting = Alerting {
+        notify: notify(decoder, fields).unwrap_or_else(|| inherited.into()),
+        ..Alerting::default()
+    };
     if let Some(node) = fields.take("warn")
         && let Some(mut warn) = decoder.fields("'warn'", node)
     {
@@ -38,6 +48,34 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option
     (alerting != Alerting::default()).then(|| Box::new(alerting))
 }
 
+/// Reads `notify`. An empty list is allowed, because it overrides a default.
+pub(super) fn notify(
+    decoder: &mut Decoder<'_>,
+    fields: &mut Fields<'_>,
+) -> Option<Box<[Arc<str>]>> {
+    let node = fields.take("notify")?;
+    let at = node.at;
+    let items = match node.kind {
+        Kind::List(items) => items,
+        _ => decoder.one_or_more("notify", node)?,
+    };
+    decoder.at_most(at, "notify", items.len(), "sinks", Alerting::NOTIFY_MAX)?;
+
+    let mut names = BTreeSet::new();
+    for item in items {
+        let name = decoder.expanded("notify", &item)?;
+        if !Sink::is_valid_name(&name) {
+            let limit = Sink::NAME_MAX;
+            let message = format!(
+                "each name in 'notify' must have 1 to {limit} bytes and no control characters"
+            );
+            return decoder.fail(item.at, message);
+        }
+        names.insert(decoder.intern(&name));
+    }
+    Some(names.into_iter().collect())
+}
+
 pub(crate) fn export(out: &mut Object, alerting: &Alerting) {
     let mut warn = Object::new();
     put_duration(&mut warn, "latency", alerting.latency);
@@ -48,9 +86,13 @@ pub(crate) fn export(out: &mut Object, alerting: &Alerting) {
     }
     put_duration(&mut warn, "domain_valid_for", alerting.domain_valid_for);
     put_object(out, "warn", warn);
-    if !alerting.depends_on.is_empty() {
-        let names = alerting.depends_on.iter().map(|name| escape(name));
-        let names: Vec<serde_json::Value> = names.map(|name| name.as_ref().into()).collect();
-        put(out, "depends_on", names);
+    for (key, names) in [
+        ("depends_on", &alerting.depends_on),
+        ("notify", &alerting.notify),
+    ] {
+        if !names.is_empty() {
+            let names = names.iter().map(|name| escape(name));
+            put(out, key, serde_json::Value::from_iter(names));
+        }
     }
 }

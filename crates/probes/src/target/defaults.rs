@@ -6,7 +6,7 @@ use base::Duration;
 use config_reader::{Decoder, Fields, Node, Position, narrow, quantity, quote};
 use model::{Definition, Locations, Rule, Zones};
 
-use super::locations;
+use super::{alerting, locations};
 
 /// The settings that a target inherits unless it overrides them.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +17,7 @@ pub struct Defaults {
     pub(crate) rule: Rule,
     pub(crate) confirm: u8,
     pub(crate) from: Option<Locations>,
+    pub(crate) notify: Box<[Arc<str>]>,
 }
 
 impl Defaults {
@@ -31,6 +32,7 @@ impl Defaults {
             rule: Rule::default(),
             confirm: 2,
             from: None,
+            notify: Box::default(),
         }
     }
 
@@ -76,6 +78,11 @@ impl Defaults {
         unused.map(|(key, _)| key).collect()
     }
 
+    /// The sinks that `notify` names.
+    pub fn notify(&self) -> &[Arc<str>] {
+        &self.notify
+    }
+
     /// The zones that `from` names.
     pub fn zones(&self) -> Option<&Zones> {
         self.from.as_ref()?.named()
@@ -91,6 +98,7 @@ pub fn defaults(decoder: &mut Decoder<'_>, node: Node<'_>) -> Defaults {
     };
     let timing = Timing::read(decoder, &mut fields);
     defaults.read_from(decoder, &mut fields);
+    defaults.notify = alerting::notify(decoder, &mut fields).unwrap_or_default();
     fields.finish(decoder, &[]);
     if let Some((interval, _)) = timing.interval {
         defaults.interval = interval;

@@ -245,6 +245,7 @@ fn definition(rng: &mut Rng) -> Definition {
                 cert_valid_for: some(rng, |rng| Duration::from_micros(rng.word() >> 20)),
                 domain_valid_for: some(rng, |rng| Duration::from_micros(rng.word() >> 20)),
                 depends_on: list(rng, |rng| text(rng).into()),
+                notify: list(rng, |rng| text(rng).into()),
             })
         }),
         ..Definition::new(&text(rng), probe(rng).spec())

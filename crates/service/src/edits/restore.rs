@@ -17,6 +17,7 @@ use crate::access::Principal;
 use crate::change_log::{BELONGINGS, SHOWN_NOTICES, TARGETS, TargetVersion};
 use crate::error::{Error, ErrorKind};
 use crate::items::{Section, store};
+use crate::targets::routing::can_be_named;
 
 /// How long after a deletion its author is offered Undo, in milliseconds.
 const OFFERED_FOR: i64 = 120_000;
@@ -122,14 +123,14 @@ pub async fn all(
         results.sort_by_key(|it| it.0);
         for (at, result) in results {
             match result {
-                Ok(warning) => defined.push((&batch[at].1, warning)),
+                Ok(warnings) => defined.push((&batch[at].1, warnings)),
                 Err(error) => errors.push(error),
             }
         }
     }
     let places = Vec::from_iter(defined.iter().flat_map(|it| &it.0.places));
     let mut warnings = pages::restore_places(editor, &places).await;
-    warnings.extend(defined.into_iter().filter_map(|it| it.1));
+    warnings.extend(defined.into_iter().flat_map(|(_, warnings)| warnings));
     (errors, warnings)
 }
 
@@ -195,13 +196,13 @@ async fn item(
     Ok(())
 }
 
-/// Defines a target, and returns a warning if it could not be paused again.
+/// Defines a target, and returns a warning for each sink that is gone, and if it could not be paused again.
 async fn target(
     editor: &Editor,
     name: &Arc<str>,
     settings: &str,
     pause: Option<(Option<i64>, String)>,
-) -> Result<Option<String>, Error> {
+) -> Result<Vec<String>, Error> {
     let handle = editor.handle();
     let by = editor.by();
     let definition =
@@ -213,11 +214,18 @@ async fn target(
             definition.title()
         ))
     })?;
-    editor.define_target(definition).await?;
+    let sinks = definition.notify().iter().cloned();
+    let (kept, gone): (Vec<_>, Vec<_>) = sinks.partition(|sink| can_be_named(handle, sink));
+    editor.define_target(definition.with_notify(kept)).await?;
+    let warning = |sink| {
+        format!("'{name}' no longer notifies '{sink}', which was deleted or receives no alerts")
+    };
+    let mut warnings = Vec::from_iter(gone.iter().map(warning));
+
     let now = handle.clock.wall().0;
     let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))
     else {
-        return Ok(None);
+        return Ok(warnings);
     };
     let left = until.map(|until| Duration::from_millis(until.abs_diff(now)));
     let paused = pauses::pause(
@@ -228,7 +236,8 @@ async fn target(
         &comment,
     )
     .await;
-    Ok(paused
-        .err()
-        .map(|why| format!("'{name}' is not paused again: {}", why.detail())))
+    if let Err(why) = paused {
+        warnings.push(format!("'{name}' is not paused again: {}", why.detail()));
+    }
+    Ok(warnings)
 }

@@ -15,6 +15,7 @@ use crate::change_log::{self, TargetVersion};
 use crate::error::{Error, ErrorKind};
 use crate::published::listing;
 use crate::state::Service;
+use crate::targets::routing::{Routing, can_be_named};
 
 /// Creates or replaces the target `name` from JSON. Most such writes need not wait for each other.
 pub async fn put(
@@ -30,7 +31,15 @@ pub async fn put(
         Some(_) => Editor::begin(service, author).await,
         None => Editor::without_lock(service, author),
     };
-    let definition = parse(&service.handle.view.load(), name, body, &keys)?;
+    let handle = &service.handle;
+    let mut definition = parse(&handle.view.load(), name, body, &keys)?;
+    // A client that does not know `notify` must not cut a target off from its sinks.
+    if keys.get("notify").is_none() {
+        definition = match handle.view.load().get(name) {
+            Some(current) => definition.with_notify(current.definition().notify().to_vec()),
+            None => definition.with_notify(Routing::of(handle).defaults()),
+        };
+    }
     editor.define_target(definition).await
 }
 
@@ -85,6 +94,7 @@ impl Editor {
         titles::admit(&handle.view.load(), &definition)?;
         titles::resolve_dependencies(&handle.view.load(), &mut definition);
         let old = handle.view.load().get(name).map(Row::definition);
+        reject_unknown_sinks(handle, &definition, old.as_deref())?;
         let answer = handle
             .put(definition.clone())
             .await?
@@ -105,6 +115,23 @@ impl Editor {
         let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
         change_log::target(handle, old, Some(&definition), by).await;
         Ok(Defined { is_new, version })
+    }
+}
+
+/// Rejects a newly named sink that would receive nothing. The name of a deleted sink may stay, so that
+/// undoing the deletion restores its alerts.
+fn reject_unknown_sinks(
+    handle: &NodeHandle,
+    new: &Definition,
+    old: Option<&Definition>,
+) -> Result<(), Error> {
+    let known = old.map(Definition::notify).unwrap_or_default();
+    let mut added = new.notify().iter().filter(|name| !known.contains(name));
+    match added.find(|name| !can_be_named(handle, name)) {
+        None => Ok(()),
+        Some(name) => Err(Error::refused(vec![format!(
+            "the target cannot notify '{name}', which does not exist or receives no alerts; add it first, or choose another"
+        )])),
     }
 }
 

@@ -7,13 +7,14 @@ use api::Suppression;
 use base::{Duration, Wall};
 use config::items::sink::filter_of;
 use config_reader::text::{latency, rfc3339};
-use health::alerting::{Kind, Patterns, Quieting, Scope, Silence, Sink, Subject, Warning};
+use health::alerting::{Kind, Quieting, Scope, Silence, Sink, Subject, Warning};
 use health::{Audience, OpenRow};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use notify::format_duration;
 
 use super::failure::zones_detail;
+use super::routing::receives_outages;
 use crate::format::time;
 use crate::items::SINKS;
 
@@ -37,15 +38,7 @@ pub fn closed_sinks(
 
 /// [`closed_sinks`] among those that receive the outages of a target.
 pub fn closed_for(handle: &NodeHandle, row: &OpenRow) -> BTreeMap<String, api::Time> {
-    closed_sinks(handle, |sink| receives_outages(sink, row))
-}
-
-/// Whether a sink's filters select the outages of a target.
-pub fn receives_outages(sink: &Sink, row: &OpenRow) -> bool {
-    let patterns = Patterns(notify::pattern_matches);
-    let mut matchers = sink.of.iter();
-    sink.subscriptions.down
-        && matchers.all(|it| it.selects(&row.definition, Kind::Outage, patterns))
+    closed_sinks(handle, |sink| receives_outages(sink, &row.definition))
 }
 
 /// Describes a silence, acknowledgement or window. A window's end is shown in its time zone.

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Wall};
-use health::alerting::Matcher;
+use health::alerting::Sink;
 use tokio::sync::Mutex;
 
 /// Counting stops after this.
@@ -19,8 +19,8 @@ const KEPT_FOR: u32 = 50;
 /// What is known about the targets and deliveries of each sink.
 #[derive(Debug)]
 pub struct Survey {
-    /// Each list of matchers that is not empty, with the number of its targets.
-    counts: Vec<(Box<[Matcher]>, usize)>,
+    /// Each sink that has a filter, with the number of its targets.
+    counts: Vec<(Sink, usize)>,
     /// If not, the numbers are lower bounds.
     pub is_complete: bool,
     /// When each sink last accepted a notification about an outage, from any node.
@@ -34,12 +34,8 @@ pub struct SurveyCache(Arc<Mutex<Option<Arc<Survey>>>>);
 
 impl SurveyCache {
     /// A recent survey that covers `filters`.
-    pub async fn get(
-        &self,
-        handle: &Arc<NodeHandle>,
-        mut filters: Vec<Box<[Matcher]>>,
-    ) -> Arc<Survey> {
-        filters.retain(|it| !it.is_empty());
+    pub async fn get(&self, handle: &Arc<NodeHandle>, mut filters: Vec<Sink>) -> Arc<Survey> {
+        filters.retain(|it| it.matches_none || !it.of.is_empty());
         let mut last = Arc::clone(&self.0).lock_owned().await;
         if let Some(last) = last.as_ref().filter(|it| Instant::now() < it.expires)
             && filters.iter().all(|it| last.count(it).is_some())
@@ -55,15 +51,15 @@ impl SurveyCache {
 }
 
 impl Survey {
-    fn take(handle: &NodeHandle, filters: Vec<Box<[Matcher]>>) -> Self {
+    fn take(handle: &NodeHandle, filters: Vec<Sink>) -> Self {
         let started = Instant::now();
         let view = handle.view.load_full();
         let mut counts = Vec::from_iter(filters.into_iter().map(|it| (it, 0)));
         let is_complete = counts.is_empty()
             || view.rows(None).all(|row| {
                 let target = row.definition();
-                for (matchers, count) in &mut counts {
-                    *count += usize::from(matchers.iter().all(|it| config::covers(it, &target)));
+                for (sink, count) in &mut counts {
+                    *count += usize::from(config::is_routed_to(sink, &target));
                 }
                 started.elapsed() < TIME_MAX
             });
@@ -75,9 +71,14 @@ impl Survey {
         }
     }
 
-    /// The number of targets that `matchers` select; `None` if there are no matchers.
-    pub fn count(&self, matchers: &[Matcher]) -> Option<usize> {
-        let found = self.counts.iter().find(|it| *it.0 == *matchers);
-        found.map(|it| it.1)
+    /// The number of targets whose alerts are routed to `sink`; `None` if it has no filter.
+    pub fn count(&self, sink: &Sink) -> Option<usize> {
+        let mut counts = self.counts.iter();
+        let found = counts.find(|(known, _)| {
+            known.name == sink.name
+                && known.of == sink.of
+                && known.matches_none == sink.matches_none
+        });
+        found.map(|(_, count)| *count)
     }
 }

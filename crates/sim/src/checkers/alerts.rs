@@ -90,9 +90,9 @@ impl Truth<'_> {
 
     pub(super) fn matches(&self, sink: usize, target: usize, edition: &Target) -> bool {
         let sink = &self.env.scenario.sinks[sink];
-        !sink.alive
-            && sink.except != self.name(target)
-            && (sink.team.is_empty() || sink.team == edition.team)
+        let is_named = edition.notify.iter().any(|name| name == sink.name);
+        let is_of_team = sink.team.is_empty() || sink.team == edition.team;
+        !sink.alive && (is_named || is_of_team && sink.except != self.name(target))
     }
 
     /// Every alert that a sink received, with its request.

@@ -59,6 +59,7 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
     let alerting = Alerting {
         latency: target.warn.then_some(WARN_LATENCY),
         depends_on: target.depends_on.iter().map(Arc::from).collect(),
+        notify: target.notify.iter().map(Arc::from).collect(),
         ..Alerting::default()
     };
     Definition {

@@ -401,3 +401,16 @@ fn extra_checks_do_not_report_a_restart_that_a_dependent_tolerates_with_its_fall
         assert_within(&rings(&run), &[]);
     }
 }
+
+#[test]
+fn a_target_rings_the_pager_that_it_names_although_the_filter_excludes_it() {
+    for cluster in CLUSTERS {
+        let targets = "target blog\ntarget shop notify=pager";
+        let outages = "30s..100s refuse blog\n200s..300s refuse shop";
+        let run = run(
+            400,
+            &[cluster, "sink pager keyed=true team=pay", targets, outages],
+        );
+        assert!(matches!(rings(&run)[..], [200..300]), "{:?}", rings(&run));
+    }
+}

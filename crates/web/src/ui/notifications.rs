@@ -13,7 +13,7 @@ use config::items::sink::{filter_of, kind_of};
 use config::shared::ALERTS;
 use config_reader::text::encode_target;
 use config_reader::{Diagnostic, Remedy};
-use health::alerting::Sink;
+use health::alerting::{Matcher, Sink};
 use health::{Audience, OpenRow};
 use maud::{Markup, html};
 use net::Guard;
@@ -21,7 +21,7 @@ use notify::config::listed_values;
 use serde_json::Value;
 use service::edits::sinks;
 use service::items::SINKS;
-use service::targets::alerts;
+use service::targets::routing::receives_outages;
 use service::targets::survey::Survey;
 
 use super::Viewer;
@@ -73,15 +73,21 @@ fn path(name: &str, action: &str) -> String {
 pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
     let now = handle.clock.wall();
     let mut sinks = listed(handle, Audience::Visitor);
+    let can_tick =
+        row.source == health::Source::Api && sinks.iter().any(|it| it.filter.matches_none);
     sinks.retain(|sink| {
-        sink.kind != SWITCH && sink.error.is_none() && alerts::receives_outages(&sink.filter, row)
+        sink.kind != SWITCH
+            && sink.error.is_none()
+            && receives_outages(&sink.filter, &row.definition)
     });
     sinks.sort_by_key(|sink| sink.filter.after);
     let (named, others) = sinks.split_at(sinks.len().min(NAMED_MAX));
     html! {
         @if sinks.is_empty() {
             span.recipients.nobody {
-                b { "Nobody would be notified" } " of an outage. " a href=(PATH) { "Add a notification" }
+                b { "Nobody would be notified" } " of an outage. "
+                @if can_tick { a href={ (parts::target_path(row.name())) "/edit#notify" } { "Choose notifications" } }
+                @else { a href=(PATH) { "Add a notification" } }
             }
         } @else {
             span.recipients {
@@ -110,7 +116,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     }
     let app = &viewer.app;
     let sinks = listed(&viewer.app.handle, viewer.audience());
-    let filters = sinks.iter().map(|it| it.filter.of.clone()).collect();
+    let filters = sinks.iter().map(|it| it.filter.clone()).collect();
     let survey = app.survey.get(&app.handle, filters).await;
     let is_tested = |it: &&Listed| query.get("tested") == Some(&*it.filter.name);
     let may_add = viewer.may(Role::Admin);
@@ -133,6 +139,12 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                     @else { "An administrator can add a notification here." }
                 }
             }
+            @else if !sinks.iter().any(hears_about_nodes) {
+                p.why.unknown #nodes-unheard {
+                    b { "Nobody is notified if a node fails or its disk is full." }
+                    " Those alerts go to the notifications that apply to all targets, or whose labels select them."
+                }
+            }
             @if !sinks.is_empty() {
                 section.card aria-label="Configured notifications" {
                     ul.rows { @for sink in &sinks { (row(&viewer, sink, &survey)) } }
@@ -142,6 +154,17 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         @if may_add { (offer()) }
     };
     viewer.live_page("Notifications", &content, query.get("fragment").is_some())
+}
+
+/// Whether a sink may receive alerts about nodes. These name no sinks, and have only built-in labels.
+fn hears_about_nodes(sink: &Listed) -> bool {
+    let is_built_in = |matcher: &Matcher| {
+        ["alertname", "node", "zone"].contains(&&*matcher.name)
+            || listed_values(matcher).contains(&String::new())
+    };
+    sink.kind != SWITCH
+        && sink.filter.subscriptions.has_alerts()
+        && sink.filter.is_routed(&[], is_built_in)
 }
 
 fn offer() -> Markup {
@@ -214,7 +237,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     ];
     let wanted = Vec::from_iter(states.iter().filter(|it| it.1).map(|it| it.0));
     html! {
-        @match survey.count(&filter.of) {
+        @match survey.count(filter) {
             None => { "All targets (" (handle.view.load().len()) ")" }
             Some(0) if survey.is_complete => span.unknown { "No target" },
             Some(count) => {
@@ -229,6 +252,8 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
             @let shown = values.iter().map(|it| if &*matcher.name == "target" { view.title_of(it) } else { it });
             code { (matcher.name) "=" (Vec::from_iter(shown).join("|")) }
         }
+        @if filter.matches_none { " · only where ticked" } @else if !filter.of.is_empty() { ", or where ticked" }
+        @if filter.is_default { " · ticked for new targets" }
         @if wanted.len() < states.len() { " · only " (wanted.join(", ")) }
         @if wants.down && !wants.unchecked { " · skips targets that cannot be checked" }
         @if !filter.after.is_zero() { " · after " (format::exact(filter.after)) }

@@ -2,6 +2,7 @@
 
 mod conflicts;
 mod defaults;
+mod ticks;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -253,3 +253,21 @@ fn a_clock_that_is_behind_does_not_prolong_a_silence() {
     harness.seconds(2);
     assert_eq!(harness.received(), ["Begins 0 web"]);
 }
+
+#[test]
+fn a_sink_without_a_filter_of_its_own_gets_only_the_targets_that_name_it() {
+    let mut harness = Harness::with(Sink {
+        matches_none: true,
+        ..Sink::new("oncall")
+    });
+    harness.set_state("router", State::Down);
+    harness.set_state_with("blog", State::Down, |it| it.notify = ["chat".into()].into());
+    harness.set_state_with("shop", State::Down, |it| {
+        it.notify = ["oncall".into()].into();
+        it.depends_on = ["router".into()].into();
+    });
+    harness.run_minutes(1);
+    // The recovery follows its alert, although the target no longer names the sink.
+    harness.stays("shop", State::Up, 1);
+    assert_eq!(harness.received(), ["Begins 0 shop", "Ends 1 shop"]);
+}

@@ -6,7 +6,7 @@ use agent::handle::NodeHandle;
 use health::alerting::{Kind, Matcher, Patterns};
 use health::{Overview, View};
 use maud::{Markup, html};
-use notify::config::listed_values;
+use notify::config::{MATCH_NONE, listed_values};
 use serde_json::Value;
 use service::edits::silences::accepted_values;
 
@@ -18,12 +18,22 @@ use crate::ui::common::parts;
 use crate::ui::common::picker::{self, LISTED_MAX, Options, Picker};
 
 pub(crate) const SCOPE: Field = Field::new("scope", "Applies to", "", "");
-const SCOPES: [(&str, &str); 4] = [
+pub(crate) const WINDOW_SCOPES: [(&str, &str); 4] = [
     ("all", "All targets"),
     ("targets", "Some targets"),
     ("groups", "Groups"),
     ("labels", "Labels"),
 ];
+pub(crate) const SINK_SCOPES: [(&str, &str); 5] = {
+    let [all, targets, groups, labels] = WINDOW_SCOPES;
+    [
+        all,
+        (MATCH_NONE, "Only where ticked"),
+        targets,
+        groups,
+        labels,
+    ]
+};
 const TARGETS: Picker = Picker {
     field: Field::new("targets", "Targets", "shop", ""),
     prefix: "target:",
@@ -57,6 +67,10 @@ pub(crate) fn prefill<'a>(form: &mut Form, targets: impl Iterator<Item = &'a str
 /// Moves `match` from `rest` to the form, if the checkboxes can hold it.
 pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
     take(rest, &["match"], |value| {
+        if value == MATCH_NONE {
+            form.set(SCOPE.name, MATCH_NONE);
+            return Some(String::new());
+        }
         let keys = value.as_object()?;
         let mut pairs = Vec::new();
         for (key, values) in keys {
@@ -84,7 +98,7 @@ pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
 }
 
 /// The style sheet shows only the list of the chosen scope.
-pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
+pub(crate) fn show(form: &Form, scopes: &[(&str, &str)], overview: &Overview) -> Markup {
     let view = &overview.view;
     let targets = Options::of_targets(view, &TARGETS.search(form), |_| true);
     let groups = overview.groups.iter();
@@ -94,7 +108,7 @@ pub(crate) fn show(form: &Form, overview: &Overview) -> Markup {
     let groups = Options::of(groups.filter(|it| search.is(it)).chain(others));
     let labels = labels(view, form);
     html! {
-        (form.segments(SCOPE, &SCOPES))
+        (form.segments(SCOPE, scopes))
         @for (picker, options) in [(TARGETS, targets), (GROUPS, groups), (LABELS, labels)] {
             div data-scope=(picker.field.name) { (picker.show(form, &options, |_| html! {})) }
         }
@@ -129,6 +143,7 @@ fn labels(view: &View, form: &Form) -> Options {
 pub(crate) fn read(form: &mut Form, document: &mut Document) {
     let (picker, key) = match form.get(SCOPE.name) {
         "all" => return,
+        MATCH_NONE => return document.set(form, SCOPE, &["match"], &MATCH_NONE.into()),
         "targets" => (TARGETS, Some("target")),
         "groups" => (GROUPS, Some("group")),
         "labels" => (LABELS, None),

@@ -150,7 +150,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
         (form.revision_fields())
         (form.input(NAME))
         (schedule::show(form))
-        (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
+        (coverage::show(form, &coverage::WINDOW_SCOPES, &viewer.app.overview(Freshness::ThisView)))
         @if !form.get(UNMATCHED).is_empty() { (form.checkbox(ANYWAY)) }
         (form.checkbox(ANNOUNCE))
         (form.textarea(TEXT, 2))

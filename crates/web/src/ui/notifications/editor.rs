@@ -65,6 +65,16 @@ const NO_ALERTS: Setting = Setting {
     keys: &["alerts"],
     control: Control::Flag(false),
 };
+const IS_DEFAULT: Setting = Setting {
+    field: Field::new(
+        "default",
+        "Tick it for new targets",
+        "",
+        "Any target can tick this notification under Notify in its form.",
+    ),
+    keys: &["default"],
+    control: Control::Flag(true),
+};
 const TIMING: [Setting; 2] = [
     Setting {
         field: Field::new(
@@ -168,7 +178,11 @@ fn revision(item: &api::Item) -> String {
 fn settings(service: &Service) -> impl Iterator<Item = &'static Setting> {
     let shared = TIMING.iter().chain(message::settings(service.kind));
     let audience = notify::carries_bulletins(service.kind).then_some(&NO_ALERTS);
-    service.settings().chain(shared).chain(audience)
+    service
+        .settings()
+        .chain(shared)
+        .chain(audience)
+        .chain([&IS_DEFAULT])
 }
 
 fn fill(form: &mut Form, service: &Service, mut rest: Value) {
@@ -479,7 +493,8 @@ fn page(
             } @else {
                 summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
                 div {
-                    (coverage::show(form, &viewer.app.overview(Freshness::ThisView)))
+                    (coverage::show(form, &coverage::SINK_SCOPES, &viewer.app.overview(Freshness::ThisView)))
+                    div data-scope="filtered" { (IS_DEFAULT.show(form)) }
                     @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
                     @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {
                         p.hint { "The filter " code { "match" } " in " (REST.label) " applies too." }
@@ -512,6 +527,7 @@ pub(in crate::ui) async fn confirm(viewer: Viewer, Name(name): Name) -> Response
     }
     let fields = html! {
         p { "It receives no more notifications, not even the recoveries of current outages. You can restore it under Changes, so its secrets stay stored." }
+        p { "Targets keep their ticks, which then apply to any later notification with this name." }
         p.buttons {
             button.danger { "Delete" }
             a.button href=(PATH) { "Cancel" }

@@ -199,7 +199,7 @@ fn confirm(
         @for key in ["filter", "all"] { input type="hidden" name=(key) value=(form.get(key)); }
         @for name in form.checked(PREFIX) { input type="hidden" name={ (PREFIX) (name) } value="on"; }
         input type="hidden" name="confirmed" value=(digest);
-        @if !is_deletion { (change::fields(form)) }
+        @if !is_deletion { (change::fields(&viewer.app.handle, form)) }
         p.buttons {
             button #confirm class=(if is_deletion { "danger" } else { "primary" }) { (title) }
             a.button href=(options.address(&[])) { "Cancel" }

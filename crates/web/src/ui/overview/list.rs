@@ -15,6 +15,7 @@ use service::reports::uptime::{Histories, History};
 use service::targets::alerts::{is_flapping, quiet as suppression, suppression_label};
 use service::targets::failure::error_of;
 use service::targets::filter::Filter;
+use service::targets::routing::Routing;
 use service::targets::zones::zone_title;
 
 use super::bulk;
@@ -60,6 +61,7 @@ pub(super) fn show(
     let handle = &*viewer.app.handle;
     let times = (handle.clock.now(), handle.clock.wall());
     let may_select = viewer.may(Role::Operate);
+    let routing = Routing::of(handle);
     html! {
         @if shown.found == 0 {
             section.empty {
@@ -79,7 +81,7 @@ pub(super) fn show(
                     th.error scope="col" { "Problem" }
                 } }
                 tbody { @for (row, history) in shown.rows.iter().zip(histories) {
-                    (line(handle, &row.open(), &history.own, times, may_select, viewer.audience()))
+                    (line(handle, &row.open(), &history.own, &routing, times, may_select, viewer.audience()))
                 } }
             }
             (paging(options, shown))
@@ -116,6 +118,7 @@ fn line(
     handle: &NodeHandle,
     row: &OpenRow,
     history: &History,
+    routing: &Routing,
     (now, wall): (Time, Wall),
     may_select: bool,
     audience: Audience,
@@ -161,6 +164,7 @@ fn line(
                 @if let Some(error) = error_of(row, &reading, audience) { (error) " " }
                 @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
                 @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
+                @if routing.leaves_out(&row.definition) { span.badge.nobody { "notifies nobody" } }
             }
         }
     }

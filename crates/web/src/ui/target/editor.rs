@@ -9,6 +9,7 @@ mod page;
 mod prefill;
 mod restricted;
 mod secrets;
+mod ticks;
 mod trial;
 
 use std::sync::Arc;

@@ -1,13 +1,15 @@
-//! The form that changes the group, the labels and the interval of many targets.
+//! The form that changes the group, the labels, the interval and the sinks of many targets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use agent::handle::NodeHandle;
 use base::Duration;
 use health::Definition;
 use maud::{Markup, html};
 use probes::target::parse_target_node;
 use service::edits::Editor;
+use service::targets::routing::Routing;
 
 use crate::problem::Problem;
 use crate::ui::Form;
@@ -37,6 +39,16 @@ const INTERVAL: Setting = Setting {
     keys: &["interval"],
     control: Control::Text,
 };
+const TICK: Field = Field::new("tick", "Also notify", "", "");
+const UNTICK: Field = Field::new(
+    "untick",
+    "No longer notify",
+    "",
+    "A notification still applies where its own filter selects a target.",
+);
+/// These precede the names of the sinks in the names of their checkboxes.
+const TICK_PREFIX: &str = "tick:";
+const UNTICK_PREFIX: &str = "untick:";
 
 #[derive(Debug, Default)]
 pub(super) struct Change {
@@ -45,14 +57,22 @@ pub(super) struct Change {
     labels: Box<[(Arc<str>, Arc<str>)]>,
     removed: Vec<String>,
     interval: Option<Duration>,
+    ticked: Vec<Arc<str>>,
+    unticked: Vec<Arc<str>>,
 }
 
-pub(super) fn fields(form: &Form) -> Markup {
+pub(super) fn fields(handle: &NodeHandle, form: &Form) -> Markup {
+    let routing = Routing::of(handle);
+    let sinks = Vec::from_iter(routing.sinks().iter().map(|sink| &*sink.name));
     html! {
         (GROUP.show(form))
         (form.checkbox(UNGROUP))
         div.fields.wide { (form.input(LABELS)) (form.input(REMOVED)) }
         (INTERVAL.show(form))
+        @if !sinks.is_empty() {
+            (form.checkboxes(TICK, TICK_PREFIX, &sinks))
+            (form.checkboxes(UNTICK, UNTICK_PREFIX, &sinks))
+        }
     }
 }
 
@@ -96,9 +116,13 @@ impl Change {
         let is_given = |field: Field| !form.get(field.name).is_empty();
         let is_ungrouped = is_given(UNGROUP);
         let has_interval = is_given(INTERVAL.field);
-        if ![GROUP.field, UNGROUP, LABELS, REMOVED, INTERVAL.field]
-            .into_iter()
-            .any(is_given)
+        let ticked = Vec::from_iter(form.checked(TICK_PREFIX).map(Arc::<str>::from));
+        let unticked = Vec::from_iter(form.checked(UNTICK_PREFIX).map(Arc::<str>::from));
+        if ticked.is_empty()
+            && unticked.is_empty()
+            && ![GROUP.field, UNGROUP, LABELS, REMOVED, INTERVAL.field]
+                .into_iter()
+                .any(is_given)
         {
             form.fail("", "all fields are empty; enter what should change");
         }
@@ -108,10 +132,18 @@ impl Change {
                 "this conflicts with the group above; clear one",
             );
         }
+        if let Some(name) = ticked.iter().find(|name| unticked.contains(name)) {
+            form.fail(
+                UNTICK.name,
+                format!("'{name}' is also selected above; clear one"),
+            );
+        }
         form.is_valid().then(|| Self {
             group: (is_ungrouped || sample.group.is_some()).then_some(sample.group),
             labels: sample.labels,
             removed,
+            ticked,
+            unticked,
             interval: has_interval.then_some(sample.interval),
         })
     }
@@ -138,6 +170,11 @@ impl Change {
             timeout: current.timeout.min(interval),
             ..Definition::clone(&current)
         };
+        let sinks = current
+            .notify()
+            .iter()
+            .filter(|name| !self.unticked.contains(name));
+        let new = new.with_notify(sinks.chain(&self.ticked).cloned());
         new.check()
             .map_err(|why| Problem::bad_request(why.to_string()))?;
         if new != *current {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use service::items::submission;
 
 use super::fields::{self, ADDRESS, KIND, NAME, SETTINGS, known_kind};
-use super::{address, secrets};
+use super::{address, secrets, ticks};
 use crate::problem::Problem;
 use crate::ui::common::document::{Document, line, take, text};
 use crate::ui::common::form::{Field, Form};
@@ -99,6 +99,7 @@ pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
         }
     }
     fields::all().for_each(|input| input.fill(kind, &mut form, &mut rest));
+    ticks::fill(&mut form, &mut rest);
     form.set(SETTINGS.name, yaml::write::block(&rest));
     form
 }
@@ -118,6 +119,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
     document.labels = fields::labels(kind);
     add_address(form, &mut document, kind);
     add_inputs(form, &mut document, kind, origin);
+    ticks::read(form, &mut document);
     if let Origin::Target(current) = origin {
         for (at, message) in secrets::restore(&mut document.root, current) {
             document.fail(form, at.line, message);

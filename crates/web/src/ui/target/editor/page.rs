@@ -16,7 +16,7 @@ use super::fields::{
     self, ADDRESS, ADDRESSED, CHECKED, Filter, KIND, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
-use super::{address, draft};
+use super::{address, draft, ticks};
 use crate::ui::common::assets;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
@@ -55,12 +55,15 @@ pub(super) fn show(
     let page = viewer.app.handle.status_page.load();
     let is_listed = edited.is_some_and(|name| page.entry(name, view.title_of(name)).is_some());
     let current = edited.and_then(|name| Some(view.get(name)?.definition()));
-    let is_short = current.is_some_and(|it| draft::automatic_timeout(&it) == draft::FILE_TIMEOUT);
+    let is_short = current
+        .as_ref()
+        .is_some_and(|it| draft::automatic_timeout(it) == draft::FILE_TIMEOUT);
     let timeout = if is_short { "2s" } else { "10s" };
+    let target = current.unwrap_or_else(|| outline(form).into());
     let fields = html! {
         (form.alert())
         (result)
-        @if edited.is_none() { (publication(viewer, form)) }
+        @if edited.is_none() { (publication(viewer, &target)) }
         @if is_listed { p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." } }
         @if edited.is_none() { p.hint { "To add many targets at once, " a #paste href="/new-targets" { "paste a list" } "." } }
         div data-for=(kinds_where(ADDRESSED)) { (form.input(ADDRESS)) }
@@ -81,6 +84,7 @@ pub(super) fn show(
             }
         }
         @for it in SECTIONS.iter().filter(|it| it.title.is_empty()) { (grid(viewer, form, it, timeout)) }
+        (ticks::show(&viewer.app.handle, form, &target))
         div.sections {
             @for it in SECTIONS.iter().filter(|it| !it.title.is_empty()) {
                 @let is_open = it.inputs.iter().any(|it| is_used(form, it.field.name));
@@ -139,21 +143,26 @@ fn kinds_where(filter: Filter) -> String {
     Vec::from_iter(selected.map(|kind| kind.name)).join(" ")
 }
 
-/// Warns of the status pages that would show a new target without a tick.
-fn publication(viewer: &Viewer, form: &Form) -> Markup {
+/// A target with the name, group and labels in the form.
+fn outline(form: &Form) -> Definition {
     let pairs = form.get("labels").split(',');
     let pairs = pairs.filter_map(|it| it.split_once('='));
     let labels = pairs.map(|(key, value)| (key.trim().into(), value.trim().into()));
     let name = form.get(NAME.name);
     let group = form.get("group");
-    let target = Definition {
+    Definition {
         labels: BTreeSet::from_iter(labels).into_iter().collect(),
         group: (!group.is_empty()).then(|| group.into()),
         ..Definition::new(name, ProbeSpec::http_get("https://example.org"))
-    };
+    }
+}
+
+/// Warns of the status pages that would show a new target without a tick.
+fn publication(viewer: &Viewer, target: &Definition) -> Markup {
+    let name = &*target.name;
     html! {
         @for page in viewer.app.handle.pages() {
-            @let is_selected = page.selection.as_ref().is_some_and(|it| it.selects(&target));
+            @let is_selected = page.selection.as_ref().is_some_and(|it| it.selects(target));
             @if is_selected || page.entry(name, name).is_some() {
                 p.why.unknown.publication role="status" {
                     "The status page " b { (page.id()) } " will show this target because of its "

@@ -3,11 +3,12 @@
 use agent::handle::NodeHandle;
 use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use config_reader::Remedy;
-use config_reader::{Decoder, duration_text};
+use config_reader::{Decoder, duration_text, escape};
 use discovery::config::FOUND_BY;
 use health::Definition;
 use maud::{Markup, html};
 use serde_json::{Value, json};
+use service::targets::routing::Routing;
 
 use super::fields::{KIND, NAME, known_kind};
 use super::{address, draft};
@@ -39,9 +40,22 @@ fn configured(handle: &NodeHandle) -> Value {
     keys
 }
 
+/// [`configured`], with the sinks that are ticked by default.
+fn initial(handle: &NodeHandle) -> Value {
+    let mut keys = configured(handle);
+    let mut sinks = keys["notify"].as_array().cloned().unwrap_or_default();
+    sinks.extend(
+        Routing::of(handle)
+            .defaults()
+            .map(|name| Value::from(escape(&name))),
+    );
+    keys["notify"] = sinks.into();
+    keys
+}
+
 /// The keys of a target from a list: those of `defaults`, and the timeout that the form would give it.
 pub(super) fn inherited(handle: &NodeHandle) -> Value {
-    let mut keys = configured(handle);
+    let mut keys = initial(handle);
     if keys.get("timeout").is_none() {
         let interval = sample(handle, json!({})).map_or(draft::TIMEOUT, |it| it.interval);
         keys["timeout"] = duration_text(interval.min(draft::TIMEOUT)).into();
@@ -51,7 +65,7 @@ pub(super) fn inherited(handle: &NodeHandle) -> Value {
 
 /// The form of a new target, which contains the values of `defaults`.
 pub(super) fn defaults(handle: &NodeHandle) -> Form {
-    let mut form = draft::form_of("icmp", configured(handle));
+    let mut form = draft::form_of("icmp", initial(handle));
     form.set(KIND.name, "");
     form
 }

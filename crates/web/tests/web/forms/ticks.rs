@@ -1,0 +1,84 @@
+//! The notifications that a target's form ticks.
+
+use agent::handle::NodeHandle;
+
+use super::{Filled, admin};
+use crate::user::{User, between};
+
+async fn add_sink(user: &User, name: &str, fields: &[(&str, &str)]) {
+    let form = Filled::open(user, "/notifications/new?kind=slack", "slack").await;
+    let form = form.with(&[("name", name), ("url", "http://127.0.0.1:9/")]);
+    assert_eq!(form.with(fields).send(user).await.status, 303);
+}
+
+async fn add_target(user: &User, path: &str, fields: &[(&str, &str)]) {
+    let form = Filled::open(user, path, "/new-target").await;
+    let form = form.with(&[("address", "127.0.0.1:9")]);
+    assert_eq!(form.with(fields).send(user).await.status, 303);
+}
+
+fn ticks(handle: &NodeHandle, target: &str) -> String {
+    let view = handle.view.load();
+    let row = view.get(target).expect("the target exists");
+    row.definition().notify().join(" ")
+}
+
+#[tokio::test]
+async fn new_targets_get_the_default_and_clones_keep_their_own_ticks() {
+    let (handle, user) = admin().await;
+    add_sink(&user, "phone", &[("scope", "none"), ("default", "on")]).await;
+    add_sink(&user, "<chat>", &[("scope", "none")]).await;
+    add_target(
+        &user,
+        "/new-target",
+        &[("name", "wiki"), ("notify:<chat>", "on")],
+    )
+    .await;
+    assert_eq!(ticks(&handle, "wiki"), "<chat> phone");
+
+    let mut edit = Filled::open(&user, "/targets/wiki/edit", "/edit").await;
+    edit.values.remove("notify:phone");
+    assert_eq!(edit.send(&user).await.status, 303);
+    add_target(&user, "/new-target?clone=wiki", &[("name", "copy")]).await;
+    assert_eq!(ticks(&handle, "copy"), "<chat>");
+
+    let pasted = [
+        ("list", "name,address\npasted,127.0.0.1:8"),
+        ("action", "add"),
+    ];
+    user.post("/new-targets", &pasted).await;
+    assert_eq!(ticks(&handle, "pasted"), "phone");
+}
+
+#[tokio::test]
+async fn a_filter_shows_as_a_tick_with_its_rule_and_the_list_marks_what_nobody_hears_of() {
+    let (_, user) = admin().await;
+    add_sink(&user, "dba", &[("scope", "groups"), ("group:db", "on")]).await;
+    add_target(
+        &user,
+        "/new-target",
+        &[("name", "primary"), ("group", "db")],
+    )
+    .await;
+    add_target(&user, "/new-target", &[("name", "printer")]).await;
+    let form = user.get("/targets/primary/edit").await.text;
+    let tick = between(&form, "name=\"notify:dba\"", "</label>");
+    assert!(
+        tick.contains("checked disabled") && tick.contains("group=db"),
+        "{tick}"
+    );
+
+    let is_marked = async |name: &str| {
+        let list = user.get(&format!("/?q={name}")).await.text;
+        between(&list, &format!("data-key=\"{name}\""), "</tr>").contains("notifies nobody")
+    };
+    assert!(is_marked("printer").await);
+    assert!(!is_marked("primary").await);
+
+    let page = user
+        .post("/selection/change", &[("target:printer", "on")])
+        .await;
+    let change = Filled::of(&page.text, "/change").with(&[("tick:dba", "on")]);
+    assert_eq!(change.send(&user).await.status, 303);
+    assert!(!is_marked("printer").await);
+}
