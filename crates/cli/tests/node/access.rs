@@ -487,3 +487,30 @@ fn a_bare_node_that_joins_a_cluster_with_credentials_gives_no_access_until_they_
         may_read(&b, &generated(&b))
     });
 }
+
+#[test]
+fn the_generated_token_stays_valid_while_a_member_with_a_slow_disk_joins() {
+    let Some(strace) = testkit::program("ROUNDSMAN_TEST_STRACE", "strace") else {
+        return;
+    };
+    let addresses = [free_address(), free_address()];
+    let mut a = member(&[], &[], "a", addresses[0], &addresses[..1], "");
+    without_token(&a);
+    a.boot();
+    let token = generated(&a);
+    let slow_disk = [
+        strace.to_str().expect("a plain path"),
+        "--daemonize",
+        "--follow-forks",
+        "--output=/dev/null",
+        "--trace=fdatasync",
+        "--inject=fdatasync:delay_enter=700ms",
+    ];
+    let mut b = member(&slow_disk, &[], "b", addresses[1], &addresses[..1], "");
+    without_token(&b);
+    b.spawn();
+    b.wait("both have declared their credentials", || {
+        assert!(may_read(&a, &token));
+        b.log().contains("/sign-in?code=")
+    });
+}
