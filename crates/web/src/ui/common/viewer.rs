@@ -158,7 +158,9 @@ impl Viewer {
         let (finding, advice) = split_advice(&error.message);
         let title = format::sentence(finding);
         let content = html! {
-            @if !advice.is_empty() { p { (format::sentence(advice)) (self.steps(error.remedy)) } }
+            @if !advice.is_empty() || error.remedy.is_some() {
+                p { @if !advice.is_empty() { (format::sentence(advice)) } (self.steps(error.remedy)) }
+            }
             p { a href="/" { "All targets" } }
         };
         self.page(problem.status(), title.trim_end_matches('.'), &content)
