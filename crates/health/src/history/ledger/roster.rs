@@ -51,7 +51,7 @@ pub struct Rename {
 pub enum PageEvent {
     /// The page was deleted. Its roster is kept, because the deletion may be undone.
     Deleted = 0,
-    /// The page is back, with some target in the same service as before.
+    /// The same page is back.
     Restored = 1,
     /// Another page has taken the name, and inherits nothing.
     Replaced = 2,
@@ -288,13 +288,7 @@ impl Roster {
         if !self.is_deleted {
             return self.service_changes(page, lineup, now);
         }
-        let is_still_listed = |key: &Key| {
-            let service = self.name_now(&key.service, key.since, now);
-            lineup
-                .get(&service)
-                .is_some_and(|it| it.contains(&key.target))
-        };
-        let event = if self.members.keys().any(is_still_listed) {
+        let event = if self.is_continued_by(lineup, now) {
             PageEvent::Restored
         } else {
             PageEvent::Replaced
@@ -306,6 +300,17 @@ impl Roster {
         let mut records = vec![Record::Page(at, Arc::clone(page), event)];
         records.extend(roster.service_changes(page, lineup, now));
         records
+    }
+
+    /// Whether `lineup` has some service of this roster, and each such service has one of its former targets.
+    fn is_continued_by(&self, lineup: &Lineup, now: Wall) -> bool {
+        let services = self.services(now);
+        let shared = lineup
+            .iter()
+            .filter_map(|(name, targets)| Some((services.get(name)?, targets)));
+        let mut shared = shared.peekable();
+        shared.peek().is_some()
+            && shared.all(|(former, targets)| targets.iter().any(|it| former.contains_key(it)))
     }
 
     fn service_changes(&self, page: &Arc<str>, lineup: &Lineup, now: Wall) -> Vec<Record> {

@@ -115,14 +115,14 @@ fn a_service_is_renamed_one_target_at_a_time() {
 
 #[test]
 fn a_page_inherits_nothing_from_a_deleted_one_with_its_name() {
-    let mut fleet = Fleet::start(1, 2, 2);
-    fleet.publish(&[("shop-0", "API")]);
+    let mut fleet = Fleet::start(1, 2, 3);
+    fleet.publish(&[("shop-0", "API"), ("shop-2", "CDN")]);
     fleet.fail(0, 1);
     fleet.fail(1, 2);
     let now = fleet.wall;
     fleet.ledger(0).delete_page(PAGE, now);
-    fleet.publish(&[("shop-1", "API")]);
-    fleet.assert_downtimes(&[("API", 2)]);
+    fleet.publish(&[("shop-1", "API"), ("shop-2", "CDN")]);
+    fleet.assert_downtimes(&[("API", 2), ("CDN", 0)]);
 }
 
 #[test]
