@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use config::Config;
 use config::items::settings_of;
-use config::shared::ALERTS;
+use config::shared::{ALERTS, DISCOVER};
 use config::status_page::StatusPage;
 use health::MemberState;
 use health::section::{Item, MAINTENANCE};
@@ -195,8 +195,13 @@ pub fn require_page(view: &View, page: &StatusPage) -> Result<(), String> {
 /// Fails if a member cannot read a part of a config file.
 pub fn require_config(view: &View, config: &Config) -> Result<(), String> {
     require_targets(view, &config.targets)?;
-    let mut sources = config.discover.iter().flat_map(|it| it.iter());
-    if let Some(source) = sources.find(|it| it.sinks().next().is_some()) {
+    let has_notify = |source: &&Item| {
+        let settings = settings_of(DISCOVER, source);
+        ["/notify", "/defaults/notify"]
+            .iter()
+            .any(|key| settings.pointer(key).is_some())
+    };
+    if let Some(source) = config.shared.items(DISCOVER).iter().find(has_notify) {
         let subject = format!("'notify' of the discovery source '{}'", source.name);
         require(view, Feature::Routing, &subject)?;
     }

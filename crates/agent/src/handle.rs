@@ -18,6 +18,7 @@ pub mod latency;
 pub mod links;
 mod public_host;
 pub mod recent;
+mod removed_sinks;
 mod requests;
 mod rows;
 pub mod running;
@@ -396,7 +397,8 @@ impl NodeHandle {
         for warning in &warnings {
             tracing::warn!(event = "probe_module_warning", "{warning}");
         }
-        for warning in config.warnings(self.clock.wall()) {
+        let own = config.warnings(self.clock.wall());
+        for warning in own.into_iter().chain(removed_sinks::warnings(self, config)) {
             tracing::warn!(event = "config_warning", "{warning}");
             warnings.push(warning);
         }

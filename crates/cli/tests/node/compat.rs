@@ -72,6 +72,12 @@ fn choosing_sinks_on_a_target_is_refused_while_a_member_would_ignore_it() {
     new.boot();
     new.wait("both are alive", || new.members_in("alive").len() == 2);
     new.wait_shows("/v1/sinks", "chat");
+    new.write_config("defaults: { notify: [] }\ndiscover: [{ name: vms, file_sd: { files: a.yml }, probe: tcp }]");
+    let problem = new.send("POST", "/-/reload", "");
+    assert!(
+        problem.text.contains("source 'vms' is not supported"),
+        "{problem:?}"
+    );
     for (path, body) in [
         ("/v1/targets/job", r#"{"push": "1d", "notify": "chat"}"#),
         (

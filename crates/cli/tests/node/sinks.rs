@@ -166,8 +166,17 @@ targets:
     let alerted =
         |hook: &Webhook| Vec::from_iter(names.into_iter().filter(|it| hook.outages(it).0 > 0));
     node.wait("the alerts arrive", || {
-        alerted(&phone).len() >= 2 && alerted(&chat).len() >= 3
+        alerted(&phone).len() >= 2 && alerted(&chat).len() >= 4
     });
     assert_eq!(alerted(&phone), ["added", "both"]);
-    assert_eq!(alerted(&chat), ["inherits", "edited", "both"]);
+    assert_eq!(alerted(&chat), ["inherits", "edited", "added", "both"]);
+
+    node.write_config(&format!(
+        "alerts: [{{ name: mobile, webhook: 'http://{to_phone}/' }}]"
+    ));
+    let reloaded = node.send("POST", "/-/reload", "");
+    assert_has(
+        &reloaded.text,
+        &["sink 'phone' is no longer in this config", "'added'"],
+    );
 }

@@ -214,13 +214,17 @@ async fn target(
             definition.title()
         ))
     })?;
-    let sinks = definition.notify().iter().cloned();
-    let (kept, gone): (Vec<_>, Vec<_>) = sinks.partition(|sink| can_be_named(handle, sink));
-    editor.define_target(definition.with_notify(kept)).await?;
+    let gone = definition
+        .notify()
+        .iter()
+        .filter(|sink| !can_be_named(handle, sink));
     let warning = |sink| {
-        format!("'{name}' no longer notifies '{sink}', which was deleted or receives no alerts")
+        format!(
+            "'{name}' names '{sink}', which was deleted or receives no alerts; restore that too"
+        )
     };
-    let mut warnings = Vec::from_iter(gone.iter().map(warning));
+    let mut warnings = Vec::from_iter(gone.map(warning));
+    editor.define_with_any_sinks(definition).await?;
 
     let now = handle.clock.wall().0;
     let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))

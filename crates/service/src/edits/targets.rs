@@ -84,7 +84,16 @@ pub struct Defined {
 
 impl Editor {
     /// Creates or replaces a target. Completes once the view shows it.
-    pub async fn define_target(&self, mut definition: Definition) -> Result<Defined, Error> {
+    pub async fn define_target(&self, definition: Definition) -> Result<Defined, Error> {
+        reject_unknown_sinks(self.handle(), &definition)?;
+        self.define_with_any_sinks(definition).await
+    }
+
+    /// Like [`Self::define_target`], for an earlier version, whose sinks may be restored after it.
+    pub(super) async fn define_with_any_sinks(
+        &self,
+        mut definition: Definition,
+    ) -> Result<Defined, Error> {
         let handle = self.handle();
         let by = self.by();
         let name = &*Arc::clone(&definition.name);
@@ -94,7 +103,6 @@ impl Editor {
         titles::admit(&handle.view.load(), &definition)?;
         titles::resolve_dependencies(&handle.view.load(), &mut definition);
         let old = handle.view.load().get(name).map(Row::definition);
-        reject_unknown_sinks(handle, &definition, old.as_deref())?;
         let answer = handle
             .put(definition.clone())
             .await?
@@ -120,12 +128,9 @@ impl Editor {
 
 /// Rejects a newly named sink that would receive nothing. The name of a deleted sink may stay, so that
 /// undoing the deletion restores its alerts.
-fn reject_unknown_sinks(
-    handle: &NodeHandle,
-    new: &Definition,
-    old: Option<&Definition>,
-) -> Result<(), Error> {
-    let known = old.map(Definition::notify).unwrap_or_default();
+fn reject_unknown_sinks(handle: &NodeHandle, new: &Definition) -> Result<(), Error> {
+    let old = handle.view.load().get(&new.name).map(Row::definition);
+    let known = old.as_deref().map(Definition::notify).unwrap_or_default();
     let mut added = new.notify().iter().filter(|name| !known.contains(name));
     match added.find(|name| !can_be_named(handle, name)) {
         None => Ok(()),

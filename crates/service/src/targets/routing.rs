@@ -19,6 +19,11 @@ impl Routing {
     pub fn of(handle: &NodeHandle) -> Self {
         let mut sinks = Vec::from_iter(SINKS.list(handle).into_iter().filter_map(alerted));
         sinks.sort_by_cached_key(|sink| sink.name.to_lowercase());
+        if let Some(defaults) = &handle.settings.load().defaults {
+            for sink in &mut sinks {
+                sink.is_default |= defaults.notify().contains(&sink.name);
+            }
+        }
         Self(sinks)
     }
 
@@ -28,7 +33,7 @@ impl Routing {
         &self.0
     }
 
-    /// The sinks that a new target names unless it chooses others.
+    /// The sinks that a new target names unless it chooses others: those with `default`, and those in `defaults`.
     pub fn defaults(&self) -> impl Iterator<Item = Arc<str>> {
         let defaults = self.0.iter().filter(|sink| sink.is_default);
         defaults.map(|sink| Arc::clone(&sink.name))

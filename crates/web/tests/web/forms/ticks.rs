@@ -82,3 +82,18 @@ async fn a_filter_shows_as_a_tick_with_its_rule_and_the_list_marks_what_nobody_h
     assert_eq!(change.send(&user).await.status, 303);
     assert!(!is_marked("printer").await);
 }
+
+#[tokio::test]
+async fn a_target_that_is_restored_before_its_sink_keeps_the_tick() {
+    let (handle, user) = admin().await;
+    add_sink(&user, "phone", &[("scope", "none"), ("default", "on")]).await;
+    add_target(&user, "/new-target", &[("name", "wiki")]).await;
+    for path in ["/notifications/phone/delete", "/targets/wiki/delete"] {
+        let form = Filled::open(&user, path, "/delete").await;
+        assert_eq!(form.send(&user).await.status, 303);
+    }
+    let list = user.get("/").await.text;
+    let id = between(between(&list, "id=\"undo\"", ">"), "value=\"", "\"");
+    user.post("/-/changes/undo", &[("id", id)]).await;
+    assert_eq!(ticks(&handle, "wiki"), "phone");
+}

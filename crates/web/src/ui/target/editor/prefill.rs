@@ -43,13 +43,11 @@ fn configured(handle: &NodeHandle) -> Value {
 /// [`configured`], with the sinks that are ticked by default.
 fn initial(handle: &NodeHandle) -> Value {
     let mut keys = configured(handle);
-    let mut sinks = keys["notify"].as_array().cloned().unwrap_or_default();
-    sinks.extend(
-        Routing::of(handle)
-            .defaults()
-            .map(|name| Value::from(escape(&name))),
-    );
-    keys["notify"] = sinks.into();
+    let routing = Routing::of(handle);
+    keys["notify"] = routing
+        .defaults()
+        .map(|name| Value::from(escape(&name)))
+        .collect();
     keys
 }
 
