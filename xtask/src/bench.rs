@@ -30,6 +30,8 @@ pub(crate) enum Name {
     Spread,
     /// Traffic of an idle node in large simulated clusters
     Scale,
+    /// Response times of the overview and of a status page, compared with another build
+    Uptime,
     /// Five real nodes under fault injection, with each requirement verified at the targets (takes
     /// minutes)
     Fleet,
@@ -49,12 +51,13 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         Name::MembershipSim => "membership_sim",
         Name::Spread => "spread",
         Name::Scale => "scale",
+        Name::Uptime => "uptime",
     };
     let mut build = cargo(&["build", "--release", "--package", "roundsman-bench"]);
     build.args(["--bin", binary]);
     let runs_programs = matches!(
         name,
-        Name::Cluster | Name::Probes | Name::Exporter | Name::Groups
+        Name::Cluster | Name::Probes | Name::Exporter | Name::Groups | Name::Uptime
     );
     let mut command = std::process::Command::new(root().join("target/release").join(binary));
     if runs_programs {
