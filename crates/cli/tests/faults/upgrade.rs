@@ -1,5 +1,5 @@
-//! Rolling upgrades from the real binary of each release, and a rollback to 0.2.0, on the same
-//! data directories.
+//! Rolling upgrades from the real binary of each release, and rollbacks to 0.2.0 and later, on the
+//! same data directories.
 //!
 //! The tests follow the procedure in the cluster guide, and observe only the targets, a webhook and
 //! the API. [`Scenario`] checks that no healthy target is reported as down, and that the targets that
@@ -61,7 +61,17 @@ fn from_f063056() {
 #[test]
 #[ignore = "builds the released program"]
 fn from_ce347832() {
-    let (mut upgrade, recorded_by_old) = upgrade_with_alerts("ce347832");
+    upgrade_and_roll_back("ce347832");
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn from_c1c009b0() {
+    upgrade_and_roll_back("c1c009b0");
+}
+
+fn upgrade_and_roll_back(commit: &str) {
+    let (mut upgrade, recorded_by_old) = upgrade_with_alerts(commit);
     let api_sink = Webhook::default();
     let token = upgrade.create_items(&api_sink);
     upgrade.silence(SILENCED_LATER);
@@ -381,10 +391,7 @@ impl Upgrade {
             let report = format!("/v1/report?from=2020-01-01&target=t{}", recorded.target);
             let lost = self.on_each_node(&report, |report| {
                 let after = report["total"]["without_maintenance"]["down_ms"].as_i64();
-                // Without incidents, the downtime in the five minutes of the upgrade can only be prorated.
-                let reasons = ["missing_incidents", "estimated"];
-                let is_marked = reasons.iter().all(|it| report["reasons"][it].is_string());
-                after.is_some_and(|after| (after - before).abs() <= 200 || is_marked && after > 0)
+                after.is_some_and(|after| (after - before).abs() <= 200)
             });
             self.scenario
                 .report

@@ -131,7 +131,7 @@ impl<'a> Conversion<'a> {
                 is_lacking |= self.lacks_history(row, history);
                 // An incident whose end was not recorded may have no length.
                 let incidents = self.incidents.get(row.name()).into_iter().flatten();
-                let incidents = Vec::from_iter(incidents.map(|it| {
+                let mut incidents = Vec::from_iter(incidents.map(|it| {
                     Span {
                         from: it.began.0,
                         until: it
@@ -141,6 +141,9 @@ impl<'a> Conversion<'a> {
                             .max(it.began.0 + 1),
                     }
                 }));
+                let journaled = Spans::from_iter(incidents.iter().copied());
+                let listed = outages_in_status(row, self.now).into_iter();
+                incidents.extend(listed.filter(|outage| journaled.overlap(*outage) == 0));
                 let evidence = Evidence {
                     history,
                     incidents: &incidents,
@@ -176,6 +179,20 @@ impl<'a> Conversion<'a> {
             && row.since().0.max(range.from) + Ring::Hours.period_ms() < range.until
             && periods.all(|(_, cell)| cell.up_ms == 0)
     }
+}
+
+/// The outages among a target's recent transitions. They place the downtime of a release without a journal, which
+/// would otherwise be spread over its period, and be lost where the ledger has records too.
+fn outages_in_status(row: &Row, now: Wall) -> Vec<Span> {
+    let status = row.status();
+    let ends = status.recent.iter().skip(1).map(|it| it.at).chain([now]);
+    std::iter::zip(status.recent.iter(), ends)
+        .filter(|(transition, end)| transition.to == State::Down && transition.at < *end)
+        .map(|(transition, end)| Span {
+            from: transition.at.0,
+            until: end.0,
+        })
+        .collect()
 }
 
 /// Converts older releases' history whenever there is some, and this node is the first.
