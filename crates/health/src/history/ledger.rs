@@ -509,6 +509,12 @@ impl Ledger {
         months.filter(|it| *it != Month::UNDATED && *it <= self.log.month)
     }
 
+    /// The start of the oldest month that has a file.
+    fn stored_from(&self) -> Wall {
+        let oldest = self.archive.months().find(|it| *it != Month::UNDATED);
+        oldest.map(Month::start).unwrap_or_default()
+    }
+
     /// The oldest month that a report can cover.
     fn oldest_month(&self) -> Month {
         self.oldest_of_last(self.retention.max(MONTHS_MIN))
@@ -582,10 +588,13 @@ impl Ledger {
         let is_converted =
             |key: &Option<Wall>| key.is_some_and(|at| converted(index).contains(&at));
         let (done, mut pending): (Vec<_>, Vec<_>) = spans.partition(|it| is_converted(&it.1));
-        // A second conversion would see other targets, windows and incidents than the first.
+        // A second conversion would see other targets, windows and incidents than the first, so only deleted months get one.
+        let stored_from = self.stored_from();
         for done in Spans::from_iter(done.into_iter().map(|it| it.0)).parts() {
-            for (span, _) in pending.iter_mut().filter(|it| done.from <= it.0.from) {
-                span.from = span.from.max(done.until);
+            for (span, _) in &mut pending {
+                if done.from <= span.from && span.until > stored_from.0 {
+                    span.from = span.from.max(done.until);
+                }
             }
         }
         pending

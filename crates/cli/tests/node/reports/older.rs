@@ -1,5 +1,7 @@
 //! Reports for the time in which an older release ran.
 
+use std::path::PathBuf;
+
 use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage};
 use crate::cluster::config;
 use crate::history::{millis, uptime};
@@ -76,7 +78,7 @@ fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;
     };
-    for commit in ["bc4e453", "f063056", "ce347832"] {
+    for commit in ["bc4e453", "f063056", "ce347832", "c1c009b0"] {
         let (old, targets) = (released(commit), Targets::start());
         let mut node = Node::prepare(&[], &[], &config(&targets, 1));
         let new_outage = |node: &Node| {
@@ -90,13 +92,19 @@ fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
         let reported = |node: &Node| {
             lasting(node, "--month 2025-10")[1]["without_maintenance"]["down_ms"].as_i64()
         };
+        let upgrade = |node: &mut Node, time| {
+            boot_at(node, &faketime, time);
+            // 0.3.0 writes the ledger itself.
+            if commit != "c1c009b0" {
+                node.wait_log("ledger_converted");
+            }
+        };
 
         boot_program_at(&mut node, old.as_ref(), &faketime, "2025-10-15 10:00:00");
         let first = new_outage(&node);
         node.stop();
 
-        boot_at(&mut node, &faketime, "2025-10-15 11:00:00");
-        node.wait_log("ledger_converted");
+        upgrade(&mut node, "2025-10-15 11:00:00");
         assert!(is_near(reported(&node), first), "{commit}: {first} ms");
         let second = new_outage(&node);
         node.stop();
@@ -109,12 +117,57 @@ fn downtime_survives_an_upgrade_a_rollback_and_another_upgrade() {
         let all = first + second + new_outage(&node);
         node.stop();
 
-        boot_at(&mut node, &faketime, "2025-10-15 13:00:00");
-        node.wait_log("ledger_converted");
+        upgrade(&mut node, "2025-10-15 13:00:00");
         node.stop();
         node.write_config("targets: []");
         boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
         let found = reported(&node);
         assert!(is_near(found, all), "{commit}: {found:?} of {all} ms");
+    }
+}
+
+#[test]
+#[ignore = "builds the released programs"]
+fn uptime_keeps_the_months_that_a_short_retention_removed_from_the_ledger_of_c1c009b0() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let downtimes = |node: &Node| {
+        ["90d", "365d"].map(|over| {
+            let uptime = node.get(&format!("/v1/targets/t0/uptime?over={over}"));
+            uptime["down_ms"].as_i64().expect("a number")
+        })
+    };
+    // 0.2.0 records the months before this one, and 0.3.0 converts them.
+    for first_with_ledger in [6, 7, 9] {
+        let targets = Targets::start();
+        let mut node = Node::prepare(&[], &[], &config(&targets, 1));
+        let mut commit = "ce347832";
+        let mut before = [0; 2];
+        for month in 6..=10 {
+            if month == first_with_ledger {
+                commit = "c1c009b0";
+                node.set_identity("name: test, retention_months: 1");
+            }
+            // The last 90 days include the outage in July.
+            let day = if month == 10 { 5 } else { 20 };
+            let time = format!("2025-{month:02}-{day:02} 12:00:00");
+            boot_program_at(&mut node, released(commit).as_ref(), &faketime, &time);
+            fail_and_recover(&targets, &node, 1_500);
+            before = downtimes(&node);
+            node.stop();
+        }
+        let july = PathBuf::from(node.path("data/ledger/2025-07"));
+        assert!(!july.exists());
+
+        for time in ["2025-10-05 13:00:00", "2025-10-05 14:00:00"] {
+            boot_at(&mut node, &faketime, time);
+            let after = downtimes(&node);
+            // The history rounds each outage to tenths of a second.
+            let is_kept = std::iter::zip(before, after).all(|(old, new)| old.abs_diff(new) <= 500);
+            assert!(is_kept, "{first_with_ledger}: {before:?}, then {after:?}");
+            node.wait("July is stored", || july.exists());
+            node.stop();
+        }
     }
 }

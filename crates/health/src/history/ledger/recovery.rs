@@ -72,6 +72,21 @@ impl Ledger {
         {
             self.note_older(first_log, 0);
         }
+        self.note_expired(buckets);
+    }
+
+    /// Notes the months that only the buckets have, although a conversion has finished. With a short retention,
+    /// release 0.3.0 deleted them from the ledger.
+    fn note_expired(&mut self, buckets: &Buckets) {
+        let from = self.stored_from();
+        if let Some(index) = self.archive.index(Month::UNDATED)
+            && !index.converted.is_empty()
+            && !index.older.contains_key(&from)
+            && buckets.oldest.is_some_and(|oldest| oldest <= from)
+            && !buckets.is_ahead
+        {
+            self.note_older(from, 0);
+        }
     }
 
     /// Records that an older release ran until `until`, unless a log ran then, or up to `slack` milliseconds earlier.
