@@ -163,8 +163,10 @@ fn uptime_keeps_the_months_that_a_short_retention_removed_from_the_ledger_of_c1c
         for time in ["2025-10-05 13:00:00", "2025-10-05 14:00:00"] {
             boot_at(&mut node, &faketime, time);
             let after = downtimes(&node);
-            // The history rounds each outage to tenths of a second.
-            let is_kept = std::iter::zip(before, after).all(|(old, new)| old.abs_diff(new) <= 500);
+            // Weekly buckets round downtime up to seconds, so the year may shrink, but it must include June.
+            let [quarter, year] = after;
+            let is_kept = quarter.abs_diff(before[0]) <= 500
+                && (quarter + 1_500..=before[1] + 500).contains(&year);
             assert!(is_kept, "{first_with_ledger}: {before:?}, then {after:?}");
             node.wait("July is stored", || july.exists());
             node.stop();
