@@ -19,6 +19,7 @@ mod reload;
 mod renames;
 mod requests;
 mod sections;
+mod self_check;
 mod shortage;
 mod urgent;
 mod versions;
@@ -32,7 +33,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender};
 use base::{Duration, Slot, Time};
 use config_reader::secret::SecretFiles;
 use health::packet::Responder;
-use health::{Batch, Cause, CheckResult, Definition, Dropped, File, Input, Node, Probed, Request};
+use health::{Batch, Cause, CheckResult, Dropped, File, Input, Node, Probed, Request};
 use net::guard::Guard;
 use probes::{Finished, Job, Shared, Workers};
 use transport::{Arrival, Transport};
@@ -47,6 +48,7 @@ use prepare::{Compiled, Defined, Encoded, Preparer};
 use reload::{ReadResult, ReloadReply};
 use requests::Reply;
 use sections::Sections;
+use self_check::SelfCheck;
 use shortage::Shortage;
 
 pub use auto_reload::AutoReload;
@@ -167,8 +169,7 @@ pub struct Driver {
     cause: Option<Cause>,
     /// Another reload was requested during a read, which may have missed the change.
     read_again: bool,
-    /// The node's own target when there is no config file.
-    own: Vec<Arc<Definition>>,
+    self_check: SelfCheck,
     wall_at: Time,
     /// When a member that is too old may be logged again.
     too_new_at: Time,
@@ -254,9 +255,7 @@ impl Driver {
     /// Creates the driver and loads the stored records and the config into its node.
     #[must_use]
     pub fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
-        let targets = file.targets.as_ref();
-        let targets = targets.filter(|_| parts.config_path.is_none());
-        let own = targets.map_or_else(Vec::new, |targets| targets.definitions().collect());
+        let self_check = SelfCheck::new(&file, parts.config_path.as_deref());
         let guard = guard(&parts.handle);
         let mut driver = Self {
             guard,
@@ -294,7 +293,7 @@ impl Driver {
             has_reload_failed: false,
             cause: None,
             read_again: false,
-            own,
+            self_check,
             wall_at: Time::ZERO,
             too_new_at: Time::ZERO,
             last_batch: Batch(0),
@@ -324,6 +323,7 @@ impl Driver {
         }
         driver.take_urgent();
         driver.load_sections(parts.local);
+        let file = driver.self_check.retire().unwrap_or(file);
         driver.load(file, Vec::new(), Some(changes::Load::Start));
         driver.loaded = driver.last_batch;
         driver.apply_sections();
@@ -416,6 +416,7 @@ impl Driver {
             self.report_faults();
             self.update_wall_clock();
         }
+        self.retire_self_check();
         self.feed(Input::Tick);
         self.expedite_load();
         self.apply_sections();

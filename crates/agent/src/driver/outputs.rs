@@ -87,6 +87,9 @@ impl Driver {
                     .restore(version.origin, version.seq, events)
             }
             Output::Define(slot, definition, source) => {
+                if source == health::Source::Api {
+                    self.self_check.supersede();
+                }
                 let recorder = &mut self.history.recorder;
                 recorder.define(slot, &definition, self.cluster.is_some());
                 self.define(slot, &definition, source);

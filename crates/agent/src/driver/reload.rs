@@ -58,11 +58,7 @@ impl Driver {
             if let Some(instructions) = instructions.filter(|_| cause != Cause::Wanted) {
                 tracing::warn!(event = "reload_without_config", "{instructions}");
             }
-            let config = Config {
-                targets: self.own.clone(),
-                targets_written: (!self.own.is_empty()).then_some(1),
-                ..Config::default()
-            };
+            let config = self.self_check.config();
             self.reloaded(Some(Ok(encode(config))), SecretFiles::default());
             return;
         };

@@ -6,7 +6,8 @@ use std::process::Command;
 use serde_json::Value;
 use testkit::{Process, Wait};
 
-use crate::support::client::Client;
+use crate::support::client::{Client, column, request};
+use crate::support::node::Node;
 use crate::support::process::roundsman;
 
 fn states(document: &Value) -> Option<Vec<(String, String)>> {
@@ -78,4 +79,47 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
             && read_log().contains("`roundsman run roundsman.yaml`")
     };
     Wait::secs(60).until("the node checks itself", is_shown, read_log);
+}
+
+#[test]
+fn the_self_check_goes_with_the_first_target_and_stays_away() {
+    if !testkit::enter_network() {
+        return;
+    }
+    let mut node = Node::new(Client::at(([127, 0, 0, 1], 7717)));
+    let start = |node: &mut Node| {
+        let mut command = Command::new(testkit::roundsman!());
+        command.arg("run").current_dir(node.directory.path());
+        node.spawn_command(command);
+        node.wait_ready();
+    };
+    let names = |node: &Node| column(&node.targets(), "name");
+    start(&mut node);
+    node.wait_shows(
+        "/targets/roundsman%20itself",
+        "built in, until you add a target",
+    );
+    let read_token =
+        || std::fs::read_to_string(node.path("roundsman-data/token")).unwrap_or_default();
+    node.wait("the target is added", || {
+        let bearer = format!("Bearer {}", read_token().trim());
+        let headers = [("authorization", bearer.as_str())];
+        request(
+            "PUT",
+            &node.url("/v1/targets/job"),
+            &headers,
+            r#"{"push": "1d"}"#,
+        )
+        .status
+            < 300
+    });
+    node.wait("only the job is left", || names(&node) == ["job"]);
+    roundsman(&["reload"]).success();
+    assert_eq!(names(&node), ["job"]);
+
+    node.stop();
+    start(&mut node);
+    assert_eq!(names(&node), ["job"]);
+    assert_eq!(node.get("/v1/incidents")["items"], serde_json::json!([]));
+    assert!(!node.log().contains("targets_missing"));
 }
