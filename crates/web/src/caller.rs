@@ -76,6 +76,11 @@ impl Caller {
         Author { name, host }
     }
 
+    /// The role of a caller that may at least read.
+    pub(crate) fn role(&self) -> Role {
+        self.token.as_ref().map_or(Role::Read, |token| token.role)
+    }
+
     /// Whether the caller has lost its access since the request began.
     pub(crate) async fn is_revoked(&self, handle: &NodeHandle) -> bool {
         let session = self.session.as_ref();

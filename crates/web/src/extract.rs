@@ -37,6 +37,10 @@ impl Authorized {
         author(&Tokens::of(handle), &self.token, given)
     }
 
+    pub(crate) fn role(&self) -> config::Role {
+        self.caller.role()
+    }
+
     /// The author of an edit.
     pub(crate) fn as_author(&self, handle: &NodeHandle) -> Author {
         self.caller.as_author(self.author(handle, ""))

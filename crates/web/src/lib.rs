@@ -4,6 +4,7 @@ pub mod api;
 mod auth;
 mod badge;
 mod caller;
+mod compression;
 mod extract;
 mod loading;
 mod markdown;
@@ -59,6 +60,7 @@ fn router_of(pages: &ui::PublicPages) -> Router {
         .method_not_allowed_fallback(wrong_method.layer(admit(Route::Unknown)))
         .layer(Extension(pages.clone()))
         .layer(from_fn(alertmanager_errors))
+        .layer(from_fn(compression::apply))
         .layer(map_response(harden))
         .with_state(app)
 }

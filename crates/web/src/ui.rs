@@ -7,6 +7,7 @@
 //! which allows a strict content security policy.
 
 mod access;
+mod backup;
 mod changes;
 mod common;
 mod import;
@@ -132,6 +133,8 @@ pub(super) fn routes() -> Vec<Route> {
         POST   "/access/invite"                ADMIN   access::invite,
         GET    "/access/revoke"                ADMIN   access::confirm,
         POST   "/access/revoke"                ADMIN   access::revoke,
+        GET    "/access/backup"                ADMIN   backup::show,
+        GET    "/access/export"                ADMIN   backup::download,
         POST   "/sign-out"                     READ    sign_in::sign_out,
         // server/pages.rs resolves the pages and their other files.
         GET    "/status"                       OPEN    public::show,

@@ -102,7 +102,8 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.click("[name='target:shop']");
     browser.follow("#save");
 
-    browser.follow("header a[href='/access']");
+    browser.follow(".bar a[href='/notifications']");
+    browser.follow(".subpages a[href='/access']");
     browser.fill("#name", "colleague");
     browser.follow("#invite");
     let invitation = browser.text("#link code");

@@ -169,7 +169,7 @@ fn watch_an_outage(access: Access) {
     browser.screenshot(&artifacts().join("page-target.png"));
 
     is_up.store(true, Relaxed);
-    browser.until("document.querySelector('.why.up')");
+    browser.until("document.querySelector('h1 .state.up')");
     browser.press("Escape");
     browser.until(&format!("location.pathname === '{prefix}/'"));
     browser.until("document.querySelectorAll('tbody tr').length > 0");
@@ -246,7 +246,7 @@ fn act_as_a_new_user(access: Access) {
     browser.fill("#interval", "500ms");
     browser.fill("#timeout", "500ms");
     browser.follow("#save");
-    browser.until("document.querySelector('.why.up')");
+    browser.until("document.querySelector('h1 .state.up')");
     is_up.store(false, Relaxed);
     browser.until("document.querySelector('.why.down')");
 

@@ -63,5 +63,6 @@ mod tls;
 mod untrusted;
 mod verdicts;
 mod warnings;
+mod wording;
 mod zone_config;
 mod zone_reads;

@@ -3,15 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, NodeRequest};
+use agent::handle::{NodeHandle, NodeRequest, found_by};
 use api::PauseResult;
 use base::{Duration, Version, Wall};
+use config::Role;
 use config_reader::text::rfc3339;
-use health::{Answer, Pause, Pauses, Row, Selector, View};
+use health::{Answer, Definition, Pause, Pauses, Row, Selector, Source, View};
 use serde_json::json;
+use tokio::task::JoinSet;
 
+use super::Editor;
 use crate::change_log;
 use crate::error::{Error, ErrorKind};
+use crate::items::submission;
 use crate::targets::pauses::{cause, describe, describe_one};
 use crate::targets::version;
 
@@ -20,6 +24,8 @@ const TEXT_MAX: usize = 4 << 10;
 const LISTED_MAX: usize = 100;
 /// How long a response waits for the owners to write the new states.
 const STATE_WAIT: Duration = Duration::from_secs(1);
+/// The most definitions that are written at once, so that they cannot fill the driver's queue.
+const WRITES_MAX: usize = 100;
 
 /// Parses the duration of a pause, such as `2h`.
 pub fn duration(text: &str) -> Result<Duration, Error> {
@@ -87,43 +93,113 @@ pub async fn pause(
     Ok(result)
 }
 
-/// Resumes the selected targets, and returns the response of the API.
-pub async fn resume(
-    handle: &NodeHandle,
-    selectors: Vec<Selector>,
-    by: &str,
-) -> Result<PauseResult, Error> {
-    let view = handle.view.load_full();
-    // A pause outlives its target, and can then still be removed.
-    let is_known = |of: &Selector| {
-        rows(&view, of).next().is_some() || view.pauses().iter().any(|(own, _)| own == of)
-    };
-    if let Some(selector) = selectors.iter().find(|of| !is_known(of)) {
-        return Err(no_match(selector));
+/// Why a user with `role` cannot resume a target that has `paused: true`.
+#[must_use]
+pub fn obstacle(row: &Row, role: Role) -> Option<&'static str> {
+    let definition = row.definition();
+    if !definition.paused {
+        None
+    } else if row.source == Source::File {
+        Some("paused in the target's configuration; remove 'paused: true' from the config file")
+    } else if found_by(&definition).is_some() {
+        Some("paused in the target's configuration; change it in its discovery source")
+    } else if role < Role::Admin {
+        Some("paused in the target's configuration, which only the role admin may change")
+    } else {
+        None
     }
-    let request = |reply| NodeRequest::Resume(selectors.clone(), reply);
-    let version = match handle.call(request).await? {
-        Answer::Replaced(version) => version,
-        Answer::Full => {
-            return Err(Error::conflict(format!(
-                "too many targets were resumed from one pause by label (limit: {}); resume the \
-                 label, and pause fewer targets",
-                Pause::EXCEPTIONS_MAX
-            )));
+}
+
+impl Editor {
+    /// Ends the pauses of the selected targets, and clears `paused: true` of the named ones that `role` may edit.
+    ///
+    /// Labels change no definition, so that pausing and resuming a label leaves its targets as they were.
+    pub async fn resume(&self, selectors: &[Selector], role: Role) -> Result<PauseResult, Error> {
+        let handle = self.handle();
+        let view = handle.view.load_full();
+        // A pause outlives its target, and can then still be removed.
+        let is_known = |of: &Selector| {
+            rows(&view, of).next().is_some() || view.pauses().iter().any(|(own, _)| own == of)
+        };
+        if let Some(selector) = selectors.iter().find(|of| !is_known(of)) {
+            return Err(no_match(selector));
         }
-        _ => {
-            let cause = still_paused(&view, &selectors).next();
-            let none = || format!("no pause applies to {}", describe(&selectors));
+
+        let ended = end_pauses(handle, selectors, self.by()).await?;
+        let cleared = self.clear_paused(selectors, role).await?;
+        let Some(version) = cleared.or(ended) else {
+            let cause = still_paused(&view, selectors, role).next();
+            let none = || format!("no pause applies to {}", describe(selectors));
             return Err(Error::conflict(cause.unwrap_or_else(none)));
+        };
+        let targets = describe(selectors);
+        tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by = self.by(), "targets resumed");
+
+        let mut result = outcome(handle, selectors, version).await;
+        let view = handle.view.load_full();
+        result.still_paused = Some(
+            still_paused(&view, selectors, role)
+                .take(LISTED_MAX)
+                .collect(),
+        );
+        Ok(result)
+    }
+
+    /// Returns the version of the last write, if there was one. An error does not stop the other writes.
+    async fn clear_paused(
+        &self,
+        selectors: &[Selector],
+        role: Role,
+    ) -> Result<Option<Version>, Error> {
+        let mut results = Vec::new();
+        for batch in selectors.chunks(WRITES_MAX) {
+            let view = self.handle().view.load_full();
+            let mut writes = JoinSet::new();
+            for selector in batch {
+                if let Selector::Name(name) = selector
+                    && let Some(row) = view.get(name)
+                    && row.definition().paused
+                    && obstacle(row, role).is_none()
+                {
+                    let editor = self.clone();
+                    let definition = Definition {
+                        paused: false,
+                        ..Definition::clone(&row.definition())
+                    };
+                    writes.spawn(submission::inherit(async move {
+                        editor.define_target(definition).await
+                    }));
+                }
+            }
+            results.extend(writes.join_all().await);
         }
-    };
-    let targets = describe(&selectors);
-    tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by, "targets resumed");
-    change_log::pause(handle, (&selectors, describe_one), None, by).await;
-    let mut result = outcome(handle, &selectors, version).await;
-    let view = handle.view.load_full();
-    result.still_paused = Some(still_paused(&view, &selectors).take(LISTED_MAX).collect());
-    Ok(result)
+        let defined = results.into_iter().collect::<Result<Vec<_>, _>>()?;
+        Ok(defined
+            .iter()
+            .map(|it| it.version)
+            .max_by_key(|version| version.seq))
+    }
+}
+
+/// Returns `None` if no pause applies.
+async fn end_pauses(
+    handle: &NodeHandle,
+    selectors: &[Selector],
+    by: &str,
+) -> Result<Option<Version>, Error> {
+    let request = |reply| NodeRequest::Resume(selectors.to_vec(), reply);
+    match handle.call(request).await? {
+        Answer::Replaced(version) => {
+            change_log::pause(handle, (selectors, describe_one), None, by).await;
+            Ok(Some(version))
+        }
+        Answer::Full => Err(Error::conflict(format!(
+            "too many targets were resumed from one pause by label (limit: {}); resume the \
+             label, and pause fewer targets",
+            Pause::EXCEPTIONS_MAX
+        ))),
+        _ => Ok(None),
+    }
 }
 
 /// Removes the pause of a deleted target, which a new target of that name would inherit.
@@ -170,9 +246,23 @@ fn selected<'a>(view: &'a View, selectors: &'a [Selector]) -> impl Iterator<Item
     selectors.iter().flat_map(|selector| rows(view, selector))
 }
 
-fn still_paused<'a>(view: &'a View, selectors: &'a [Selector]) -> impl Iterator<Item = String> {
+fn still_paused<'a>(
+    view: &'a View,
+    selectors: &'a [Selector],
+    role: Role,
+) -> impl Iterator<Item = String> {
     let paused = selected(view, selectors).filter(|row| row.is_paused());
-    paused.map(|row| format!("'{}' is paused {}", row.title(), cause(view, row)))
+    paused.map(move |row| {
+        let title = row.title();
+        match obstacle(row, role) {
+            Some(why) => format!("'{title}' is {why}"),
+            None if row.definition().paused => format!(
+                "'{title}' is paused {}; resume it by name",
+                cause(view, row)
+            ),
+            None => format!("'{title}' is paused {}", cause(view, row)),
+        }
+    })
 }
 
 fn no_match(selector: &Selector) -> Error {

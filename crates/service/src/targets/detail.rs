@@ -298,11 +298,23 @@ impl TargetDetails {
     }
 
     fn why(&self) -> String {
-        self.why_since(&moment(self.row.status.since, self.is_of_today()))
+        let since = moment(self.row.status.since, self.is_of_today());
+        self.explain(&since, |keys| format!(" ({keys})"))
     }
 
-    /// Explains the state in one sentence. `since` is the time of the last change.
-    pub fn why_since(&self, since: &str) -> String {
+    /// Like [`Self::why`], with this text for the time and without config keys. `None` if it would add nothing to "up".
+    pub fn remark(&self, since: &str) -> Option<String> {
+        let is_well = self.shown.state == Condition::Up && !self.row.awaits_first_heartbeat();
+        let has_more = if self.row.is_overall() {
+            self.row.status.detail.is_some()
+        } else {
+            !self.row.definition.probe.is_push() && !self.pending().is_empty()
+        };
+        (!is_well || has_more).then(|| self.explain(since, |_| String::new()))
+    }
+
+    /// `cite` formats the config keys that decided the state, such as "fall 3".
+    fn explain(&self, since: &str, cite: fn(&str) -> String) -> String {
         let status = &self.row.status;
         let rule = self.row.definition.rule;
         let mut why = match status.state {
@@ -340,7 +352,7 @@ impl TargetDetails {
             Condition::Up => {
                 let from = self.changes.last().map(|change| change.transition.from);
                 let because = if from == Some(Condition::Down) {
-                    format!("{} (rise {})", checks(rule.rise, "passed"), rule.rise)
+                    checks(rule.rise, "passed") + &cite(&format!("rise {}", rule.rise))
                 } else {
                     "a check passed".to_owned()
                 };
@@ -354,7 +366,8 @@ impl TargetDetails {
                     (checks(rule.fall, "failed"), format!("fall {}", rule.fall))
                 };
                 format!(
-                    "down since {since} because {checks} ({demand}){}",
+                    "down since {since} because {checks}{}{}",
+                    cite(&demand),
                     self.cause()
                 )
             }

@@ -7,12 +7,10 @@ pub(super) mod settings;
 use api::SignInLink;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
-use config::{Oidc, Role, Token};
+use config::{Oidc, Role};
 use config_reader::Secret;
 use config_reader::text::{encode_segment, parse_rfc3339};
 use maud::{Markup, html};
-use serde_json::{Value, json};
-use service::access::tokens::READER;
 use service::access::{links, named};
 
 use super::common::form::Field;
@@ -45,7 +43,6 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             header.page {
                 h1 { "Access" }
                 p.quiet { "Each person or program has a token with a role." }
-                @if viewer.caller.session.is_some() { div.buttons { a.button href="/access/account" { "Your account" } } }
             }
             section.card {
                 h2 { "Invite a person or program" }
@@ -62,10 +59,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
                     }
                 }
                 ul.rows data-live="tokens" {
-                    @for token in named::list(handle) {
-                        @let is_named = settings.tokens.iter().any(|it| *it.name == *token.name);
-                        (row(&viewer, &token, &in_file(&token, is_named)))
-                    }
+                    @for token in named::list(handle) { (row(&viewer, &token)) }
                 }
             }
         }
@@ -104,7 +98,7 @@ fn invite_form(viewer: &Viewer, form: &Form) -> Markup {
     viewer.form("/access", &fields)
 }
 
-fn row(viewer: &Viewer, token: &api::Token, file: &Value) -> Markup {
+fn row(viewer: &Viewer, token: &api::Token) -> Markup {
     let name = &token.name;
     let is_stored = token.source == "api";
     let invite = html! {
@@ -124,7 +118,6 @@ fn row(viewer: &Viewer, token: &api::Token, file: &Value) -> Markup {
                     a.button href={ "/access/revoke?name=" (encode_segment(name)) } aria-label={ "Revoke " (name) } { "Revoke" }
                 }
             }
-            (parts::as_yaml(file))
         }
     }
 }
@@ -143,18 +136,6 @@ fn origin(token: &api::Token) -> Markup {
             }
         }
     }
-}
-
-/// The token as it would appear in a config file. `is_named` is whether `api.tokens` has its name.
-fn in_file(token: &api::Token, is_named: bool) -> Value {
-    let api::Token { name, role, .. } = token;
-    let file = format!("/etc/roundsman/{name}.token");
-    let api = match name.as_str() {
-        Token::DEFAULT_NAME if !is_named => json!({ "token_file": file }),
-        READER if !is_named && token.source == "file" => json!({ "read": { "token_file": file } }),
-        _ => json!({ "tokens": [{ "name": name, "role": role, "token_file": file }] }),
-    };
-    json!({ "api": api })
 }
 
 /// `POST /access`.

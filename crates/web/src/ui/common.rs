@@ -10,6 +10,7 @@ pub(super) mod format;
 pub(super) mod history;
 pub(super) mod labels;
 pub(super) mod layout;
+mod navigation;
 pub(super) mod parts;
 pub(super) mod picker;
 pub(super) mod timeline;

@@ -86,7 +86,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
             @else if offers_sign_in { div.buttons { (acknowledge::sign_in_button("/incidents")) } }
         }
         (alerts)
-        (filter(&query))
+        details.folded #filter open[is_filtered(&query)] { summary { "Filter" } (filter(&query)) }
         div data-live="incidents" {
             @if only.is_some() { p.back { a href=(link(&query, &[])) { "← Newest incidents" } } }
             (card("ongoing", "Ongoing", &ongoing))

@@ -5,7 +5,7 @@ mod export;
 mod message;
 mod services;
 
-use agent::handle::NodeHandle;
+use agent::handle::{NodeHandle, found_by};
 use axum::response::Response;
 use base::Wall;
 use config::Role;
@@ -37,7 +37,6 @@ const NAMED_MAX: usize = 8;
 
 /// A sink in effect, without its secrets.
 struct Listed {
-    settings: Value,
     kind: &'static str,
     filter: Sink,
     is_from_file: bool,
@@ -55,7 +54,6 @@ fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
             kind: kind_of(&settings),
             filter: filter_of(&item.name, &settings),
             error: item.error.filter(|_| !is_usable),
-            settings,
             is_from_file,
         }
     };
@@ -73,8 +71,11 @@ fn path(name: &str, action: &str) -> String {
 pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
     let now = handle.clock.wall();
     let mut sinks = listed(handle, Audience::Visitor);
-    let can_tick =
-        row.source == health::Source::Api && sinks.iter().any(|it| it.filter.matches_none);
+    let can_tick = row.source == health::Source::Api
+        && found_by(&row.definition).is_none()
+        && sinks
+            .iter()
+            .any(|it| it.kind != SWITCH && it.filter.subscriptions.down);
     sinks.retain(|sink| {
         sink.kind != SWITCH
             && sink.error.is_none()
@@ -189,6 +190,8 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
     let name = &*sink.filter.name;
     let has_token = viewer.caller.token.is_some();
     let (state, error) = state(handle, sink, survey, viewer.audience());
+    // The advice for a sink from a file keeps the keys of the file.
+    let form_kind = if sink.is_from_file { "" } else { sink.kind };
     let label = |action: &str| format!("{action} {name}");
     html! {
         li id={ "sink-" (encode_target(name)) } {
@@ -209,8 +212,7 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
                     a.button href=(path(name, "delete")) aria-label=(label("Delete")) { "Delete" }
                 }
             }
-            @if let Some(error) = error { (failure(viewer, &error.into())) }
-            @if has_token { (export::show(name, &sink.settings)) }
+            @if let Some(error) = error { (failure(viewer, &editor::reworded(form_kind, error.into()))) }
         }
     }
 }
@@ -344,7 +346,7 @@ pub(super) async fn test(viewer: Viewer, Name(name): Name) -> Response {
     let is_editable = sink.is_some();
     let kind = sink.map_or("", |it| kind_of(&it.settings.into()));
     let content = html! {
-        div role="alert" { (failure(&viewer, &editor::reworded(kind, &problem))) }
+        div role="alert" { (failure(&viewer, &editor::reworded(kind, problem.diagnostic()))) }
         p.buttons {
             @if is_editable && viewer.may(Role::Admin) { a.button.primary href=(path(&name, "edit")) { "Edit" } }
             a.button href=(PATH) { "All notifications" }

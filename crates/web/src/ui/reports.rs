@@ -19,12 +19,13 @@ use url::form_urlencoded::Serializer;
 use super::common::format;
 use super::common::layout::Frame;
 use super::{Viewer, respond};
+use crate::compression;
 use crate::extract::Query;
 use crate::problem::Problem;
 
 /// The objective of the report that the page opens on.
 const OBJECTIVE: &str = "99.9";
-/// The number of targets whose groups and labels the form suggests.
+/// The number of targets whose labels the form suggests.
 const SAMPLE: usize = 1_000;
 /// The folded fields that the report's heading does not show.
 const FOLDED: [&str; 6] = ["from", "to", "by", "target", "group", "label"];
@@ -71,7 +72,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         .as_ref()
         .map_or_else(Problem::status, |_| StatusCode::OK);
     let page = respond(&viewer.app.handle, frame.render(&content, false));
-    (status, page).into_response()
+    (status, compression::allow(page)).into_response()
 }
 
 async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
@@ -155,7 +156,6 @@ fn neighbours(report: &Report, query: &Parameters) -> Markup {
 fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
     let view = viewer.app.handle.view.load();
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
-    let groups = BTreeSet::from_iter(sample.iter().filter_map(|row| row.group()));
     let by = query.get("by").unwrap_or("target");
     let labels = sample.iter().flat_map(|row| row.labels()).map(|it| it.0);
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
@@ -176,7 +176,7 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
                         }
                     }
                 }
-                @if page.is_none() || query.get("q").is_some() { (field(query, "q", "Search", ("search", "All targets"))) }
+                @if page.is_none() || query.get("q").is_some() { (field(query, "q", "Search", ("search", "shop group:web team=pay"))) }
                 p.buttons { button.primary #show { "Show report" } }
             }
             details.folded open[is_open] {
@@ -197,13 +197,13 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
                             }
                         }
                     }
-                    (field(query, "target", "Only target", ("text", "All targets")))
-                    (field(query, "group", "Only group", ("text", "All groups")))
-                    (field(query, "label", "Only label", ("text", "key=value")))
+                    // Only a link sets these, and its reader must be able to clear them.
+                    @for name in ["target", "group", "label"] {
+                        @if query.get(name).is_some() { (field(query, name, &format!("Only {name}"), ("text", ""))) }
+                    }
                 }
             }
             datalist #time_zone-list { @for zone in zones { option value=(zone) {} } }
-            datalist #group-list { @for group in groups { option value=(group) {} } }
         }
     }
 }
@@ -212,7 +212,7 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
 fn field(query: &Parameters, name: &str, label: &str, (kind, placeholder): (&str, &str)) -> Markup {
     let mut values = Vec::from_iter(query.all(name));
     values.resize(values.len().max(1), "");
-    let list = matches!(name, "time_zone" | "group").then(|| format!("{name}-list"));
+    let list = (name == "time_zone").then(|| format!("{name}-list"));
     html! {
         @for (at, value) in values.into_iter().enumerate() {
             @let id = if at == 0 { name.to_owned() } else { format!("{name}-{at}") };

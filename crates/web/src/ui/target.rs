@@ -5,7 +5,7 @@ mod chart;
 pub(super) mod detail;
 pub(super) mod editor;
 
-use agent::handle::found_by;
+use agent::handle::{ConfigSource, NodeHandle, SELF_CHECK, found_by};
 use health::{CheckResult, OpenRow, Source};
 use maud::{Markup, html};
 use service::targets::failure::failure;
@@ -14,10 +14,13 @@ fn is_editable(row: &OpenRow) -> bool {
     row.source == Source::Api && found_by(&row.definition).is_none()
 }
 
-fn origin(row: &OpenRow) -> String {
+fn origin(handle: &NodeHandle, row: &OpenRow) -> String {
+    let is_built_in =
+        row.name() == SELF_CHECK && matches!(handle.config_source, ConfigSource::Flags(_));
     match (found_by(&row.definition), row.source) {
         (Some(list), _) => format!("discovered by {list}"),
         (None, Source::Api) => "added through the UI or API".to_owned(),
+        (None, Source::File) if is_built_in => "built in, until you add a target".to_owned(),
         (None, Source::File) => "defined in the config file".to_owned(),
     }
 }

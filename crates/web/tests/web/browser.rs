@@ -85,7 +85,7 @@ fn the_page_updates_in_a_browser() {
     ));
     browser.press("Enter");
     browser.until(&format!("location.pathname === '/targets/{first}'"));
-    browser.until("document.querySelector('.why') && document.readyState === 'complete'");
+    browser.until("document.querySelector('.who') && document.readyState === 'complete'");
     browser.press("Escape");
     browser.until("location.pathname === '/'");
 
@@ -175,7 +175,7 @@ fn months_are_shown_in_the_readers_own_time() {
     fake::label(&handle, "shop-eu-0000", "status_page", "Web shop");
     let address = serve(handle);
     browser.set_screen(1400, 900, "light");
-    let moment = "document.querySelector('.why time')";
+    let moment = "document.querySelector('#facts time')";
     let mut times = Vec::new();
     for zone in ["Asia/Kathmandu", "America/St_Johns"] {
         let zone = serde_json::json!({ "timezoneId": zone });

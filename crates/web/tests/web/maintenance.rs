@@ -196,7 +196,15 @@ async fn the_prefilled_form_schedules_the_next_hour_for_the_given_target() {
     assert!(from.0 > before && from.0 % HOUR == 0 && until.0 - from.0 == HOUR);
     assert!(&*one.of[0].value == "shop-eu-0000" && all.of.is_empty());
     let page = otto.get("/maintenance").await.text;
-    assert_text(&page, &["starts in", "by otto", "/maintenance/edit?"], &[]);
+    assert_text(
+        &page,
+        &["starts in", "by otto", "/maintenance/edit?"],
+        &["as YAML"],
+    );
+    let page = otto
+        .get(&format!("/maintenance/edit?name={}", encoded(&one.name)))
+        .await
+        .text;
     assert_eq!(copied(&page).alerting.windows, std::slice::from_ref(one));
     let page = page_for(&router, "rita-token", "/maintenance").await;
     assert!(page.contains("starts in") && !page.contains("/maintenance/"));

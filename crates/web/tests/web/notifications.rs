@@ -187,7 +187,11 @@ async fn secrets_are_never_shown_and_survive_an_unchanged_put_or_form() {
     ] {
         assert!(list.contains(harmless), "{harmless}: {list}");
     }
-    let copies = Vec::from_iter(page.split("<code>alerts:").skip(1));
+    let mut forms = String::new();
+    for n in 0..all.len() {
+        forms += &admin.get(&format!("/notifications/s{n}/edit")).await.text;
+    }
+    let copies = Vec::from_iter(forms.split("<code>alerts:").skip(1));
     assert_eq!(copies.len(), all.len());
     for copy in copies {
         let file = format!("alerts:{}", unescape(between(copy, "", "</code>")));
@@ -348,9 +352,9 @@ async fn the_list_counts_targets_and_shows_each_role_its_part() {
     let page = admin.get("/notifications").await.text;
     assert!(page.contains("All targets (3)") && page.contains("2 targets with <code>team=pay"));
     for (token, expected) in [
-        ("ada-token", [true, true, true]),
-        ("otto-token", [false, true, true]),
-        ("rita-token", [false, false, true]),
+        ("ada-token", [true, true, false]),
+        ("otto-token", [false, true, false]),
+        ("rita-token", [false, false, false]),
     ] {
         let page = page_for(&router, token, "/notifications").await;
         let parts = ["/some/edit", "/some/test", "Copy as YAML"];

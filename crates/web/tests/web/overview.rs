@@ -49,7 +49,10 @@ async fn the_bar_marks_the_current_page_and_shows_each_visitor_only_their_links(
     let ada = User::sign_in(&router, "ada-token").await;
     for (path, marked) in [
         ("/", r#"href="/" aria-current="page">Targets"#),
-        ("/nodes", r#"href="/nodes" aria-current="page">Nodes"#),
+        (
+            "/nodes",
+            r#"href="/notifications" aria-current="true">Settings"#,
+        ),
         ("/new-target", r#"href="/" aria-current="true">Targets"#),
     ] {
         let page = ada.get(path).await.text;

@@ -101,7 +101,11 @@ async fn a_page_notifies_only_suitable_sinks_and_warns_if_one_has_alerts() {
     let reply = submit(&ada, "/page", &[("notify:chat", "on")]).await;
     assert_eq!(reply.status, 303);
     apply(&handle);
-    let parts = ["notify:chat\" checked", "also receives alerts"];
+    let parts = [
+        "notify:chat\" checked",
+        "also receives alerts",
+        "select <b>Send no alerts",
+    ];
     assert_text(&ada.get("/page").await.text, &parts, &["notify:pager"]);
     let quiet = json!({ "slack": server.url, "alerts": false });
     put(&router, "/v1/sinks/chat", &quiet).await;

@@ -53,8 +53,13 @@ async fn the_chart_of_a_new_target_shows_its_first_check() {
     create(&router, "new", json!({ "tcp": "10.0.0.9:80" })).await;
     record(&handle, Slot(3), &Outcome::new(CheckResult::Passed));
     let chart = chart(&router, "/targets/new").await;
+    assert_eq!(
+        chart["lines"][0]["points"],
+        json!([]),
+        "no line joins single checks"
+    );
     let [from, until] = ["from", "until"].map(|key| chart[key].as_i64().unwrap());
-    let at = chart["lines"][0]["points"][0][0].as_i64().expect("a point");
+    let at = chart["lines"][0]["dots"][0][0].as_i64().expect("a point");
     assert!(
         from <= at && at <= until && until - from < 600_000,
         "{chart}"
@@ -91,7 +96,7 @@ async fn each_zone_has_a_line() {
     let router = roundsman_web::router(crate::zones::handle());
     let lines = &chart(&router, "/targets/shop").await["lines"];
     assert_eq!(column(lines, "name"), ["ap", "eu-1", "us"]);
-    assert_eq!(lines[1]["points"][0][1], 12.0);
+    assert_eq!(lines[1]["dots"][0][1], 12.0);
 }
 
 #[tokio::test]
@@ -165,11 +170,22 @@ async fn only_an_admin_sees_the_token_in_a_heartbeat_url() {
     let path = "/targets/my%20job";
     let admin = User::sign_in(&router, "ada-token").await;
     let page = admin.get(path).await.text;
-    let command = "echo 'http://node:7717/v1/push/my^20job/token=s3cret^26'";
+    let command = r"3 'http://node:7717/api/push/s3cret'\%'26'";
     assert!(page.contains(command), "{page}");
     for absent in ["Apdex", "median", "0.00 ms", "resolve"] {
         assert!(!page.contains(absent), "{absent}");
     }
+    create(
+        &router,
+        "twin",
+        json!({ "push": { "every": "1d", "token": "s3cret&" } }),
+    )
+    .await;
+    assert_text(
+        &admin.get(path).await.text,
+        &["/token=s3cret"],
+        &["/api/push/"],
+    );
     let operator = User::sign_in(&router, "otto-token").await;
     for user in [operator, User::anonymous(&router)] {
         let page = user.get(path).await.text;
@@ -178,7 +194,8 @@ async fn only_an_admin_sees_the_token_in_a_heartbeat_url() {
     configure(&handle, |it| it.url = Some("https://example.org/up".into()));
     let page = get(&router, path).await.text;
     assert!(
-        page.contains("'https://example.org/up/v1/push/my^20job/") && !page.contains("data-origin")
+        page.contains(r"'https://example.org/up/v1/push/my'\%'20job/")
+            && !page.contains("data-origin")
     );
 }
 
@@ -271,10 +288,10 @@ async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
     record_history(&handle, 200);
     let page = get(&router, UP).await.text;
     let folded = [">7 days<", ">Year<", "p99", "Apdex", "/explain"];
-    let open = between(&page, "aria-label=\"Uptime\"", "<summary>Details");
+    let open = between(&page, "aria-label=\"Uptime\"", "<summary>More figures");
     assert_text(open, &[">Hour<", "p95"], &folded);
     assert_text(
-        between(&page, "<summary>Details", "</details>"),
+        between(&page, "<summary>More figures", "</details>"),
         &folded,
         &[],
     );
@@ -285,7 +302,7 @@ async fn rare_figures_and_periods_beyond_the_targets_life_are_folded() {
     }
     let page = get(&router, UP).await.text;
     assert_text(
-        between(&page, "aria-label=\"Uptime\"", "<summary>Details"),
+        between(&page, "aria-label=\"Uptime\"", "<summary>More figures"),
         &[">90 days<"],
         &[],
     );

@@ -298,27 +298,6 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
 }
 
 #[tokio::test]
-async fn the_yaml_of_every_token_is_a_valid_config() {
-    let router = node(private).1;
-    create(&router, "123", "operate").await;
-    let page = page_for(&router, TOKEN, "/access").await;
-    let directory = tempfile::tempdir().unwrap();
-    let blocks = Vec::from_iter(page.split("<details class=\"yaml\"").skip(1));
-    assert_eq!(blocks.len(), 6);
-    for block in blocks {
-        let yaml = between(block, "<code>", "</code>").replace("&quot;", "\"");
-        let file = directory
-            .path()
-            .join(between(&yaml, "/etc/roundsman/", "\""));
-        std::fs::write(file, "value").unwrap();
-        let path = directory.path().join("roundsman.yaml");
-        let text = yaml.replace("/etc/roundsman", directory.path().to_str().unwrap());
-        std::fs::write(&path, text).unwrap();
-        assert!(config::load(&path).is_ok(), "{yaml}");
-    }
-}
-
-#[tokio::test]
 async fn the_generated_token_gives_way_to_any_token_in_the_file() {
     let (handle, router) = node(|it| *it = Settings::default());
     handle

@@ -5,7 +5,7 @@ use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use health::{Selector, View};
-use service::edits::pauses::{pause, resume};
+use service::edits::pauses::pause;
 use service::targets::pauses::describe_pause;
 
 use crate::api::JsonResult;
@@ -78,7 +78,6 @@ pub(crate) async fn end(
         ));
     }
     let selectors = selectors(&app.handle.view.load(), &posted)?;
-    Ok(Json(
-        resume(&app.handle, selectors, &caller.author(&app.handle, "")).await?,
-    ))
+    let editor = caller.edit(&app).await;
+    Ok(Json(editor.resume(&selectors, caller.role()).await?))
 }

@@ -6,6 +6,7 @@ use axum::extract::Path;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 
+use crate::compression;
 use crate::ui::{Viewer, not_found};
 
 /// A file under `/static/` whose name contains its hash, so that it can be cached indefinitely.
@@ -145,5 +146,5 @@ pub(crate) fn response(path: &str) -> Option<Response> {
         (header::CONTENT_TYPE, asset.kind),
         (header::CACHE_CONTROL, forever),
     ];
-    Some((headers, asset.text).into_response())
+    Some(compression::allow((headers, asset.text).into_response()))
 }

@@ -11,7 +11,7 @@ use serde_json::Value;
 use service::edits::silences::accepted_values;
 
 use crate::ui::Form;
-use crate::ui::common::document::{Document, line, take};
+use crate::ui::common::document::{BARE_LABEL, Document, line, take};
 use crate::ui::common::form::Field;
 use crate::ui::common::format::list;
 use crate::ui::common::parts;
@@ -159,16 +159,11 @@ pub(crate) fn read(form: &mut Form, document: &mut Document) {
     }
     let mut values: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for option in &chosen {
-        match key
-            .map(|key| (key, option.as_str()))
-            .or_else(|| option.split_once('='))
-        {
-            Some((key, value)) => values.entry(key).or_default().push(picker::value(value)),
-            None => form.fail(
-                name,
-                format!("'{option}' is not a label; use the form team=pay"),
-            ),
-        }
+        let (key, value) = match key {
+            Some(key) => (key, option.as_str()),
+            None => option.split_once('=').unwrap_or((option, BARE_LABEL)),
+        };
+        values.entry(key).or_default().push(picker::value(value));
     }
     for (key, mut all) in values {
         let value = if all.len() == 1 {

@@ -18,6 +18,8 @@ use super::labels::Labels;
 
 /// The first artificial line number. No form has this many lines.
 const FIELD_LINES: u32 = 1 << 24;
+/// The value of a label that was entered without one. Imported tags of Uptime Kuma have the same.
+pub(crate) const BARE_LABEL: &str = "true";
 
 /// A field, and the keys that lead to its value. An empty field leaves the key out.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +33,8 @@ pub(crate) struct Setting {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Control {
     Text,
+    /// A duration, in seconds unless it has a unit.
+    Duration,
     /// Several lines, which are kept as they are.
     Template,
     /// A list, separated by commas.
@@ -47,7 +51,7 @@ impl Setting {
     pub(crate) fn show(&self, form: &Form) -> Markup {
         let rows = form.raw(self.field.name).lines().count().clamp(1, 16) + 1;
         match self.control {
-            Control::Text | Control::List => form.input(self.field),
+            Control::Text | Control::Duration | Control::List => form.input(self.field),
             Control::Template | Control::Pairs => form.textarea(self.field, rows),
             Control::Choice(options) => form.select(self.field, options),
             Control::Flag(_) => form.checkbox(self.field),
@@ -62,7 +66,7 @@ impl Setting {
             Some(format!("{key}: {}", line(value).filter(|_| is_plain)?))
         };
         let fits = |value: &Value| match (self.control, value) {
-            (Control::Text, value) => line(value),
+            (Control::Text | Control::Duration, value) => line(value),
             (Control::Template, Value::String(text)) if !text.contains('\r') => Some(text.clone()),
             (Control::List, Value::Array(all)) => {
                 Some(all.iter().map(item).collect::<Option<Vec<_>>>()?.join(", "))
@@ -179,6 +183,7 @@ impl Document {
         let value = match control {
             _ if given.is_empty() => return,
             Control::Text | Control::Choice(_) => text(&given),
+            Control::Duration => text(&with_unit(&given)),
             Control::Template => form.raw(field.name).into(),
             Control::Flag(value) => value.into(),
             Control::List => given
@@ -289,6 +294,27 @@ fn without_files(error: Diagnostic) -> Diagnostic {
 /// The value of a one-line field.
 pub(crate) fn text(text: &str) -> Value {
     escape(text.trim()).into()
+}
+
+/// A typed duration as a config file needs it: a number means seconds.
+pub(crate) fn with_unit(typed: &str) -> String {
+    let is_number = typed.ends_with(|c: char| c.is_ascii_digit()) && typed.parse::<f64>().is_ok();
+    let unit = if is_number { "s" } else { "" };
+    format!("{typed}{unit}")
+}
+
+/// The name and value of a typed label, such as `team=pay` or `critical`.
+fn label(typed: &str) -> (&str, &str) {
+    let (name, value) = typed.split_once('=').unwrap_or((typed, BARE_LABEL));
+    (name.trim(), value.trim())
+}
+
+/// The labels in a field that separates them with commas.
+pub(crate) fn labels(typed: &str) -> impl Iterator<Item = (&str, &str)> {
+    typed
+        .split(',')
+        .filter(|it| !it.trim().is_empty())
+        .map(label)
 }
 
 fn move_to(node: &mut Node<'_>, line: u32) {

@@ -42,7 +42,7 @@ impl Labels {
         let mut done = String::new();
         let mut rest = message;
         while let Some(quotation) = Quotation::first_of(rest) {
-            done += quotation.before;
+            done += &without_sinks(quotation.before);
             rest = quotation.after;
             let is_subject = done.is_empty();
             let setting = self.find(own, quotation.key());
@@ -59,7 +59,7 @@ impl Labels {
                 None => done += quotation.text,
             }
         }
-        done + rest
+        done + &without_sinks(rest)
     }
 
     /// The failure of a test. If its advice names a setting, the form gives its own advice. The rest may quote
@@ -104,6 +104,17 @@ impl Labels {
                     .then_some(first)
             })
     }
+}
+
+/// The web UI calls a sink a notification.
+fn without_sinks(text: &str) -> String {
+    let words = text
+        .split(' ')
+        .map(|word| match word.trim_end_matches([',', ';', ':']) {
+            "sink" | "sinks" | "sink's" => word.replace("sink", "notification"),
+            _ => word.to_owned(),
+        });
+    Vec::from_iter(words).join(" ")
 }
 
 /// A setting's label, with its `value` unless that is empty.

@@ -6,20 +6,8 @@ use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
 use service::state::overview::Freshness;
 
-use super::{assets, banners, format, parts, undo};
+use super::{assets, banners, format, navigation, parts, undo};
 use crate::ui::{Viewer, respond};
-
-/// The navigation bar: each page's path and label, and the other paths that belong to it.
-const PAGES: [(&str, &str, &[&str]); 8] = [
-    ("/", "Targets", &["/targets/", "/new-target", "/selection/"]),
-    ("/incidents", "Incidents", &["/incidents/", "/notices"]),
-    ("/reports", "Reports", &[]),
-    ("/notifications", "Notifications", &["/notifications/"]),
-    ("/maintenance", "Maintenance", &["/maintenance/"]),
-    ("/page", "Status page", &["/page/"]),
-    ("/nodes", "Nodes", &[]),
-    ("/-/changes", "Changes", &["/-/changes/"]),
-];
 
 #[derive(Debug)]
 pub(crate) struct Frame<'a> {
@@ -47,7 +35,7 @@ impl Frame<'_> {
             true => viewer.app.overview(Freshness::ThisView).outages(),
             false => 0,
         };
-        let has_banners = may_read && (self.is_live || PAGES.iter().any(|it| it.0 == viewer.path));
+        let has_banners = may_read && (self.is_live || navigation::lists(&viewer.path));
         let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
@@ -71,6 +59,7 @@ impl Frame<'_> {
                 body {
                     (parts::shapes())
                     (self.bar(down))
+                    @if may_read { (navigation::pages(viewer)) }
                     (banners)
                     main { (content) }
                     p #said .unseen role="status" aria-live="polite" {}
@@ -81,19 +70,12 @@ impl Frame<'_> {
 
     fn bar(&self, down: usize) -> Markup {
         let viewer = self.viewer;
-        let current = |path: &str, below: &[&str]| match viewer.path == path {
-            true => Some("page"),
-            false => (below.iter().any(|it| viewer.path.starts_with(it))).then_some("true"),
-        };
+        let current = (viewer.path == "/access/account").then_some("page");
         html! {
             header.bar {
                 a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; span { "roundsman" } }
                 @if viewer.may(Role::Read) {
-                    nav aria-label="Main" {
-                        @for (path, label, below) in PAGES {
-                            @if path != "/-/changes" || viewer.may(Role::Operate) { a href=(path) aria-current=[current(path, below)] { (label) } }
-                        }
-                    }
+                    (navigation::tabs(viewer))
                     span.node { "node " b { (viewer.app.handle.identity.name) } }
                 }
                 @if self.is_live { (stamp(viewer, down)) }
@@ -101,11 +83,7 @@ impl Frame<'_> {
                     @if let Some(session) = &viewer.caller.session {
                         @let name = &*session.token.name;
                         @let role = session.token.role.name();
-                        @if viewer.may(Role::Admin) {
-                            a.user href="/access" aria-current=[current("/access", &["/access/"])] { span { (name) } " " b { "Access" } }
-                        } @else {
-                            a.user href="/access/account" title={ "Role: " (role) } aria-current=[current("/access/account", &[])] { span { (name) } " " b { "Account" } }
-                        }
+                        a.user href="/access/account" title={ "Role: " (role) } aria-current=[current] { span { (name) } " " b { "Account" } }
                         (viewer.form("/sign-out", &html! { button.link { "Sign out" } }))
                     } @else {
                         a href="/sign-in" { "Sign in" }

@@ -1,12 +1,14 @@
 //! Small pieces that several pages show.
 
 use base::Wall;
-use config_reader::text::{encode_target, parse_rfc3339, rfc3339};
+use config_reader::text::{encode_segment, encode_target, parse_rfc3339, rfc3339};
 use config_reader::yaml;
-use health::{State, Status};
+use health::redact::HIDDEN;
+use health::{Definition, State, Status};
 use maud::{Markup, html};
 use service::targets::nearest;
 
+use super::document::BARE_LABEL;
 use super::format;
 
 /// A state as shape, colour and word.
@@ -155,4 +157,41 @@ pub(crate) fn no_target(view: &health::View, typed: &str, link: impl Fn(&str) ->
 /// Like [`moment`], without seconds.
 pub(crate) fn time(at: Wall) -> Markup {
     html! { time datetime=(rfc3339(at)) data-as="zoned" { (&format::moment(at)[..16]) " UTC" } }
+}
+
+/// A target's address. It is a link if a browser can open it as it is shown.
+pub(crate) fn address(target: &Definition) -> Markup {
+    let text = probes::safe_address(&target.probe);
+    let is_web = text.starts_with("http://") || text.starts_with("https://");
+    let is_complete = !text.contains(HIDDEN) && !text.contains('{');
+    html! {
+        @if is_web && is_complete { a href=(text) target="_blank" rel="noreferrer" { (text) } } @else { (text) }
+    }
+}
+
+/// A target's group and its first `limit` labels, as links to the targets that share them.
+pub(crate) fn labels(target: &Definition, limit: usize) -> Markup {
+    html! {
+        @if target.group.is_some() || !target.labels.is_empty() {
+            ul.labels {
+                @if let Some(group) = &target.group {
+                    li { a.of-group href={ "/?group=" (encode_segment(group)) } title="Group" { (group) } }
+                }
+                @for (name, value) in target.labels.iter().take(limit) {
+                    li { a href={ "/?label=" (encode_segment(&format!("{name}={value}"))) } {
+                        @if **value == *BARE_LABEL { b { (name) } } @else { (name) "=" b { (value) } }
+                    } }
+                }
+                @if target.labels.len() > limit { li.quiet { "+" (target.labels.len() - limit) } }
+            }
+        }
+    }
+}
+
+/// The time zones that this node knows. The script enters the browser's into the field `prefilled`.
+pub(crate) fn time_zones(prefilled: Option<&str>) -> Markup {
+    let zones = jiff::tz::db().available().map(|name| name.to_string());
+    let is_usual =
+        |name: &String| name.contains('/') && name.starts_with(char::is_uppercase) || name == "UTC";
+    html! { datalist #zones data-prefills=[prefilled] { @for zone in zones.filter(is_usual) { option value=(zone) {} } } }
 }

@@ -19,6 +19,7 @@ use super::config_advice::ConfigAdvice;
 use super::layout::Frame;
 use super::{format, history};
 use crate::caller::Caller;
+use crate::compression;
 use crate::problem::Problem;
 use crate::state::AppState;
 use crate::ui::{Form, respond};
@@ -127,7 +128,7 @@ impl Viewer {
         }
     }
 
-    /// A page that the script keeps up to date.
+    /// A page that the script keeps up to date. If it shows a secret, pass it to [`compression::forbid`].
     pub(crate) fn live_page(&self, title: &str, content: &Markup, is_fragment: bool) -> Response {
         let frame = Frame {
             viewer: self,
@@ -135,7 +136,10 @@ impl Viewer {
             is_live: true,
         };
         let content = html! { (content) (self.history_entry(StatusCode::OK)) };
-        respond(&self.app.handle, frame.render(&content, is_fragment))
+        compression::allow(respond(
+            &self.app.handle,
+            frame.render(&content, is_fragment),
+        ))
     }
 
     /// A page that is never refreshed, such as a form. `title` is also its heading.

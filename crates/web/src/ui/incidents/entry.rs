@@ -123,6 +123,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
             @if !ack.comment.is_empty() { ": " (ack.comment) }
         }
     });
+    let is_cluster = viewer.app.handle.view.load().cluster_view().is_some();
     let first = it.observations.first();
     html! {
         li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] .gap[kind == IncidentKind::Gap] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {
@@ -147,7 +148,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
                 dl {
                     @if let Some(seen) = first.filter(|seen| !seen.votes.is_empty()) {
                         dt { "Votes" } dd { (votes(seen)) }
-                    } @else if let Some(node) = first.and_then(|it| it.node.as_ref()).filter(|_| it.zones.is_empty()) {
+                    } @else if let Some(node) = first.and_then(|it| it.node.as_ref()).filter(|_| is_cluster && it.zones.is_empty()) {
                         dt { @if kind == IncidentKind::Outage { "Checked by" } @else { "Seen by" } } dd { (node) }
                     }
                     (facts("Zones", zones))

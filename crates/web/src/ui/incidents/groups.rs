@@ -1,9 +1,10 @@
-//! Shows the incidents that were notified under one key as one entry.
+//! Shows the incidents that were notified under one key, or that began together in one group of targets, as one entry.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use api::{Incident, Incidents};
-use health::journal::Selection;
+use health::View;
+use health::journal::{IncidentKind, Selection};
 use maud::{Markup, html};
 use service::incidents::{LIMIT_MAX, Part, find};
 
@@ -14,6 +15,10 @@ use crate::ui::common::{format, parts};
 
 /// Further incidents of a group are shown only as links.
 const DETAILED_MAX: usize = 50;
+/// The outages of a group form a burst if each begins within this many milliseconds of the next.
+const BURST_GAP_MS: u64 = 120_000;
+/// Fewer targets are easier to read as separate entries.
+const BURST_MIN: usize = 5;
 
 /// One page of the list.
 #[derive(Debug, Default)]
@@ -36,7 +41,8 @@ impl Page {
         loop {
             let found = find(&viewer.app, &viewer.caller, selection.clone(), part).await?;
             let end = found.next.clone();
-            let page = Self::of(found, limit);
+            let bursts = bursts(&viewer.app.handle.view.load(), &found.items);
+            let page = Self::of(found, &bursts, limit);
             if end.is_none() || page.next != end || selection.limit == LIMIT_MAX {
                 return Ok(page);
             }
@@ -44,12 +50,16 @@ impl Page {
         }
     }
 
-    fn of(found: Incidents, limit: usize) -> Self {
+    fn of(found: Incidents, bursts: &BTreeMap<String, String>, limit: usize) -> Self {
         let mut entries: Vec<Vec<Incident>> = Vec::new();
         let mut by_key: BTreeMap<String, usize> = BTreeMap::new();
         let mut last = None;
         for incident in found.items {
-            let known = keys(&incident).find_map(|key| by_key.get(key).copied());
+            let burst = bursts.get(&incident.id).map(String::as_str);
+            let known = burst
+                .into_iter()
+                .chain(keys(&incident))
+                .find_map(|key| by_key.get(key).copied());
             let index = known.unwrap_or(entries.len());
             if index == limit {
                 return Self {
@@ -60,7 +70,7 @@ impl Page {
             if known.is_none() {
                 entries.push(Vec::new());
             }
-            for key in keys(&incident) {
+            for key in keys(&incident).chain(burst) {
                 by_key.entry(key.to_owned()).or_insert(index);
             }
             last = Some(incident.id.clone());
@@ -87,6 +97,28 @@ impl Page {
     }
 }
 
+/// Maps the ID of each outage in a burst to that of the burst's newest outage. `incidents` are newest first.
+fn bursts(view: &View, incidents: &[Incident]) -> BTreeMap<String, String> {
+    let mut by_group: BTreeMap<&str, Vec<&Incident>> = BTreeMap::new();
+    for outage in incidents
+        .iter()
+        .filter(|it| kind(it) == IncidentKind::Outage)
+    {
+        if let Some(group) = view.get(&outage.target).and_then(|row| row.group()) {
+            by_group.entry(group).or_default().push(outage);
+        }
+    }
+    let are_close = |newer: &&Incident, older: &&Incident| {
+        wall(&newer.began_at).0.abs_diff(wall(&older.began_at).0) <= BURST_GAP_MS
+    };
+    by_group
+        .values()
+        .flat_map(|outages| outages.chunk_by(are_close))
+        .filter(|burst| BTreeSet::from_iter(burst.iter().map(|it| &it.target)).len() >= BURST_MIN)
+        .flat_map(|burst| burst.iter().map(|it| (it.id.clone(), burst[0].id.clone())))
+        .collect()
+}
+
 fn keys(incident: &Incident) -> impl Iterator<Item = &str> {
     incident
         .notifications
@@ -111,7 +143,8 @@ fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
     let (detailed, others) = incidents.split_at(incidents.len().min(DETAILED_MAX));
     // The ID keeps an entry expanded during updates. A group that is recovering is in both lists.
     let part = if ended.is_some() { "past" } else { "ongoing" };
-    let id = format!("{part}-{}", keys(oldest).next().unwrap_or_default());
+    let unnotified = format!("{:x}", base::hash64(oldest.id.as_bytes()));
+    let id = format!("{part}-{}", keys(oldest).next().unwrap_or(&unnotified));
     html! {
         li.outage.together .ongoing[ended.is_none()] id=(id) {
             details {
@@ -159,6 +192,7 @@ mod tests {
                 items: incidents.collect(),
                 next: None,
             },
+            &BTreeMap::new(),
             3,
         );
         assert_eq!(Vec::from_iter(page.entries.iter().map(Vec::len)), [3, 1, 1]);

@@ -13,9 +13,9 @@ use config_reader::Remedy;
 use config_reader::text::encode_segment;
 use config_reader::yaml;
 use health::section::MAINTENANCE;
-use maud::html;
+use maud::{Markup, html};
 use notify::MaintenanceWindow;
-use serde_json::Value;
+use serde_json::{Value, json};
 use service::edits::windows::{self, window_of};
 use service::items::WINDOWS;
 use service::state::overview::Freshness;
@@ -25,7 +25,7 @@ use crate::extract::Query;
 use crate::problem::Problem;
 use crate::ui::common::document::{self, Document};
 use crate::ui::common::form::Field;
-use crate::ui::common::{assets, coverage, picker, untouched};
+use crate::ui::common::{assets, coverage, parts, picker, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -159,9 +159,17 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
     };
     let content = html! {
         div.window { (viewer.form(&format!("{PATH}/{action}"), &fields)) }
+        @if let Ok(item) = WINDOWS.get(&viewer.app.handle, form.raw(ORIGINAL)) { (as_yaml(&item)) }
         script defer src=(assets::MAINTENANCE.path()) {}
     };
     viewer.page(form.status(), title, &content)
+}
+
+fn as_yaml(item: &api::Item) -> Markup {
+    let mut settings = serde_json::Map::new();
+    settings.insert("name".to_owned(), picker::value(&item.name));
+    settings.extend(item.settings.clone());
+    parts::as_yaml(&json!({ MAINTENANCE: [Value::Object(settings)] }))
 }
 
 /// `POST /maintenance/new` and `POST /maintenance/edit`.

@@ -6,13 +6,12 @@ use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
 use notify::MaintenanceWindow;
-use serde_json::{Value, json};
 use service::edits::windows::window_of;
 use service::items::WINDOWS;
 
 use super::{PATH, card, schedule};
 use crate::ui::Viewer;
-use crate::ui::common::parts::{self, time};
+use crate::ui::common::parts::time;
 use crate::ui::common::{coverage, format};
 
 /// In the order of the list.
@@ -125,7 +124,6 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Markup {
                 @if let Some(text) = entry.window.and_then(|it| it.text.as_ref()) { p.announcement dir="auto" { (text) } }
             }
             @if item.source == "api" && viewer.may(Role::Operate) { (buttons(viewer, entry)) }
-            (as_yaml(item))
         }
     }
 }
@@ -144,14 +142,4 @@ fn buttons(viewer: &Viewer, entry: &Entry<'_>) -> Markup {
             }
         }
     }
-}
-
-fn as_yaml(item: &api::Item) -> Markup {
-    let mut settings = serde_json::Map::new();
-    settings.insert(
-        "name".to_owned(),
-        crate::ui::common::picker::value(&item.name),
-    );
-    settings.extend(item.settings.clone());
-    parts::as_yaml(&json!({ MAINTENANCE: [Value::Object(settings)] }))
 }

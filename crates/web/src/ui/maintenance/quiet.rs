@@ -7,7 +7,7 @@ use config::Role;
 use health::alerting::{AlertKind, Quieting, Scope, Silence};
 use health::{Pause, Selector};
 use maud::{Markup, html};
-use service::edits::{acknowledgements, pauses, silences};
+use service::edits::{acknowledgements, silences};
 
 use super::{PATH, card};
 use crate::problem::Problem;
@@ -143,6 +143,10 @@ pub(in crate::ui) async fn resume(viewer: Viewer, form: Form) -> Response {
     if !selector.is_valid() {
         return viewer.error(Problem::bad_request("no pause was chosen; reload the list"));
     }
-    let result = pauses::resume(&viewer.app.handle, vec![selector], viewer.author()).await;
+    let result = viewer
+        .edit()
+        .await
+        .resume(&[selector], viewer.caller.role())
+        .await;
     Effect::Switched.of(viewer.finish(result, PATH))
 }

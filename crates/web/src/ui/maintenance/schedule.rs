@@ -9,6 +9,7 @@ use crate::ui::Form;
 use crate::ui::common::document::{Control, Document, Setting};
 use crate::ui::common::form::Field;
 use crate::ui::common::format;
+use crate::ui::common::parts;
 
 const REPEAT: Field = Field::new("repeat", "Repeat", "", "");
 const REPEATS: [(&str, &str); 4] = [
@@ -28,10 +29,11 @@ const CRON: Setting = text(
     ),
     &["cron"],
 );
-const FOR: Setting = text(
-    Field::new("for", "Duration", "1h", "Such as 30m or 2h."),
-    &["for"],
-);
+const FOR: Setting = Setting {
+    field: Field::new("for", "Duration", "1h", "Such as 30m or 2h."),
+    keys: &["for"],
+    control: Control::Duration,
+};
 const ZONE: Setting = text(Field::new("zone", "Time zone", "UTC", ""), &["zone"]);
 const TIME: Field = Field::new("time", "Start time", "", "");
 const DAYS: Field = Field::new("days", "Days", "", "");
@@ -181,9 +183,6 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
 
 /// The style sheet shows only the fields of the chosen kind of schedule.
 pub(super) fn show(form: &Form) -> Markup {
-    let zones = jiff::tz::db().available().map(|name| name.to_string());
-    let is_usual =
-        |name: &String| name.contains('/') && name.starts_with(char::is_uppercase) || name == "UTC";
     html! {
         (form.segments(REPEAT, &REPEATS))
         div data-repeat="weekly" { (form.checkboxes(DAYS, DAY, &WEEK)) }
@@ -195,7 +194,7 @@ pub(super) fn show(form: &Form) -> Markup {
             div data-repeat="daily weekly cron" { (FOR.show(form)) }
             (form.typed(ZONE.field, "text", Some("zones")))
         }
-        datalist #zones { @for zone in zones.filter(is_usual) { option value=(zone) {} } }
+        (parts::time_zones(None))
     }
 }
 

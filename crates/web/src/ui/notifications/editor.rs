@@ -17,14 +17,14 @@ use service::items::SINKS;
 use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
-use super::{PATH, failure, message, path};
+use super::{PATH, export, failure, message, path};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
-use crate::ui::common::{assets, coverage, picker, untouched};
+use crate::ui::common::{assets, coverage, parts, picker, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -84,12 +84,12 @@ const TIMING: [Setting; 2] = [
             "Shorter problems are not sent.",
         ),
         keys: &["after"],
-        control: Control::Text,
+        control: Control::Duration,
     },
     Setting {
         field: Field::new("remind", "Remind every", "never", "For example, 1h."),
         keys: &["remind"],
-        control: Control::Text,
+        control: Control::Duration,
     },
 ];
 const HOURS: Field = Field::new(
@@ -105,7 +105,7 @@ const REST: Field = Field::new(
     "settings",
     "Other settings",
     "timeout: 30s",
-    "YAML with the other keys of a sink, such as timeout, proxy and tls.",
+    "YAML with the other keys of a notification, such as timeout, proxy and tls.",
 );
 
 /// `GET /notifications/new`.
@@ -153,7 +153,9 @@ fn filled(viewer: &Viewer, name: &str) -> Result<(&'static Service, Form), Probl
     let revision = revision(&item);
     let settings = Value::from(item.settings);
     let service = services::find(kind_of(&settings)).ok_or_else(|| {
-        Problem::conflict("this release does not know the sink's service; upgrade this node")
+        Problem::conflict(
+            "this release does not know the notification's service; upgrade this node",
+        )
     })?;
     fill(&mut form, service, long_form(&settings));
     form.set_revision(revision);
@@ -297,7 +299,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
             return Effect::Tested.of(response);
         }
         Err(problem) => {
-            let detail = reworded(service.kind, &problem);
+            let detail = reworded(service.kind, problem.diagnostic());
             let result = html! { div #result role="alert" { (failure(viewer, &detail)) } };
             (result, page_status(&problem))
         }
@@ -307,9 +309,8 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
     response
 }
 
-/// The error of a test, with the advice of the form for `kind`.
-pub(super) fn reworded(kind: &str, problem: &Problem) -> Diagnostic {
-    let error = problem.diagnostic();
+/// The error of a delivery, with the advice of the form for `kind`.
+pub(super) fn reworded(kind: &str, error: Diagnostic) -> Diagnostic {
     let Some(service) = services::find(kind) else {
         return error;
     };
@@ -485,6 +486,7 @@ fn page(
         } @else {
             @if notify::carries_bulletins(service.kind) { (NO_ALERTS.show(form)) }
             (message::fields(service.kind, form))
+            @if edited.is_none() && !form.has("zone") { (parts::time_zones(Some("zone"))) }
         }
         details.filters open[is_open] {
             @if service.kind == SWITCH || is_channel {
@@ -517,7 +519,12 @@ fn page(
             a.button href=(back(form)) { "Cancel" }
         }
     };
-    viewer.page(form.status(), &title, &viewer.form(&action, &fields))
+    let saved = edited.and_then(|name| editable(viewer, name).ok());
+    let content = html! {
+        (viewer.form(&action, &fields))
+        @if let Some(item) = saved { (export::show(&item.name, &item.settings.into())) }
+    };
+    viewer.page(form.status(), &title, &content)
 }
 
 /// `GET /notifications/{name}/delete`.

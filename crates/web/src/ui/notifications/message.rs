@@ -59,7 +59,7 @@ pub(super) fn fields(kind: &str, form: &Form) -> Markup {
     html! {
         @if !settings.is_empty() {
             details.filters #message open[is_open] {
-                summary { "Message" @if !is_open { span.quiet { " · default text, times in UTC" } } }
+                summary { "Message" @if !is_open { span.quiet { " · default text, times in " span #zone-shown { "UTC" } } } }
                 div { @for setting in settings { (setting.show(form)) } }
             }
         }

@@ -136,7 +136,7 @@ pub(super) static SERVICES: [Service; 13] = [
         required: &[setting!(alive.url, Control::Text, "Ping URL", "https://example.org/ping/…",
             "An outside monitor, which raises an alarm when the calls stop.")],
         optional: &[
-            setting!(alive.every, Control::Text, "Interval", "1m", ""),
+            setting!(alive.every, Control::Duration, "Interval", "1m", ""),
             setting!(alive.method, METHODS, "Method", "", ""),
         ],
     },

@@ -118,7 +118,7 @@ async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Respo
     };
     let mut report = Report::default();
     let rows = selected(viewer, form, &options, &mut report).await?;
-    let names = action.eligible(&rows, &mut report);
+    let names = action.eligible(&rows, viewer.caller.role(), &mut report);
     // A confirmation holds for these very targets, although a search may match others by now.
     let digest = format!("{:x}", base::hash64(names.join("\n").as_bytes()));
     if matches!(action, Action::Change | Action::Delete) && !names.is_empty() {

@@ -7,10 +7,12 @@ use maud::{Markup, html};
 
 use super::found::CASELESS_MAX;
 use super::options::ListOptions;
-use crate::ui::common::parts;
+use crate::ui::common::{format, parts};
 
 /// How many groups are shown; the rest are found by search.
 const SHOWN: usize = 24;
+/// The tiles that fit in one row. Healthy groups beyond them are folded.
+const ROW: usize = 6;
 
 /// The search for the targets without a group.
 const NO_GROUP: &str = "group:\"\"";
@@ -28,12 +30,22 @@ pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
         Reverse((is_chosen(it, options), problems))
     });
     let hidden = groups.len().saturating_sub(SHOWN);
+    groups.truncate(SHOWN);
+    let needs_attention = |it: &&Group| {
+        is_chosen(it, options) || it.counts.down + it.unconfirmed + it.counts.unknown > 0
+    };
+    let open = groups.partition_point(needs_attention).max(ROW);
+    let (open, folded) = groups.split_at(open.min(groups.len()));
     html! {
         section.groups data-live="groups" aria-label="Groups" {
-            @if groups.len() > 1 {
-                ul {
-                    @for group in groups.iter().take(SHOWN) { li { (one(group, options)) } }
-                    @if hidden > 0 { li.more { "and " (hidden) " more: search for group:NAME" } }
+            @if groups.len() > 1 { ul { @for group in open { li { (one(group, options)) } } } }
+            @if folded.len() + hidden > 0 {
+                details.folded #more-groups {
+                    summary { (format::count(folded.len() + hidden, "more group")) }
+                    ul {
+                        @for group in folded { li { (one(group, options)) } }
+                        @if hidden > 0 { li.more { "and " (hidden) " more: search for group:NAME" } }
+                    }
                 }
             }
         }

@@ -25,6 +25,7 @@ use crate::ui::Viewer;
 use crate::ui::common::{format, parts};
 
 const ROWS: usize = 100;
+const LABELS_SHOWN: usize = 3;
 
 /// The window of each row's uptime.
 pub(super) const WINDOW: Duration = Duration::from_hours(24);
@@ -150,7 +151,8 @@ fn line(
             }
             th scope="row" {
                 a href={ "/targets/" (encode_target(name)) } data-row { (row.title()) }
-                span.address { (probes::safe_address(&row.definition.probe)) }
+                (parts::labels(&row.definition, LABELS_SHOWN))
+                span.address { (parts::address(&row.definition)) }
                 @if row.is_overall() { (zones(handle, row, now)) }
             }
             td.since { (parts::ago(status.since, wall)) }
@@ -164,7 +166,7 @@ fn line(
                 @if let Some(error) = error_of(row, &reading, audience) { (error) " " }
                 @else if let Some(inconclusive) = inconclusive { span.doubt { "inconclusive: " (inconclusive) } " " }
                 @for text in warnings(handle, row, wall) { span.badge.warning { (parts::shape("warning")) (text) } " " }
-                @if routing.leaves_out(&row.definition) { span.badge.nobody { "notifies nobody" } }
+                @if routing.leaves_out(&row.definition) { span.badge.nobody title="No notification applies to its outages" { "notifies nobody" } }
             }
         }
     }

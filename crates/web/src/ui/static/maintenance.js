@@ -29,6 +29,21 @@
     }
   }
 
+  // A new notification or status page starts in the browser's zone.
+  const prefilled = byId(byId("zones")?.dataset.prefills);
+  const proposed = prefilled && ownZone();
+  if (proposed && proposed !== "UTC") {
+    const show = () => byId("zone-shown")?.replaceChildren(prefilled.value || "UTC");
+    prefilled.defaultValue = proposed;
+    prefilled.addEventListener("input", show);
+    show();
+    // Messages to customers use the zone of their page.
+    byId("no_alerts")?.addEventListener("change", ({ target }) => {
+      if (["", proposed].includes(prefilled.value)) prefilled.value = target.checked ? "" : proposed;
+      show();
+    });
+  }
+
   // Moving the start moves the end with it.
   let start = byId("start")?.valueAsNumber;
   byId("start")?.addEventListener("change", ({ target }) => {

@@ -95,6 +95,7 @@ function nearest(u, series, index, at) {
   if (!data.strip.some((span) => span.from <= at && at <= span.until)) return null;
   let best = null;
   times.forEach((time, other) => {
+    if (!Number.isInteger(time)) return; // the gap before a dot
     if (values[other] !== undefined && (best === null || Math.abs(time - at) < Math.abs(times[best] - at))) best = other;
   });
   return best;
@@ -144,7 +145,7 @@ function create(columns) {
   const series = data.lines.map((line) => {
     const [name, isFaint] = line.class.split(" ");
     const stroke = () => colour(name);
-    return { stroke, width: isFaint ? 1 : 2, dash: isFaint ? [3, 3] : undefined, points: { show: !isFaint, size: 4, width: 0, fill: stroke, filter: lonely } };
+    return { stroke, width: isFaint ? 1 : 2, dash: isFaint ? [3, 3] : undefined, points: { show: !isFaint, size: 5, width: 0, fill: stroke, filter: lonely } };
   });
   const options = {
     ...size(),
@@ -194,8 +195,10 @@ function update() {
   const shape = () => String(data?.lines.map((line) => line.class));
   const before = shape();
   [text, data] = [fresh, JSON.parse(fresh)];
-  const tables = (data.lines.length ? data.lines : [{ points: [] }]).map(({ points }) => {
-    const sorted = points.toSorted((a, b) => a[0] - b[0]);
+  const tables = (data.lines.length ? data.lines : [{ points: [], dots: [] }]).map(({ points, dots }) => {
+    // A gap before each dot keeps the line away from it.
+    const separated = dots.flatMap((dot) => [[dot[0] - 0.5, null], dot]);
+    const sorted = [...points, ...separated].toSorted((a, b) => a[0] - b[0]);
     return [sorted.map((point) => point[0]), sorted.map((point) => point[1])];
   });
   // uPlot draws no axes without data, so add the bounds of the window.

@@ -251,6 +251,7 @@ fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form:
             @if let Some(page) = page { (sinks::warnings(handle, page)) }
             @if may_edit {
                 (viewer.form(PATH, &fields::show(handle, subject, form)))
+                @if item.is_none() && !form.has("timezone") { (parts::time_zones(Some("timezone"))) }
             } @else {
                 (form.alert())
                 @if let Some(page) = page { (summary(handle, page)) }

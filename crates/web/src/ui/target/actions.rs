@@ -17,6 +17,7 @@ use super::{is_editable, origin};
 use crate::extract::TargetName;
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
+use crate::ui::common::document::with_unit;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::incidents::acknowledge as forms;
@@ -75,7 +76,9 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
                     (pause_form(viewer, row.name(), &Form::default()))
                 }
                 div data-live="actions" {
-                    @if row.is_paused() && !row.definition.paused {
+                    @if let Some(why) = pauses::obstacle(row, viewer.caller.role()) {
+                        p.quiet #stays-paused { "You cannot resume it here. It is " (why) "." }
+                    } @else if row.is_paused() {
                         (viewer.form(&format!("{path}/resume"), &html! { button #resume { "Resume" } }))
                     }
                     a.button #schedule href={ "/maintenance/new?target=" (name) } { "Schedule maintenance" }
@@ -88,7 +91,7 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
                                 @if is_editable(row) { a #delete href={ (path) "/delete" } { "Delete" } }
                             }
                         }
-                        @if !is_editable(row) { span.quiet { "Read-only: this target is " (origin(row)) "." } }
+                        @if !is_editable(row) { span.quiet { "Read-only: this target is " (origin(&viewer.app.handle, row)) "." } }
                     }
                 }
             } @else if viewer.caller.token.is_none() {
@@ -134,7 +137,7 @@ fn pause_form(viewer: &Viewer, name: &str, form: &Form) -> Markup {
 
 /// Records an error if the duration in `field` is invalid.
 fn duration(form: &mut Form, field: Field) -> Option<Duration> {
-    let parsed = pauses::duration(form.get(field.name));
+    let parsed = pauses::duration(&with_unit(form.get(field.name)));
     parsed
         .map_err(|why| form.fail(field.name, why.detail()))
         .ok()
@@ -220,7 +223,11 @@ pub(in crate::ui) async fn pause(
 
 /// `POST /targets/{name}/resume`.
 pub(in crate::ui) async fn resume(viewer: Viewer, TargetName(name): TargetName) -> Response {
-    let target = vec![Selector::Name(name.as_str().into())];
-    let result = pauses::resume(&viewer.app.handle, target, viewer.author()).await;
+    let target = [Selector::Name(name.as_str().into())];
+    let result = viewer
+        .edit()
+        .await
+        .resume(&target, viewer.caller.role())
+        .await;
     Effect::Switched.of(viewer.finish(result, &target_path(&name)))
 }

@@ -29,6 +29,7 @@ use service::targets::detail::TargetDetails;
 use service::targets::zones::{selected, zone_title};
 
 use super::actions;
+use crate::compression;
 use crate::extract::{Query, TargetName};
 use crate::problem::Problem;
 use crate::ui::common::{assets, parts, undo};
@@ -109,6 +110,7 @@ pub(in crate::ui) async fn show(
     let plot = plot::Plot::new(&shown, &sources, &window, &found.items, &maintenance);
     let actions = actions::show(&viewer, &details.row, &found.items).await;
     let push = details.row.definition.probe.push();
+    let is_fragment = query.get("fragment").is_some();
     let content = html! {
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
@@ -119,7 +121,7 @@ pub(in crate::ui) async fn show(
         (actions)
         @if let Some(push) = &push {
             div.columns {
-                (heartbeat::address(&viewer, &details.row, push, &headers))
+                @if !is_fragment { (heartbeat::address(&viewer, &details.row, push, &headers)) }
                 div data-live="run" { (heartbeat::last_run(details, push)) }
             }
         }
@@ -133,11 +135,16 @@ pub(in crate::ui) async fn show(
                 @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
             }
         }
-        (definition(&details.row))
+        (details_card(handle, &details.row))
         link rel="stylesheet" href=(assets::CHART_STYLE.path());
         script type="module" src=(assets::TARGET.path()) {}
     };
-    viewer.live_page(row.title(), &content, query.get("fragment").is_some())
+    let mut response = viewer.live_page(row.title(), &content, is_fragment);
+    if push.is_some() && !is_fragment {
+        // The heartbeat URL has the token.
+        compression::forbid(&mut response);
+    }
+    response
 }
 
 /// Asks the owners at the same time. After a timeout, a row is shown without its owner's details.
@@ -181,10 +188,11 @@ fn incident_card(viewer: &Viewer, name: &str, found: &Incidents) -> Markup {
     }
 }
 
-fn definition(row: &OpenRow) -> Markup {
+fn details_card(handle: &NodeHandle, row: &OpenRow) -> Markup {
     html! {
-        section.card aria-label="Definition" {
-            h2 { "Definition" }
+        section.card #facts aria-label="Details" {
+            h2 { "Details" }
+            (head::facts(handle, row))
             (parts::as_yaml(&json!({ "targets": [target_to_json(&row.definition)] })))
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
+use config::Role;
 use health::alerting::{AlertQuery, OpenAlert};
 use health::{Row, Selector, Source};
 use service::edits::Editor;
@@ -83,10 +84,10 @@ impl Action {
     }
 
     /// The names of the targets to which the action applies. The others are reported as skipped.
-    pub(super) fn eligible(self, rows: &[Row], report: &mut Report) -> Vec<String> {
+    pub(super) fn eligible(self, rows: &[Row], role: Role, report: &mut Report) -> Vec<String> {
         let mut names = Vec::new();
         for row in rows {
-            match self.obstacle(row) {
+            match self.obstacle(row, role) {
                 Some(why) => report.skip(row.name(), why),
                 None => names.push(row.name().to_owned()),
             }
@@ -94,11 +95,11 @@ impl Action {
         names
     }
 
-    fn obstacle(self, row: &Row) -> Option<&'static str> {
+    fn obstacle(self, row: &Row, role: Role) -> Option<&'static str> {
         Some(match self {
             Self::Pause if row.is_paused() => "already paused",
             Self::Resume if !row.is_paused() => "not paused",
-            Self::Resume if row.definition().paused => "paused in the target's configuration",
+            Self::Resume => return pauses::obstacle(row, role),
             Self::Change | Self::Delete if row.source == Source::File => {
                 "defined in the config file"
             }
@@ -121,6 +122,7 @@ impl Action {
         if self == Self::Acknowledge {
             keep_unacknowledged(&viewer.app.handle, &mut names, report).await;
         }
+        let role = viewer.caller.role();
         let mut writes = JoinSet::new();
         let mut results = Vec::new();
         for batch in self.batches(&names) {
@@ -130,16 +132,24 @@ impl Action {
             // Each of these rewrites the status page's settings, so they must not overlap.
             let is_listed =
                 self == Self::Delete && published::listing(editor.handle(), &batch[0]).is_some();
-            let write = async move { (self.write(&editor, &batch, &input).await, batch) };
+            let write = async move { (self.write(&editor, role, &batch, &input).await, batch) };
             match is_listed {
                 true => results.push(write.await),
                 false => drop(writes.spawn(submission::inherit(write))),
             }
         }
-        for (result, batch) in results.into_iter().chain(writes.join_all().await) {
-            match result {
-                Ok(()) => report.done += batch.len(),
-                Err(why) => batch.iter().for_each(|it| report.skip(it, why.detail())),
+        results.extend(writes.join_all().await);
+
+        let view = viewer.app.handle.view.load();
+        // One refused definition does not keep the others of its batch paused.
+        let is_resumed =
+            |name: &str| self == Self::Resume && view.get(name).is_some_and(|row| !row.is_paused());
+        for (result, batch) in results {
+            for name in &batch {
+                match &result {
+                    Err(why) if !is_resumed(name) => report.skip(name, why.detail()),
+                    _ => report.done += 1,
+                }
             }
         }
     }
@@ -160,14 +170,20 @@ impl Action {
         batches
     }
 
-    async fn write(self, editor: &Editor, names: &[String], input: &Input) -> Result<(), Problem> {
+    async fn write(
+        self,
+        editor: &Editor,
+        role: Role,
+        names: &[String],
+        input: &Input,
+    ) -> Result<(), Problem> {
         let handle = editor.handle();
         let by = editor.by();
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
         let until = Wall(handle.clock.wall().0 + input.duration.as_millis() as i64);
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
-            Self::Resume => drop(pauses::resume(handle, all(), by).await?),
+            Self::Resume => drop(editor.resume(&all(), role).await?),
             Self::Silence => silences::silence_targets(handle, names, until, by).await?,
             Self::Acknowledge => {
                 let mut alerts = alerts_of(handle, names).await?;

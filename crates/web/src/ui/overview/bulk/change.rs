@@ -25,7 +25,7 @@ const UNGROUP: Field = Field::new("ungroup", "Remove them from their groups", ""
 const LABELS: Field = Field::new(
     "labels",
     "Set labels",
-    "team=pay, env=prod",
+    "team=pay, critical",
     "Other labels are kept.",
 );
 const REMOVED: Field = Field::new("removed_labels", "Remove labels", "team, env", "");
@@ -37,7 +37,7 @@ const INTERVAL: Setting = Setting {
         "Such as 30s or 5m. A longer timeout is shortened to match. Heartbeats keep their schedules.",
     ),
     keys: &["interval"],
-    control: Control::Text,
+    control: Control::Duration,
 };
 const TICK: Field = Field::new("tick", "Also notify", "", "");
 const UNTICK: Field = Field::new(
@@ -88,19 +88,9 @@ impl Change {
         document.set(form, GROUP.field, &["tcp"], &"example.org:1".into());
         document.add(form, &GROUP);
         document.add(form, &INTERVAL);
-        for label in items(form, LABELS) {
-            match label.split_once('=') {
-                Some((key, value)) => document.set(
-                    form,
-                    LABELS,
-                    &["labels", key.trim()],
-                    &document::text(value),
-                ),
-                None => form.fail(
-                    LABELS.name,
-                    format!("'{label}' is not a label; use the form team=pay"),
-                ),
-            }
+        let labels = form.get(LABELS.name).to_owned();
+        for (name, value) in document::labels(&labels) {
+            document.set(form, LABELS, &["labels", name], &document::text(value));
         }
         let removed = items(form, REMOVED);
         if removed.iter().any(|it| it.contains('=')) {

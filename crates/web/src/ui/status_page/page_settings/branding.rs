@@ -123,7 +123,7 @@ pub(super) fn show(form: &Form) -> Markup {
             (image(form, ICON))
         }
         details.optional #page-language open[has_any(&language)] {
-            summary { "Language, time zone and texts" }
+            summary { "Language, time zone and texts " span.quiet #zone-shown {} }
             @for setting in &language { (setting.show(form)) }
             details {
                 summary { "All texts" }

@@ -62,11 +62,15 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
 
 pub(super) fn warnings(handle: &NodeHandle, page: &StatusPage) -> Markup {
     html! {
-        @for result in check_sinks(handle, page) {
+        @for (name, result) in page.notify.iter().zip(check_sinks(handle, page)) {
             @match result {
                 Ok(None) => {},
-                Ok(Some(warning)) => p.why.unknown { "Warning: " (warning) "." },
-                Err(error) => p.why.down { "Customers are not notified: " (error) "." },
+                Ok(Some(_)) => p.why.unknown {
+                    "The notification " b { (name) } " also receives alerts, which show internal names and errors. If customers read it, "
+                    @if SINKS.get(handle, name).is_ok_and(|it| it.source == "file") { "set " code { "alerts: false" } " in the config file." }
+                    @else { "select " b { "Send no alerts" } " in its form." }
+                },
+                Err(_) => p.why.down { "Customers are not notified through " b { (name) } ", which does not exist or cannot receive notices." },
             }
         }
     }

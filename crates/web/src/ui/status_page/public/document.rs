@@ -3,7 +3,6 @@
 use std::io::Write as _;
 
 use axum::body::Bytes;
-use axum::http::{HeaderMap, header};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use maud::Markup;
@@ -35,17 +34,4 @@ impl Document {
         };
         self.gzip.get_or_init(compress).await.clone()
     }
-}
-
-pub(super) fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let values = headers.get_all(header::ACCEPT_ENCODING).iter();
-    let mut codings = values.flat_map(|it| it.to_str().unwrap_or_default().split(','));
-    codings.any(|coding| {
-        let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
-        let weight = weight
-            .trim()
-            .strip_prefix("q=")
-            .and_then(|it| it.parse::<f32>().ok());
-        name.trim().eq_ignore_ascii_case("gzip") && weight.is_some_and(|it| it > 0.0)
-    })
 }

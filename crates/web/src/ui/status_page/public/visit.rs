@@ -14,9 +14,10 @@ use service::Parameters;
 use service::access::reads;
 use service::status_pages::topic::Topic;
 
-use super::document::{Document, accepts_gzip};
+use super::document::Document;
 use super::password::Lock;
 use super::{PublicPages, badge};
+use crate::compression::accepts_gzip;
 use crate::problem::{self, Problem};
 use crate::ui::common::assets;
 use crate::ui::{POLICY, html_response};

@@ -1,8 +1,8 @@
 //! The head of a target's page: its state, its settings in brief, and the explanation of the state.
 
 use agent::handle::NodeHandle;
-use config_reader::text::{encode_segment, rfc3339};
-use health::State;
+use config_reader::text::rfc3339;
+use health::OpenRow;
 use maud::{Markup, html};
 use service::targets::detail::TargetDetails;
 use service::targets::order;
@@ -22,11 +22,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
     } else {
         parts::look(&details.shown)
     };
-    let since = rfc3339(details.shown.since);
-    let why = match definition.probe.is_push() && details.shown.state == State::Up && !is_waiting {
-        true => format!("up since {since}"),
-        false => details.why_since(&since),
-    };
+    let why = details.remark(&rfc3339(details.shown.since));
     html! {
         header.who {
             h1 {
@@ -50,41 +46,46 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                         ", grace " (format::exact(push.grace))
                     }
                 } @else {
-                    span { (probes::safe_address(&definition.probe)) }
+                    span { (parts::address(definition)) }
                     span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
                         ", timeout " (format::exact(definition.timeout)) }
                 }
-                @if let Some(group) = definition.group.as_deref() {
-                    span { "group " a href={ "/?group=" (encode_segment(group)) } { (group) } }
-                }
-                @let order = order(handle, row);
-                @match order.split_first() {
-                    Some((owner, standbys)) => span {
-                        @if row.is_overall() { "evaluated by " } @else { "checked by " } (owner)
-                        @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
-                    }
-                    None => span { "no reachable owner" }
-                }
-                span { (origin(row)) }
-                @if definition.title.is_some() {
-                    span #permanent-name title="Metrics and URLs use this name" { "permanent name " code { (row.name()) } }
-                }
+                @if handle.view.load().cluster_view().is_some() { span { (owners(handle, row)) } }
             }
-            @if !definition.labels.is_empty() {
-                ul.labels {
-                    @for (key, value) in &definition.labels {
-                        @let pair = format!("{key}={value}");
-                        li { a href={ "/?label=" (encode_segment(&pair)) } { (key) "=" b { (value) } } }
-                    }
-                }
-            }
-            p class={ "why " (look) } { (parts::with_moments(&why)) "." }
+            (parts::labels(definition, usize::MAX))
+            @if let Some(why) = why { p class={ "why " (look) } { (parts::with_moments(&why)) "." } }
             p { (notifications::recipients(handle, row)) }
             @if let Some(from) = &definition.from { p.quiet { "Locations: " (locations_text(from)) } }
             @if let Some(votes) = &row.votes { p.quiet { "Votes: " (ballots(&votes.votes)) } }
             @let accused = accused(details);
             @if !accused.is_empty() { p.quiet { "Not responding: " (accused) } }
         }
+    }
+}
+
+/// The facts that the head leaves to the card Details.
+pub(super) fn facts(handle: &NodeHandle, row: &OpenRow) -> Markup {
+    let rule = row.definition.rule;
+    html! {
+        dl data-live="facts" {
+            dt { "Source" } dd { (origin(handle, row)) }
+            @if row.definition.title.is_some() {
+                dt { "Permanent name" } dd #permanent-name { code { (row.name()) } ", in metrics and URLs" }
+            }
+            @if handle.view.load().cluster_view().is_none() { dt { "Node" } dd { (owners(handle, row)) } }
+            dt { "Failures until down" } dd { (rule.fall) @if rule.of > rule.fall { " of " (rule.of) } }
+            dt { "Successes until up" } dd { (rule.rise) }
+            dt { "State since" } dd { (parts::moment(row.status.since)) }
+        }
+    }
+}
+
+fn owners(handle: &NodeHandle, row: &OpenRow) -> Markup {
+    html! {
+        @if let Some((owner, standbys)) = order(handle, row).split_first() {
+            @if row.is_overall() { "evaluated by " } @else { "checked by " } (owner)
+            @if !standbys.is_empty() { ", then " (standbys.join(", ")) }
+        } @else { "no reachable owner" }
     }
 }
 

@@ -5,7 +5,7 @@ use base::{Duration, Wall};
 use config::Role;
 use config_reader::expand::expand;
 use config_reader::text::{self, encode_segment, encode_target};
-use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State};
+use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State, View};
 use maud::{Markup, html};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
@@ -31,21 +31,23 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
         }
         _ => None,
     };
-    let mut url = format!("{base}/v1/push/{}", encode_target(row.name()));
+    let segment = token
+        .as_deref()
+        .map_or_else(|| "TOKEN".to_owned(), encode_segment);
+    let mut named = format!("{base}/v1/push/{}", encode_target(row.name()));
     if push.token.is_some() {
-        url += "/token=";
-        url += &token
-            .as_deref()
-            .map_or_else(|| "TOKEN".to_owned(), encode_segment);
+        named += &format!("/token={segment}");
     }
-    let command = command(&url);
+    let short = format!("{base}/api/push/{segment}");
+    let is_short = token.is_some() && has_own_token(&handle.view.load(), row, push);
+    let url = if is_short { &short } else { &named };
     html! {
         // A proxy may have replaced the Host header, so the script prefers the browser's origin.
         section.card #heartbeat aria-label="Heartbeat URL" data-origin=[handle.url().is_none().then_some(&base)] {
             h2 { "Heartbeat URL" }
             p { "Have the job call this URL at the end of each run." }
-            (parts::copyable("Copy URL", &url))
-            (parts::copyable("Copy command", &command))
+            (parts::copyable("Copy URL", url))
+            (parts::copyable("Copy command", &command(url)))
             p.quiet {
                 @if push.token.is_some() && token.is_none() {
                     "Replace " code { "TOKEN" } " with the target's token"
@@ -53,24 +55,40 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
                 } @else if push.token.is_none() && handle.are_reads_closed() {
                     "The target has no token, so the job needs credentials with read access. "
                 }
-                @if command.contains('^') { "The command writes " code { "%" } " as " code { "^" } ", because cron ends a line at a percent sign. " }
-                "As with Healthchecks, append " code { "/start" } " when a run begins, " code { "/fail" } " or the exit status when it ends, or "
-                code { "/log" } " for a message. Send the message as the body, or as " code { "?msg=TEXT" } "."
+            }
+            details.folded {
+                summary { "Report the start, failures and output" }
+                @if is_short { p { "Use this URL instead." } (parts::copyable("Copy long URL", &named)) }
+                p.quiet {
+                    "As with Healthchecks, append " code { "/start" } " when a run begins, " code { "/fail" } " or the exit status when it ends, or "
+                    code { "/log" } " for a message. Send the message as the body, or as " code { "?msg=TEXT" } "."
+                }
             }
         }
     }
 }
 
-/// A command that calls `url` from a script or a crontab line. No quoting of `%` works in both.
+/// Whether the token alone identifies the target.
+fn has_own_token(view: &View, row: &OpenRow, push: &Push) -> bool {
+    !view
+        .rows(None)
+        .filter(|other| other.probe_tag() == Push::TAG && other.name() != row.name())
+        .any(|other| {
+            other
+                .definition()
+                .probe
+                .push()
+                .is_some_and(|it| it.token == push.token)
+        })
+}
+
+/// A command that calls `url` from a script or a crontab line.
 fn command(url: &str) -> String {
-    let escapes = [("'", "%27"), ("^", "%5E"), ("\\", "%5C"), (" ", "%20")];
+    let escapes = [("'", "%27"), ("\\", "%5C"), (" ", "%20")];
     let replace = |url: String, (letter, escape)| url.replace(letter, escape);
     let url = escapes.into_iter().fold(url.to_owned(), replace);
-    let argument = match url.contains('%') {
-        true => format!(r#""$(echo '{}' | tr '^' '\045')""#, url.replace('%', "^")),
-        false => format!("'{url}'"),
-    };
-    format!("curl -fsS --retry 3 {argument}")
+    // cron ends a line at a percent sign without a backslash, which a shell removes only outside quotes.
+    format!("curl -fsS --retry 3 '{}'", url.replace('%', r"'\%'"))
 }
 
 pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {

@@ -55,6 +55,8 @@ struct Line {
     class: String,
     /// A point without a value interrupts the line.
     points: Vec<(i64, Option<f64>)>,
+    /// Single checks. They vary more than the figures of periods, so the line does not join them.
+    dots: Vec<(i64, Option<f64>)>,
 }
 
 #[derive(Serialize)]
@@ -108,7 +110,9 @@ impl Plot {
         // Within an hour, the strip can show each outage at its exact time.
         let is_exact = |it: &&Span| it.class == "failing" && window.uptime.ring == Ring::Minutes;
         let strip = own.strip(until, &Vec::from_iter(outages.iter().filter(is_exact)));
-        let points = lines.iter().filter_map(|line| Some(line.points.first()?.0));
+        let points = lines
+            .iter()
+            .filter_map(|line| Some(line.points.first().or(line.dots.first())?.0));
         let first = points.chain(strip.first().map(|span| span.from)).min();
         let from = match window.is_fitted {
             true => first.unwrap_or(until).min(until - WIDTH_MIN_MS),
@@ -151,6 +155,7 @@ impl Plot {
                 div.fallback { (svg::draw(self)) }
                 ul.key aria-label="Legend" {
                     @for line in &self.lines { li { i class=(line.class) {} (line.name) } }
+                    @if self.lines.iter().any(|line| !line.dots.is_empty()) { li { i.dot.line0 {} "Single check" } }
                     @for (class, name) in shades {
                         @if self.shades.iter().any(|span| span.class == class) {
                             li { i class={ "shade " (class) } {} (name) }
@@ -215,18 +220,16 @@ impl<'a> Samples<'a> {
             ));
             end = Some(span.until);
         }
-        end = end.map(|end| end + self.validity);
-        for check in self.checks {
-            points.extend(end.filter(|end| *end < check.at.0).map(|end| (end, None)));
+        let dots = self.checks.iter().map(|check| {
             let is_passed = check.result == CheckResult::Passed;
-            points.push((check.at.0, is_passed.then(|| millis(check.latency))));
-            end = Some(check.at.0 + self.validity);
-        }
+            (check.at.0, is_passed.then(|| millis(check.latency)))
+        });
         let name = name.to_owned();
         Line {
             name,
             class,
             points,
+            dots: dots.collect(),
         }
     }
 

@@ -95,7 +95,7 @@ pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
                 }
             }
             details.folded #details {
-                summary { "Details" }
+                summary { "More figures" }
                 (windows(&longer))
                 @if has_times {
                     dl.figures {

@@ -3,7 +3,7 @@
 use probes::profile::Profile;
 
 use super::input::{Input, Item, Shape};
-use crate::ui::common::document::Control::{Choice, Flag, List, Pairs, Text};
+use crate::ui::common::document::Control::{Choice, Duration, Flag, List, Pairs, Text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
 
@@ -75,6 +75,8 @@ macro_rules! input {
 }
 
 const TEXT: Shape = Shape::Plain(Text);
+/// Not for warnings, where a number is more likely to mean days or milliseconds.
+const DURATION: Shape = Shape::Plain(Duration);
 const LIST: Shape = Shape::Plain(List);
 
 #[rustfmt::skip]
@@ -123,15 +125,15 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("db_name", "Database", "From the URL", "", TEXT, postgres.database),
         input!("db_query", "Query", "SELECT 1", "", TEXT, postgres.query),
         input!("db_value", "Expected first value", "Any value", "", TEXT, postgres.expect.value),
-        input!("every", "Expected every", "", "Such as 5m or 1d.", TEXT, push.every),
+        input!("every", "Expected every", "", "Such as 5m or 1d.", DURATION, push.every),
         input!("cron", "Or on a cron schedule", "", "For 03:00 every night: 0 3 * * *", TEXT, push.cron),
         input!("zone", "Time zone of the schedule", "UTC", "", TEXT, push.zone),
-        input!("grace", "Grace time", "Automatic", "How late a heartbeat may be.", TEXT, push.grace),
+        input!("grace", "Grace time", "Automatic", "How late a heartbeat may be.", DURATION, push.grace),
     ] },
     Section { title: "", inputs: &[
-        input!("interval", "Check every", "10s", "", TEXT, interval),
+        input!("interval", "Check every", "10s", "", DURATION, interval),
         input!("group", "Group", "None", "", TEXT, group),
-        input!("labels", "Labels", "team=pay, env=prod", "", Shape::Labels, labels),
+        input!("labels", "Labels", "team=pay, critical", "", Shape::Labels, labels),
         input!("public", "Label status_page", "Not shown", "This label publishes the target under this name.", TEXT, labels.status_page),
     ] },
     Section { title: "Request", inputs: &[
@@ -160,7 +162,7 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("insecure", "Accept any certificate, such as a self-signed one", "", "", Shape::Plain(Flag(false)), http.tls.verify, websocket.tls.verify, tls.verify),
     ] },
     Section { title: "Timing and dependencies", inputs: &[
-        input!("timeout", "Timeout", "10s", "", TEXT, timeout; CHECKED),
+        input!("timeout", "Timeout", "10s", "", DURATION, timeout; CHECKED),
         input!("fall", "Failures until down", "3", "", TEXT, fall),
         input!("rise", "Successes until up", "2", "", TEXT, rise),
         input!("warn_latency", "Warn if slower than", "Never", "Such as 500ms.", TEXT, warn.latency; TIMED),

@@ -7,7 +7,7 @@ use probes::profile::Profile;
 use serde_json::{Value, json};
 
 use super::fields::{self, Filter};
-use crate::ui::common::document::{Control, Document, Setting, line, take, text};
+use crate::ui::common::document::{Control, Document, Setting, labels, line, take, text};
 use crate::ui::common::form::{Field, Form};
 
 type Keys = &'static [&'static str];
@@ -124,13 +124,8 @@ impl Input {
                 document.set(form, field, keys, &lines);
             }
             Shape::Labels => {
-                for pair in given.split(',').map(str::trim).filter(|it| !it.is_empty()) {
-                    match pair.split_once('=') {
-                        Some((key, value)) => {
-                            document.set(form, field, &["labels", key.trim()], &text(value));
-                        }
-                        None => form.fail(field.name, format!("expected name=value, not '{pair}'")),
-                    }
+                for (name, value) in labels(&given) {
+                    document.set(form, field, &["labels", name], &text(value));
                 }
             }
             Shape::Item(item) => match item.value(&given, form) {

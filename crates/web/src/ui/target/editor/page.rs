@@ -18,6 +18,7 @@ use super::fields::{
 use super::input::Input;
 use super::{address, draft, ticks};
 use crate::ui::common::assets;
+use crate::ui::common::document::labels;
 use crate::ui::common::form::Field;
 use crate::ui::common::parts::target_path;
 use crate::ui::{Form, Viewer};
@@ -145,9 +146,7 @@ fn kinds_where(filter: Filter) -> String {
 
 /// A target with the name, group and labels in the form.
 fn outline(form: &Form) -> Definition {
-    let pairs = form.get("labels").split(',');
-    let pairs = pairs.filter_map(|it| it.split_once('='));
-    let labels = pairs.map(|(key, value)| (key.trim().into(), value.trim().into()));
+    let labels = labels(form.get("labels")).map(|(name, value)| (name.into(), value.into()));
     let name = form.get(NAME.name);
     let group = form.get("group");
     Definition {

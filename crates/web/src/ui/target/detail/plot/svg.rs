@@ -21,7 +21,10 @@ pub(super) fn draw(plot: &Plot) -> Markup {
     let x = |at: i64| {
         (at.clamp(plot.from, plot.from + length) - plot.from) as f64 * 100.0 / length as f64
     };
-    let values = plot.lines.iter().flat_map(|line| &line.points);
+    let values = plot
+        .lines
+        .iter()
+        .flat_map(|line| line.points.iter().chain(&line.dots));
     let highest = values.filter_map(|point| point.1).fold(0.0, f64::max);
     let step = round_up(highest.max(0.4) / 4.0);
     let count = (highest / step).ceil().max(1.0);
@@ -44,6 +47,11 @@ pub(super) fn draw(plot: &Plot) -> Markup {
             }
             svg height=(height) viewBox="0 0 100 100" preserveAspectRatio="none" {
                 @for line in &plot.lines { path class=(line.class) d=(path(line, x, step * count)) {} }
+            }
+            @for line in &plot.lines {
+                @for (at, value) in line.dots.iter().filter_map(|&(at, value)| Some((at, value?))) {
+                    circle class=(line.class) r="2.5" cx=(format!("{:.2}%", x(at))) cy=(format!("{:.1}", height * (1.0 - value / (step * count)))) {}
+                }
             }
             @for span in &plot.strip {
                 (rect(span, span.class, height + 6.0, STRIP))
