@@ -243,7 +243,15 @@ impl Browser {
 
     /// Follows a link of the navigation bar.
     pub fn go_to(&mut self, path: &str) {
-        self.follow(&format!("header nav a[href='{path}']"));
+        let tab = match path {
+            "/maintenance" => "/",
+            "/nodes" | "/access" | "/-/changes" => "/notifications",
+            tab => tab,
+        };
+        self.follow(&format!("header nav a[href='{tab}']"));
+        if tab != path {
+            self.follow(&format!(".subpages a[href='{path}']"));
+        }
     }
 
     /// The visible text of an element.

@@ -102,8 +102,7 @@ fn the_first_week_needs_no_shell_and_survives_the_death_of_its_node() {
     browser.click("[name='target:shop']");
     browser.follow("#save");
 
-    browser.follow(".bar a[href='/notifications']");
-    browser.follow(".subpages a[href='/access']");
+    browser.go_to("/access");
     browser.fill("#name", "colleague");
     browser.follow("#invite");
     let invitation = browser.text("#link code");
@@ -169,7 +168,7 @@ fn audit(browser: &mut Browser, url: &str, note: &str) -> Vec<String> {
     };
     let axe = std::fs::read_to_string(axe).expect("a script");
     let pages = "/ /targets/shop /targets/heartbeat /new-target /new-targets /new-targets/import /targets/shop/edit /incidents /notifications \
-        /notifications/new?kind=mail /maintenance /maintenance/new /reports?objective=99.9 /page /notices /-/changes /nodes /access /access/account /status /sign-in";
+        /notifications/new?kind=mail /maintenance /maintenance/new /reports?objective=99.9 /page /notices /-/changes /nodes /access /access/account /access/backup /status /sign-in";
     let mut found = Vec::new();
     for (width, scheme) in [(1280, "light"), (375, "dark")] {
         browser.set_screen(width, 900, scheme);

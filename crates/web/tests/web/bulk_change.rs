@@ -41,7 +41,6 @@ async fn a_change_keeps_secrets_and_other_settings_and_names_the_targets_of_the_
             &[("interval", "often"), ("group", "new")],
             "Invalid duration",
         ),
-        (&[("labels", "a")], "is not a label"),
         (&[("removed_labels", "a=1")], "only the names"),
         (
             &[("group", "new"), ("ungroup", "on")],

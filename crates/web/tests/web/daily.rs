@@ -162,7 +162,8 @@ fn new_items_get_the_browsers_zone_and_a_phone_folds_the_filter() {
         json!({ "timezoneId": "Europe/Berlin" }),
     );
     browser.set_screen(1180, 900, "light");
-    browser.open(&format!("http://{}/sign-in", serve(handle)));
+    let url = format!("http://{}", serve(handle));
+    browser.open(&format!("{url}/sign-in"));
     browser.fill("#token", "ada-token");
     browser.follow("main button");
     for (path, field) in [
@@ -170,7 +171,7 @@ fn new_items_get_the_browsers_zone_and_a_phone_folds_the_filter() {
         ("/page?new=1", "timezone"),
         ("/page", "timezone"),
     ] {
-        browser.go_to(path);
+        browser.open(&format!("{url}{path}"));
         browser.until(&format!(
             "document.getElementById('{field}').value === 'Europe/Berlin'"
         ));

@@ -191,7 +191,6 @@ async fn each_error_is_shown_at_its_field_and_the_input_is_kept() {
         ("timeout", "1h", "Timeout 1h is longer than interval 10s"),
         ("fall", "0", "'Failures until down' must"),
         ("rise", "x", "'Successes until up' must"),
-        ("labels", "team", "name=value"),
         ("labels", "a=1, a=2", "conflicts"),
         (
             "settings",

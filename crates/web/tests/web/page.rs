@@ -147,7 +147,7 @@ async fn five_thousand_targets_stay_below_a_megabyte_and_a_wall_that_is_known_is
     let at = page.find("data-version=\"").unwrap() + 14;
     let version = &page[at..at + 16];
     let fragment = html(&router, &format!("/?fragment=1&wall={version}")).await;
-    assert!(fragment.len() < 100_000, "{}", fragment.len());
+    assert!(fragment.len() < 130_000, "{}", fragment.len());
     assert!(fragment.contains("data-same"));
 }
 

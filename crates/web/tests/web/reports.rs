@@ -457,8 +457,8 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
 async fn the_form_shows_period_and_search_and_the_search_selects_the_rows() {
     let rows = [(0, "Shop"), (2, "api"), (3, "blog")].map(|(n, name)| fake::row(n, name));
     let handle = fake::handle(rows.into());
-    record_history(&handle, 10);
     fake::redefine(&handle, "blog", |it| it.title = Some("Workshop".into()));
+    record_history(&handle, 10);
     let router = web::router(handle);
     let page = visit(&router, "/reports").await.text;
     let open = between(

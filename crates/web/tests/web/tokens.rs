@@ -13,7 +13,7 @@ use tower::ServiceExt as _;
 
 use crate::fake::{self, TOKEN};
 use crate::schema::{Reply, assert_documented, call, read, request_as, send, send_as};
-use crate::user::{User, between, configure, node, page_for, private};
+use crate::user::{User, between, configure, node, private};
 
 const SILENCE: &str = "/targets/login-eu-0001/silence";
 const LINKS: &str = "/v1/sign-in-links";

@@ -12,9 +12,9 @@
   // A disabled field keeps its value, in case the user returns to its kind.
   const update = () => {
     const current = kind.selectedOptions[0].dataset.kind;
-    for (const control of form.querySelectorAll(":is(input, select, textarea)")) {
-      const kinds = control.closest("[data-for]")?.dataset.for.split(" ");
-      control.disabled = Boolean(kinds) && !kinds.includes(current) && !control.hasAttribute("aria-invalid");
+    for (const control of form.querySelectorAll("[data-for] :is(input, select, textarea)")) {
+      const kinds = control.closest("[data-for]").dataset.for.split(" ");
+      control.disabled = !kinds.includes(current) && !control.hasAttribute("aria-invalid");
     }
     if (current === "http_steps") document.getElementById("more").open = true;
   };

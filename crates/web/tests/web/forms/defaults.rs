@@ -98,7 +98,7 @@ async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
 }
 
 #[test]
-fn the_heartbeat_command_works_without_a_percent_sign() {
+fn the_heartbeat_command_works_in_a_script_and_in_a_crontab() {
     if testkit::program("ROUNDSMAN_TEST_CURL", "curl").is_none() {
         return;
     }
@@ -122,13 +122,22 @@ fn the_heartbeat_command_works_without_a_percent_sign() {
             "curl {}",
             unescape(between(&page, "<code>curl ", "</code>"))
         );
-        assert!(!command.contains('%'), "{command}");
-        let output = Command::new("sh")
-            .args(["-c", &command])
-            .env("no_proxy", "*")
-            .output()
-            .unwrap();
-        assert_eq!(output.stdout, b"OK", "{command}: {output:?}");
+        assert!(!command.replace(r"\%", "").contains('%'), "{command}");
+        let from_cron = command.replace(r"\%", "%");
+        for line in [command, from_cron] {
+            let output = Command::new("sh")
+                .args(["-c", &line])
+                .env("no_proxy", "*")
+                .output()
+                .unwrap();
+            // Only the first target has the token to itself, and so gets the short URL.
+            let expected = if name == fake::ODD[0] {
+                r#"{"ok":true}"#
+            } else {
+                "OK"
+            };
+            assert_eq!(output.stdout, expected.as_bytes(), "{line}: {output:?}");
+        }
     }
 }
 

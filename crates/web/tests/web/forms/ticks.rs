@@ -3,6 +3,7 @@
 use agent::handle::NodeHandle;
 
 use super::{Filled, admin};
+use crate::browser::{browser, runtime, serve};
 use crate::user::{User, between};
 
 async fn add_sink(user: &User, name: &str, fields: &[(&str, &str)]) {
@@ -96,4 +97,26 @@ async fn a_target_that_is_restored_before_its_sink_keeps_the_tick() {
     let id = between(between(&list, "id=\"undo\"", ">"), "value=\"", "\"");
     user.post("/-/changes/undo", &[("id", id)]).await;
     assert_eq!(ticks(&handle, "wiki"), "phone");
+}
+
+#[test]
+fn saving_in_a_browser_does_not_turn_a_rule_into_a_tick() {
+    let Some(mut browser) = browser() else { return };
+    let handle = runtime().block_on(async {
+        let (handle, user) = admin().await;
+        add_sink(&user, "everything", &[]).await;
+        handle
+    });
+    browser.open(&format!(
+        "http://{}/sign-in",
+        serve(std::sync::Arc::clone(&handle))
+    ));
+    browser.fill("#token", "ada-token");
+    browser.follow("main button");
+    browser.follow("#add");
+    browser.fill("#address", "127.0.0.1:9");
+    browser.until_text("#kind", "Automatic: ");
+    browser.fill("#name", "wiki");
+    browser.follow("#save");
+    assert_eq!(ticks(&handle, "wiki"), "");
 }
