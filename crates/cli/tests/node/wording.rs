@@ -20,7 +20,10 @@ fn a_mail_server_without_starttls_leads_to_the_field_encryption() {
             }
         }
     });
-    let node = Node::start_with_api("allow_targets: [127.0.0.1/32]", "targets: []");
+    let node = Node::start_with_api(
+        &format!("token: {TOKEN}, allow_targets: [127.0.0.1/32]"),
+        "targets: []",
+    );
     let sink =
         json!({ "mail": { "server": server, "from": "a@example.org", "to": "b@example.org" } });
     assert_eq!(
