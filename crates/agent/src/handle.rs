@@ -97,6 +97,8 @@ pub struct NodeHandle {
     pub config_source: ConfigSource,
     /// The token from the data directory. It acts as `api.token` while no member's config has a credential.
     pub generated_token: OnceLock<Secret>,
+    /// The directory for uploaded files. It is set during the boot.
+    pub upload_dir: OnceLock<std::path::PathBuf>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
     /// Set from the start of a cluster member until it has first been ready, or has waited long enough.
@@ -231,6 +233,7 @@ impl NodeHandle {
             settings: ArcSwap::from_pointee(settings),
             config_source: ConfigSource::File("roundsman.yaml".into()),
             generated_token: OnceLock::new(),
+            upload_dir: OnceLock::new(),
             ready: AtomicBool::new(false),
             awaits_peers: AtomicBool::new(false),
             sync_deadline: ArcSwapOption::empty(),

@@ -31,6 +31,17 @@ pub struct ImportItem {
 pub struct ImportResult {
     /// In the order of the request.
     pub items: Vec<ImportOutcome>,
+    /// How the result differs from the request.
+    pub warnings: Vec<ImportWarning>,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct ImportWarning {
+    /// The difference and its remedy.
+    pub text: String,
+    /// The names of the affected targets, if it is about targets.
+    pub targets: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
@@ -45,6 +56,10 @@ pub struct ImportOutcome {
     pub outcome: String,
     /// Why the item failed.
     pub error: Option<String>,
+    /// The item's name on the node, if that differs from 'name'.
+    pub saved_as: Option<String>,
+    /// Why the node does not have the item as requested, although the outcome is 'exists'.
+    pub skipped: Option<String>,
 }
 
 impl ImportOutcome {

@@ -23,6 +23,11 @@ use crate::input::Input;
 
 /// The remedy for a provider without a conversion.
 pub(crate) const REMEDY: &str = "consider an 'apprise' or 'webhook' sink";
+/// The variable with the address of the Apprise API server.
+pub const APPRISE_URL: &str = "APPRISE_URL";
+/// The warning about each `apprise` sink in a config file.
+pub(crate) const SERVER_NOTE: &str =
+    "it needs an Apprise API server; set APPRISE_URL to that server's address";
 /// Quoted YAML, so that it stays a variable where the input's `$` is escaped.
 const SERVER: &str = r#""${APPRISE_URL:-http://localhost:8000}""#;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -118,7 +123,6 @@ impl Table {
             let separator = if query.is_empty() { "" } else { "?" };
             Some(format!("{base}{separator}{}", query.join("&")))
         })?;
-        sink.warn("it needs an Apprise API server; set APPRISE_URL to that server's address");
         if url.starts_with("opsgenie:") || url.starts_with("signl4:") {
             sink.warn("a recovery no longer closes the service's alert");
         }

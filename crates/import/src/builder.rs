@@ -7,8 +7,10 @@ mod harm;
 mod items;
 mod message;
 mod names;
+mod node;
 mod output;
 mod pages;
+mod report;
 mod routing;
 #[cfg(test)]
 mod tests;
@@ -20,178 +22,17 @@ use config_reader::expand::escape;
 use crate::Imported;
 use crate::input::Input;
 use crate::render::pair;
+use crate::summary::Noun;
 pub(crate) use harm::Harm;
-pub use items::{Item, Items};
+pub use items::{Items, Variable};
 pub(crate) use message::Message;
 pub(crate) use names::{Taken, unique_name};
+pub(crate) use node::{Keys, Node};
 pub(crate) use pages::{Page, Service, check_section};
 pub use warnings::Cause;
 #[cfg(test)]
 pub(crate) use warnings::GENERAL;
 pub(crate) use warnings::Warning;
-
-/// A YAML value.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Node {
-    /// A string, quoted if necessary.
-    Text(String),
-    /// A number, a duration or a boolean.
-    Plain(String),
-    List(Vec<Self>),
-    Map(Vec<(String, Self)>),
-}
-
-impl Node {
-    pub(crate) fn text(text: impl Into<String>) -> Self {
-        Self::Text(text.into())
-    }
-
-    pub(crate) fn plain(value: impl ToString) -> Self {
-        Self::Plain(value.to_string())
-    }
-
-    /// A single string as a scalar, and any other number of them as a list.
-    pub(crate) fn texts(mut texts: Vec<String>) -> Self {
-        if texts.len() == 1 {
-            return Self::Text(texts.remove(0));
-        }
-        Self::List(texts.into_iter().map(Self::Text).collect())
-    }
-
-    pub(crate) fn single(key: &str, value: Self) -> Self {
-        Self::Map(vec![(key.to_owned(), value)])
-    }
-
-    /// One step of a `dialogue`.
-    pub(crate) fn step(key: &str, text: impl Into<String>) -> Self {
-        Self::single(key, Self::text(text))
-    }
-
-    pub(crate) fn pairs(pairs: Vec<(String, String)>) -> Self {
-        let pairs = pairs.into_iter();
-        Self::Map(pairs.map(|(k, v)| (k, Self::Text(v))).collect())
-    }
-
-    /// Applies `convert` to each string.
-    fn map_text(&self, convert: &dyn Fn(&str) -> String) -> Self {
-        let entry = |(key, value): &(String, Self)| (key.clone(), value.map_text(convert));
-        match self {
-            Self::Text(text) => Self::Text(convert(text)),
-            Self::Plain(_) => self.clone(),
-            Self::List(all) => Self::List(all.iter().map(|it| it.map_text(convert)).collect()),
-            Self::Map(pairs) => Self::Map(pairs.iter().map(entry).collect()),
-        }
-    }
-
-    /// The strings at any depth.
-    fn strings(&self) -> Vec<&str> {
-        match self {
-            Self::Text(text) | Self::Plain(text) => vec![text],
-            Self::List(all) => all.iter().flat_map(Self::strings).collect(),
-            Self::Map(pairs) => pairs.iter().flat_map(|(_, it)| it.strings()).collect(),
-        }
-    }
-
-    fn contains(&self, key: &str) -> bool {
-        match self {
-            Self::Text(_) | Self::Plain(_) => false,
-            Self::List(all) => all.iter().any(|item| item.contains(key)),
-            Self::Map(pairs) => pairs.iter().any(|(k, v)| k == key || v.contains(key)),
-        }
-    }
-}
-
-/// An ordered mapping that omits empty lists and mappings.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Keys(Vec<(String, Node)>);
-
-impl Keys {
-    pub(crate) fn put(&mut self, key: &str, value: Node) {
-        let is_empty = match &value {
-            Node::List(items) => items.is_empty(),
-            Node::Map(pairs) => pairs.is_empty(),
-            Node::Text(_) | Node::Plain(_) => false,
-        };
-        if !is_empty {
-            self.0.push((key.to_owned(), value));
-        }
-    }
-
-    pub(crate) fn put_text(&mut self, key: &str, text: Option<String>) {
-        if let Some(text) = text {
-            self.put(key, Node::Text(text));
-        }
-    }
-
-    pub(crate) fn put_plain(&mut self, key: &str, value: Option<impl ToString>) {
-        if let Some(value) = value {
-            self.put(key, Node::plain(value));
-        }
-    }
-
-    /// Adds `tls` with these options, or as `true` if there are none.
-    pub(crate) fn put_tls(&mut self, options: Self) {
-        match options.is_empty() {
-            true => self.put("tls", Node::plain(true)),
-            false => self.put("tls", options.map()),
-        }
-    }
-
-    /// Adds `tls` options that accept any certificate.
-    pub(crate) fn put_unverified_tls(&mut self) {
-        self.put("tls", Node::single("verify", Node::plain(false)));
-    }
-
-    /// Restricts a sink or a maintenance window to these targets. The builder shortens the list.
-    pub(crate) fn put_match(&mut self, targets: Vec<String>) {
-        self.put("match", Node::single("target", Node::texts(targets)));
-    }
-
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn has(&self, key: &str) -> bool {
-        self.0.iter().any(|(name, _)| name == key)
-    }
-
-    pub(crate) fn get(&self, key: &str) -> Option<&Node> {
-        let found = self.0.iter().find(|(name, _)| name == key);
-        found.map(|(_, value)| value)
-    }
-
-    fn remove(&mut self, key: &str) {
-        self.0.retain(|(name, _)| name != key);
-    }
-
-    /// Whether `key` occurs at any depth.
-    fn contains(&self, key: &str) -> bool {
-        self.has(key) || self.0.iter().any(|(_, value)| value.contains(key))
-    }
-
-    /// Applies `convert` to each string in the value of `key`.
-    pub(crate) fn rewrite(&mut self, key: &str, convert: &dyn Fn(&str) -> String) {
-        for (_, value) in self.0.iter_mut().filter(|(name, _)| name == key) {
-            *value = value.map_text(convert);
-        }
-    }
-
-    pub(crate) fn put_first(&mut self, key: &str, value: Node) {
-        self.0.insert(0, (key.to_owned(), value));
-    }
-
-    pub(crate) fn map(self) -> Node {
-        Node::Map(self.0)
-    }
-
-    /// The short form: the value of `main` if that is the only key, otherwise the mapping.
-    pub(crate) fn short(mut self, main: &str) -> Node {
-        match &self.0[..] {
-            [(key, _)] if key == main => self.0.remove(0).1,
-            _ => self.map(),
-        }
-    }
-}
 
 /// An entry of `targets`, `discover`, `alerts` or `maintenance`.
 #[derive(Clone, Debug, Default)]
@@ -203,6 +44,12 @@ pub(crate) struct Entry {
     pub(crate) warnings: Vec<Warning>,
     /// The names of the sinks that are notified about this target.
     pub(crate) sinks: Vec<String>,
+    /// The names of the targets that this window covers.
+    pub(crate) covers: Vec<String>,
+    /// Identifies the notification in the input, which several sinks may share.
+    pub(crate) origin: Option<String>,
+    /// What this target is in the input, unless it is one of its checks.
+    pub(crate) noun: Option<Noun>,
     /// Whether the import paused the target, which then counts as left out.
     pub(crate) is_unusable: bool,
     /// For a sink or a window, a variable that switches it on if it is `true`.
@@ -277,6 +124,16 @@ impl Entry {
 #[derive(Debug, Default)]
 pub(crate) struct Builder {
     header: Vec<String>,
+    /// What the input calls a check.
+    pub(crate) noun: Noun,
+    /// Whether the input says for each check whom it notifies.
+    pub(crate) has_routing: bool,
+    /// Whether the input is a database that may have been copied without its latest changes.
+    pub(crate) may_lack_log: bool,
+    pub(crate) variables: Vec<Variable>,
+    /// The monitors of unsupported types that can become port checks.
+    pub(crate) servers: Vec<String>,
+    lost_pages: usize,
     /// Whether `${NAME}` is a variable in the source format. Otherwise `$` is escaped.
     has_variables: bool,
     sections: Keys,
@@ -325,10 +182,13 @@ impl Builder {
         self.skip(Warning::not_imported(key));
     }
 
-    /// Adds a warning that matters more than those about single settings.
-    pub(crate) fn warn_first(&mut self, warning: &'static str) {
-        self.warnings
-            .insert(0, Warning::new(Harm::LostCheck, warning));
+    /// Records a status page that is not imported.
+    pub(crate) fn skip_page(&mut self, message: Message) {
+        self.lost_pages += 1;
+        self.skip(Warning {
+            topic: warnings::Topic::Lost,
+            ..message.into()
+        });
     }
 
     /// Warns about a named item of the input, without affecting the counts of checks.
@@ -351,9 +211,15 @@ impl Builder {
     }
 
     pub(crate) fn finish(mut self) -> Imported {
+        for sink in self.sinks.iter_mut().filter(|it| it.keys.has("apprise")) {
+            sink.warnings.insert(0, crate::apprise::SERVER_NOTE.into());
+        }
         self.resolve();
+        let headline = self.tally().headline();
+        self.split_windows();
         self.share_defaults();
-        self.write()
+        self.share_default_sinks();
+        self.write(headline)
     }
 
     /// Names and validates the entries, and connects the valid targets to the other sections.
@@ -363,10 +229,10 @@ impl Builder {
         }
         self.check("targets", |it| &mut it.targets);
         self.check("discover", |it| &mut it.discover);
-        self.route();
         name_entries(&mut self.sinks);
         self.check("alerts", |it| &mut it.sinks);
         self.check("maintenance", |it| &mut it.windows);
+        self.route();
         self.publish();
     }
 

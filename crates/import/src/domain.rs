@@ -9,6 +9,7 @@ use config_reader::duration_text;
 use url::Url;
 
 use crate::builder::{Builder, Entry, Harm, Message, Node, Warning};
+use crate::summary::Noun;
 
 #[cfg(test)]
 mod tests;
@@ -63,6 +64,7 @@ impl Domains {
         }
         for (domain, mut usage) in self.0 {
             let mut target = Entry::named(format!("domain {domain}"));
+            target.noun = Some(Noun::Domain);
             if let Some(note) = config::expiry::manual_date_note(&domain) {
                 target.warn(Warning::new(Harm::LostCheck, Message::foreign(&note)));
             }

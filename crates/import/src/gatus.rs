@@ -14,8 +14,9 @@ mod suite;
 mod switch;
 #[cfg(test)]
 mod tests;
+mod variables;
 
-use std::path::PathBuf;
+use std::collections::HashMap;
 
 use config_reader::error::ConfigError;
 use config_reader::text::encode_segment;
@@ -26,9 +27,12 @@ use crate::builder::{
 use crate::domain::Domains;
 use crate::file_error;
 use crate::input::{Document, Input};
+use crate::summary::Noun;
 use alerts::Providers;
 use endpoint::{INTERVAL, Span, TIMEOUT};
+pub(crate) use load::{Loaded, load, load_text};
 use switch::Switch;
+pub(crate) use variables::fill_variables;
 
 /// The keys that list checks.
 pub(crate) const LISTS: [&str; 3] = ["endpoints", "external-endpoints", "suites"];
@@ -79,22 +83,10 @@ const LENIENT: [(&[&str], &str); 4] = [
 const HEADERS_NOTE: &str = "HTTP checks do not send their headers along a redirect to another host; \
     check the final URL instead";
 
-pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
-    import_document(load::load(paths)?)
-}
-
-/// Converts `text`, which errors refer to as `file`.
-pub(crate) fn import_text(file: &str, text: &str) -> Result<Builder, Vec<ConfigError>> {
-    let mut warnings = Vec::new();
-    let tree = load::parse(file, text, &mut warnings)?;
-    import_document((Document::new(file, tree.into()), warnings))
-}
-
-fn import_document(
-    (document, warnings): (Document, Vec<Warning>),
-) -> Result<Builder, Vec<ConfigError>> {
+pub(crate) fn import(config: Loaded) -> Result<Builder, Vec<ConfigError>> {
+    let document = Document::new(config.file, config.sections.into());
     let mut builder = crate::convert(&[document], convert)?;
-    for warning in warnings {
+    for warning in config.warnings {
         builder.skip(warning);
     }
     Ok(builder)
@@ -111,6 +103,8 @@ struct Importer<'a> {
     domains: Domains,
     /// The maintenance windows of endpoints, each with the names of its targets.
     windows: Vec<(Window, Vec<String>)>,
+    /// The position of each in `windows`.
+    window_positions: HashMap<Window, usize>,
     page: Option<Page>,
     has_headers: bool,
 }
@@ -124,6 +118,8 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         return Err(file_error(file, message));
     }
     let mut builder = Builder::with_variables();
+    builder.noun = Noun::Endpoint;
+    builder.has_routing = true;
     let mut importer = Importer {
         page: page::read(root, &mut builder),
         builder,
@@ -132,6 +128,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         names: Taken::default(),
         domains: Domains::default(),
         windows: Vec::new(),
+        window_positions: HashMap::new(),
     };
     let converters = [Importer::endpoint, Importer::external, Importer::suite];
     for (list, convert) in lists.into_iter().zip(converters) {
@@ -213,12 +210,13 @@ impl<'a> Importer<'a> {
         let window = window(root.get("maintenance"), &mut everywhere);
         (everywhere.keys, everywhere.condition) = window.unwrap_or_default();
         if !everywhere.keys.is_empty() || !everywhere.warnings.is_empty() {
+            everywhere.covers = builder.targets.iter().map(|it| it.name.clone()).collect();
             builder.windows.push(everywhere);
         }
         for (own, targets) in self.windows {
             let mut window = Entry::named("maintenance");
             (window.keys, window.condition) = own;
-            window.keys.put_match(targets);
+            window.covers = targets;
             builder.windows.push(window);
         }
         builder
@@ -255,10 +253,15 @@ impl<'a> Importer<'a> {
                 let Some(keys) = window(own, &mut target) else {
                     continue;
                 };
-                match self.windows.iter_mut().find(|(known, _)| *known == keys) {
-                    Some((_, targets)) => targets.push(target.name.clone()),
-                    None => self.windows.push((keys, vec![target.name.clone()])),
-                }
+                let at = *self
+                    .window_positions
+                    .entry(keys.clone())
+                    .or_insert_with(|| {
+                        self.windows.push((keys, Vec::new()));
+                        self.windows.len() - 1
+                    });
+                let (_, targets) = &mut self.windows[at];
+                targets.push(target.name.clone());
             }
         }
         target.report_unread(input);
@@ -293,7 +296,7 @@ impl<'a> Importer<'a> {
             [Message::value(format!("/v1/push/{name}"))],
         );
         match every {
-            Some(_) => target.warn(remedy),
+            Some(_) => target.warn(Warning::action(remedy)),
             // Nothing would reveal that the job still reports to Gatus.
             None => target.warn_weaker(Message::new(
                 "{}; it has no heartbeat interval, so missing results cause no alert",

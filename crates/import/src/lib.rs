@@ -2,7 +2,7 @@
 //!
 //! Each value of the input is converted, declared irrelevant or reported (`input.rs`). Warnings
 //! are grouped by cause, become comments in the output and are also returned. Each generated entry is validated, and an
-//! invalid one is commented out. [`import`] is the entry point. [`items`] and [`upload()`] yield items
+//! invalid one is commented out. [`import`] is the entry point. [`items`] and [`Upload`] yield items
 //! for a running node instead.
 
 mod apprise;
@@ -12,8 +12,10 @@ mod gatus;
 mod input;
 mod kuma;
 mod list;
+mod node;
 mod prometheus;
 mod render;
+mod summary;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -27,10 +29,13 @@ use config_reader::source;
 use config_reader::yaml::{self, Reader, SyntaxError};
 use serde_json::Value;
 
+pub use apprise::APPRISE_URL;
 use builder::{Builder, Message, Node};
-pub use builder::{Cause, Item, Items};
+pub use builder::{Cause, Items, Variable};
 use input::Document;
-pub use upload::upload;
+pub use node::{Refusal, items};
+pub use summary::{Report, Summary};
+pub use upload::Upload;
 
 const PING_NOTE: &str = "a ping tries further addresses of a name if the first one does not reply";
 
@@ -49,11 +54,31 @@ pub enum Source {
     List,
 }
 
+/// The user's choices for an import.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// The values of variables, for a running node. A config file keeps its variables.
+    pub values: &'a dyn Fn(&str) -> Option<String>,
+    /// Whether a server of an unsupported type gets a check of its TCP port.
+    pub port_checks: bool,
+}
+
+impl Default for Options<'_> {
+    fn default() -> Self {
+        Self {
+            values: &|_| None,
+            port_checks: false,
+        }
+    }
+}
+
 /// The result of an import.
 #[derive(Debug)]
 pub struct Imported {
     /// The generated YAML.
     pub config: String,
+    /// How much of the input it has, as in "46 of 50 monitors, 3 of 4 notifications".
+    pub headline: String,
     /// One line for each setting that was not imported or needs attention.
     pub left_out: Vec<String>,
     /// The same warnings, grouped by cause, with the most harmful first.
@@ -100,27 +125,27 @@ impl std::fmt::Display for Counts {
 
 /// Converts `files`, which may include directories, from the format `source`.
 pub fn import(source: Source, files: &[PathBuf]) -> Result<Imported, Vec<ConfigError>> {
-    Ok(build(source, files)?.finish())
+    import_with(source, files, Options::default())
 }
 
-/// Like [`import`], but yields items in the form that the API accepts.
-pub fn items(source: Source, files: &[PathBuf]) -> Result<Items, Vec<ConfigError>> {
-    let mut builder = build(source, files)?;
-    match source {
-        Source::Kuma if files.iter().any(|it| kuma::may_lack_log(it)) => {
-            builder.warn_first(kuma::LOG_NOTE);
-        }
-        Source::List => list::extend_timeout(&mut builder),
-        _ => {}
-    }
-    Ok(builder.into_items())
+/// Like [`import`], with the user's choices.
+pub fn import_with(
+    source: Source,
+    files: &[PathBuf],
+    options: Options<'_>,
+) -> Result<Imported, Vec<ConfigError>> {
+    Ok(build(source, files, options)?.finish())
 }
 
-fn build(source: Source, files: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
+fn build(
+    source: Source,
+    files: &[PathBuf],
+    options: Options<'_>,
+) -> Result<Builder, Vec<ConfigError>> {
     match source {
-        Source::Gatus => gatus::import(files),
+        Source::Gatus => gatus::import(gatus::load(files)?),
         Source::List => list::import(files),
-        Source::Kuma => kuma::import(files),
+        Source::Kuma => kuma::import(&kuma::documents(files)?, options),
         Source::Prometheus => convert(
             &documents(&expand_directories(files)?)?,
             prometheus::convert,
@@ -175,7 +200,7 @@ fn yaml<'t>(file: &str, text: &'t str) -> Result<Option<yaml::Node<'t>>, Vec<Con
 /// Runs `importer`, and reports every value that it did not account for.
 fn convert(
     documents: &[Document],
-    importer: fn(&[Document]) -> Result<Builder, Vec<ConfigError>>,
+    importer: impl Fn(&[Document]) -> Result<Builder, Vec<ConfigError>>,
 ) -> Result<Builder, Vec<ConfigError>> {
     let mut builder = importer(documents)?;
     for document in documents {

@@ -67,7 +67,7 @@ const ALLOWED: [(&str, &[&str]); 33] = [
     ),
     (
         IMPORT,
-        &[CONFIG, DISCOVERY, PROBES, NET, READER, MODEL, BASE],
+        &[API, CONFIG, DISCOVERY, PROBES, NET, READER, MODEL, BASE],
     ),
     (
         AGENT,

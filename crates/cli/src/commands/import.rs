@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use api::{ImportItem, ImportOutcome, ImportRequest, ImportResult, ItemSettings};
+use api::{ImportItem, ImportOutcome, ImportRequest, ImportResult};
 use clap::{Args, ValueEnum};
-use import::Source;
+use import::{APPRISE_URL, Cause, Items, Options, Refusal, Report, Source, Summary};
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -29,6 +29,14 @@ pub(crate) struct Import {
     /// Show what --apply would do, and change nothing
     #[arg(long)]
     dry_run: bool,
+
+    /// With --apply or --dry-run, take Gatus' variables and APPRISE_URL from this environment
+    #[arg(long)]
+    env: bool,
+
+    /// Import Uptime Kuma's unsupported servers, such as MySQL, as checks of their TCP port
+    #[arg(long)]
+    port_checks: bool,
 }
 
 /// The tool whose configuration is imported.
@@ -58,7 +66,7 @@ pub(crate) fn import(
         Origin::Prometheus => Source::Prometheus,
     };
     match source {
-        _ if !options.apply && !options.dry_run => print(source, &options.files),
+        _ if !options.apply && !options.dry_run => print(source, options),
         Source::Gatus | Source::List | Source::Kuma => apply(&node()?, source, options),
         Source::Blackbox | Source::Prometheus => Err(Failure::Input(
             "only kuma, gatus and list can be imported into a running node; omit --apply and \
@@ -73,9 +81,21 @@ fn warn(line: &str) {
     out::eprint_line(line.replace(char::is_control, " "));
 }
 
-fn print(source: Source, files: &[PathBuf]) -> Result<(), Failure> {
-    let imported = import::import(source, files).map_err(Failure::Config)?;
+fn print(source: Source, options: &Import) -> Result<(), Failure> {
+    if options.env {
+        return Err(Failure::Input(
+            "a config file keeps its variables; add --apply or --dry-run, or omit --env".to_owned(),
+        ));
+    }
+    let choices = Options {
+        port_checks: options.port_checks,
+        ..Options::default()
+    };
+    let imported = import::import_with(source, &options.files, choices).map_err(Failure::Config)?;
     out::bytes(imported.config.as_bytes());
+    if source != Source::Prometheus && !imported.headline.is_empty() {
+        warn(&imported.headline);
+    }
     imported.columns.iter().for_each(|it| warn(it));
     for cause in &imported.causes {
         warn(&format!("warning: {}", cause.text));
@@ -93,40 +113,99 @@ fn print(source: Source, files: &[PathBuf]) -> Result<(), Failure> {
 }
 
 fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure> {
-    let converted = import::items(source, &options.files).map_err(Failure::Config)?;
-    converted.columns.iter().for_each(|it| warn(it));
-    for cause in &converted.causes {
+    let choices = Options {
+        values: &|name| options.env.then(|| std::env::var(name).ok()).flatten(),
+        port_checks: options.port_checks,
+    };
+    let Items { items, report } =
+        import::items(source, &options.files, choices).map_err(|refusal| match refusal {
+            Refusal::Invalid(errors) => Failure::Config(errors),
+            Refusal::TooMany(_) => Failure::Other(refusal.to_string()),
+        })?;
+    if let Some(why) = &report.why_empty {
+        print_causes(
+            "Not imported",
+            &report.summary(&ImportResult::default()).not_imported,
+        );
+        print_hints(&report, options);
+        return Err(Failure::Other(plain(why)));
+    }
+
+    let result = send(node, items, options.dry_run)?;
+    let summary = report.summary(&result);
+    warn(&summary.headline);
+    summary.left_behind.into_iter().for_each(warn);
+    print_causes("Not imported", &summary.not_imported);
+    print_hints(&report, options);
+    print_causes("Check these", &summary.to_check);
+    print_causes("Other differences", &summary.details);
+    warn("");
+    report.columns.iter().for_each(|it| warn(it));
+    warn(&format!("checks: {}", report.counts));
+    print_outcomes(&result.items, options)?;
+
+    if report
+        .variables
+        .iter()
+        .any(|it| it.name == APPRISE_URL && !it.is_given)
+    {
+        return Err(Failure::Other(format!(
+            "a notification cannot be added without {APPRISE_URL}"
+        )));
+    }
+    Ok(())
+}
+
+fn print_causes(heading: &str, causes: &[Cause]) {
+    if !causes.is_empty() {
+        out::eprint_line(format!("\n{heading}:"));
+    }
+    for cause in causes {
         warn(&format!("warning: {}", cause.text));
         if !cause.items.is_empty() {
             warn(&format!("  affects {}", cause.items.join(", ")));
         }
     }
-    out::eprint_line(format!("checks: {}", converted.counts));
-    if converted.items.is_empty() {
-        return Err(Failure::Other("there is nothing to import".to_owned()));
+}
+
+/// Names the flags that would import more.
+fn print_hints(report: &Report, options: &Import) {
+    let missing = report
+        .variables
+        .iter()
+        .filter(|it| !it.is_given && !it.has_default);
+    let names = Vec::from_iter(missing.map(|it| &*it.name)).join(", ");
+    if !names.is_empty() {
+        warn(&format!(
+            "hint: set {names} in the environment, and use --env"
+        ));
     }
-    let items = converted.items.into_iter().map(|it| ImportItem {
-        section: it.section.to_owned(),
-        name: it.name,
-        settings: ItemSettings(it.settings),
-    });
-    let outcomes = send(node, items.collect(), options.dry_run)?;
+    if !report.servers.is_empty() && !options.port_checks {
+        warn(&format!(
+            "hint: --port-checks imports {} as port checks",
+            report.servers.join(", ")
+        ));
+    }
+}
+
+/// Fails if an item cannot be added.
+fn print_outcomes(outcomes: &[ImportOutcome], options: &Import) -> Result<(), Failure> {
     let verb = if options.dry_run {
         "would be added"
     } else {
         "added"
     };
-    for item in &outcomes {
-        let result = match (&item.error, &*item.outcome) {
+    for item in outcomes {
+        let mut result = match (&item.error, &*item.outcome) {
             (Some(error), _) => format!("cannot be added: {error}"),
+            (None, _) if item.skipped.is_some() => "skipped".to_owned(),
             (None, ImportOutcome::EXISTS) => "already exists".to_owned(),
             (None, _) => verb.to_owned(),
         };
-        let name = if item.name.is_empty() {
-            "/status"
-        } else {
-            &item.name
-        };
+        if let Some(name) = &item.saved_as {
+            result += &format!(" as '{name}'");
+        }
+        let name = Summary::name_of(item);
         out::print_line(plain(&format!("{name} ({}): {result}", item.description)));
     }
     let count = |outcome: &str| outcomes.iter().filter(|it| it.outcome == outcome).count();
@@ -146,7 +225,7 @@ pub(crate) fn send(
     node: &Client,
     items: Vec<ImportItem>,
     dry_run: bool,
-) -> Result<Vec<ImportOutcome>, Failure> {
+) -> Result<ImportResult, Failure> {
     let response = node.upload("/v1/import", &ImportRequest { items, dry_run })?;
-    Ok(node.decode::<ImportResult>(&response)?.items)
+    Ok(node.decode::<ImportResult>(&response)?)
 }

@@ -75,7 +75,9 @@ pub(crate) fn add(node: &Client, options: &Add) -> Result<(), Failure> {
         settings: ItemSettings(options.settings()?),
     };
     // Unlike a PUT request, an import never replaces a target.
-    let outcome = crate::commands::import::send(node, vec![item], false)?.pop();
+    let outcome = crate::commands::import::send(node, vec![item], false)?
+        .items
+        .pop();
     let outcome = outcome.unwrap_or_default();
     let error = match &*outcome.outcome {
         ImportOutcome::ADDED => {

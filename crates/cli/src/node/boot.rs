@@ -56,6 +56,7 @@ impl Boot {
         let data_dir = self.options.data_dir();
         let is_first_start = !disk::path_in(&data_dir).exists();
         let opened = disk::open(&data_dir)?;
+        service::edits::import::spool::prepare(&self.handle, &data_dir);
         let is_member = self.config.cluster.listen.is_some();
         self.handle
             .awaits_peers

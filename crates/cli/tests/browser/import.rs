@@ -103,10 +103,16 @@ fn an_imported_target_is_renamed_deleted_and_restored_on_another_node() {
     browser.follow("#add");
     browser.follow("#paste");
     choose_file(&mut browser, "#file", &database);
-    browser.follow("#upload");
+    // The preview replaces the form, whose last state is kept here.
+    browser.eval("void (window.upload = document.querySelector('#upload-progress'))");
+    browser.click("#upload");
     browser.until_text("#summary", "4 items will be added");
-    browser.until_text("#warnings", "Container is skipped");
-    browser.until_text("#items", "allow_targets");
+    assert_eq!(
+        browser.eval("!upload.hidden && upload.textContent.trim()"),
+        "Reading the file…"
+    );
+    browser.until_text("#not-imported", "Container is skipped");
+    browser.until_text("#not-imported", "allow_targets");
     assert_accessible(&mut browser, "preview");
     assert!(first.targets().is_empty(), "nothing is saved yet");
     browser.follow("#save");

@@ -18,6 +18,7 @@ fn import_prints_each_cause_once_and_the_config_names_every_affected_target() {
     let file = TempFile::new(json!({ "endpoints": endpoints }).to_string());
     let exit = roundsman(&["import", "gatus", file.path()]);
     let expected = [
+        "40 of 40 endpoints, 1 of 1 status page",
         "warning: the timeout is reduced from 10s to the interval, …",
         "  affects web-0 (1s), web-1 (2s), web-2 (3s), web-3 (4s), web-4 (5s) and 35 more, which \
          the comments in the config list",

@@ -1,11 +1,16 @@
 //! `import --apply`, `add` and `delete` against running nodes, and the push URLs of Uptime Kuma.
 
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
 use serde_json::json;
+use testkit::account::peak_kib;
 
 use crate::cluster::pair;
 use crate::support::assert_has;
+use crate::support::client::TOKEN;
 use crate::support::node::Node;
-use crate::support::process::roundsman;
+use crate::support::process::{roundsman, roundsman_with};
 
 const BACKUP: &str = r#"{ "notificationList": [], "monitorList": [
     { "id": 1, "name": "job", "type": "push", "interval": 20, "pushToken": "k7Token" }
@@ -98,4 +103,90 @@ fn add_refuses_an_existing_name_and_delete_goes_on_after_a_refusal() {
     deleted.assert_error(1, "config file");
     deleted.assert_error(1, "no target 'none'");
     assert_eq!(node.targets().len(), 1);
+}
+
+#[test]
+fn variables_come_from_the_environment_of_the_command_and_only_on_request() {
+    let node = Node::start("targets: []");
+    let config = "external-endpoints: [{ name: '${JOB}', token: a }, { name: plain, token: b }]";
+    let file = node.write("gatus.yaml", config);
+    let url = node.url("");
+    let variables = [
+        ("JOB", "backup"),
+        ("ROUNDSMAN_API", &*url),
+        ("ROUNDSMAN_TOKEN", TOKEN),
+    ];
+    let without = roundsman_with(&["import", "gatus", &file, "--apply"], &variables);
+    assert!(
+        without.err.starts_with("1 of 2 endpoints"),
+        "{}",
+        without.err
+    );
+    assert_has(&without.err, &["Not imported:", "set JOB", "--env"]);
+    let with = roundsman_with(&["import", "gatus", &file, "--apply", "--env"], &variables);
+    assert!(with.err.starts_with("2 of 2 endpoints"), "{}", with.err);
+    assert!(!with.err.contains("other settings"), "{}", with.err);
+    assert_eq!(node.status("/v1/targets/backup"), Some(200));
+}
+
+const FORM_START: &str = "--cut\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\n";
+const FORM_END: &str = "\r\n--cut--\r\n";
+
+/// Sends a request up to the content of its file.
+fn begin_upload(node: &Node, file_bytes: usize) -> TcpStream {
+    let mut stream = TcpStream::connect(node.address).expect("the node listens");
+    let length = FORM_START.len() + file_bytes + FORM_END.len();
+    let head = format!(
+        "POST /new-targets/import HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {TOKEN}\r\n\
+         Accept: text/html\r\nConnection: close\r\nContent-Length: {length}\r\n\
+         Content-Type: multipart/form-data; boundary=cut\r\n\r\n{FORM_START}"
+    );
+    stream.write_all(head.as_bytes()).expect("the node reads");
+    stream
+}
+
+fn has_upload(node: &Node) -> bool {
+    let files = std::fs::read_dir(node.data()).expect("the data directory");
+    files
+        .flatten()
+        .any(|it| it.file_name().to_string_lossy().contains("upload"))
+}
+
+#[test]
+fn an_upload_takes_little_memory_and_leaves_no_file() {
+    const PADDING_MIB: usize = 128;
+    let mut node = Node::start("targets: []");
+    let path = node.path("kuma.db");
+    let tables = "CREATE TABLE notification (id); CREATE TABLE monitor AS SELECT 'job' AS name, 'push' AS type";
+    rusqlite::Connection::open(&path)
+        .unwrap()
+        .execute_batch(tables)
+        .unwrap();
+    let database = std::fs::read(path).unwrap();
+
+    let before = peak_kib(node.pid());
+    let mut stream = begin_upload(&node, database.len() + (PADDING_MIB << 20));
+    stream.write_all(&database).unwrap();
+    for _ in 0..PADDING_MIB {
+        stream.write_all(&vec![0; 1 << 20]).unwrap();
+    }
+    stream.write_all(FORM_END.as_bytes()).unwrap();
+    let mut preview = String::new();
+    stream.read_to_string(&mut preview).unwrap();
+    assert_has(&preview, &["1 of 1 monitor"]);
+    assert!(peak_kib(node.pid()) < before + (64 << 10));
+    assert!(!has_upload(&node));
+
+    let aborted = begin_upload(&node, 1_000);
+    node.wait("the upload begins", || has_upload(&node));
+    // A slow upload does not keep other imports waiting.
+    node.cli(&["import", "kuma", &node.path("kuma.db"), "--dry-run"])
+        .success();
+    drop(aborted);
+    node.wait("the file is deleted", || !has_upload(&node));
+
+    let _interrupted = begin_upload(&node, 1_000);
+    node.wait("the upload begins", || has_upload(&node));
+    node.kill_and_restart();
+    assert!(!has_upload(&node));
 }

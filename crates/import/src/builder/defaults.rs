@@ -10,8 +10,8 @@ use super::{Builder, Entry, Keys, Node, validate};
 use crate::render::pair;
 
 /// The keys that can be inherited, and those that follow them in a target.
-const ORDER: [&str; 7] = [
-    "interval", "timeout", "fall", "rise", "paused", "enabled", "labels",
+const ORDER: [&str; 8] = [
+    "interval", "timeout", "fall", "rise", "paused", "enabled", "labels", "notify",
 ];
 /// The number of common values that are tried for one key.
 const TRIED_MAX: usize = 4;

@@ -3,14 +3,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use api::{ImportItem, ItemSettings};
 use config::status_page::{GROUP_LABEL, LABEL, labelled_name};
 use config_reader::expand::{Piece, Pieces, escape, expand};
-use model::section::MAINTENANCE;
 use serde_json::{Map, Value};
 
-use super::{Builder, Cause, Entry, Keys, Message, Node, Service, Warning, warnings};
-use crate::Counts;
+use super::{Builder, Entry, Keys, Message, Node, Service, Warning};
+use crate::{APPRISE_URL, Options, Report};
 
 /// A little less than the store accepts for one item.
 const PAGE_BYTES_MAX: usize = 56 << 10;
@@ -19,55 +18,86 @@ const PAGE_BYTES_MAX: usize = 56 << 10;
 #[derive(Debug)]
 pub struct Items {
     /// The valid targets, sinks, maintenance windows and status pages.
-    pub items: Vec<Item>,
-    /// The warnings, grouped by cause, with the most harmful first.
-    pub causes: Vec<Cause>,
-    /// For each column of a spreadsheet, a sentence on what it becomes.
-    pub columns: Vec<String>,
-    /// The outcome for the checks of the input.
-    pub counts: Counts,
+    pub items: Vec<ImportItem>,
+    /// What the conversion has found.
+    pub report: Report,
 }
 
-/// A target, sink, maintenance window or status page.
-#[derive(Debug)]
-pub struct Item {
-    /// Its section in a config file.
-    pub section: &'static str,
-    /// Empty for the page at `/status`.
+/// A value that the input refers to but does not contain.
+#[derive(Clone, Debug)]
+pub struct Variable {
+    /// Its name in the environment.
     pub name: String,
-    /// Its other keys, with literal secrets.
-    pub settings: Map<String, Value>,
+    /// Whether the input can be imported without it.
+    pub has_default: bool,
+    /// Whether the user has supplied it.
+    pub is_given: bool,
 }
 
 impl Builder {
-    pub(crate) fn into_items(mut self) -> Items {
+    pub(crate) fn into_items(mut self, options: Options<'_>) -> Items {
+        self.set_apprise_server(options);
         if self.has_variables {
             self.apply_variable_defaults();
         }
         if let Some(node) = self.sections.get("node") {
             let servers = node.strings().join(", ");
-            self.skip_key(Message::new(
+            self.skip(Warning::action(Warning::not_imported(Message::new(
                 "'connectivity' (an import into a running node cannot set 'node.uplink'; add {} to \
                  that list in each node's config file)",
                 [Message::quoted(servers)],
-            ));
+            ))));
         }
         self.drop_inputs();
         self.list_published();
         self.page_bytes_max = Some(PAGE_BYTES_MAX);
         self.resolve();
-        let mut warnings = self.warnings().0;
-        for warning in &mut warnings {
-            if let Some(message) = warning.for_node.take() {
-                warning.message = message;
-            }
-        }
-        let causes = warnings::group(&warnings).into_iter();
+
+        let entries = self
+            .listed()
+            .filter(|it| it.entry.is_valid)
+            .map(|it| self.api_item(it.section, it.entry));
+        let pages = self.pages().map(|(section, page)| item(section, page));
+        let items = entries.chain(pages).collect();
         Items {
-            items: self.entries().chain(self.pages()).collect(),
-            causes: causes.map(|(cause, _)| cause).collect(),
-            counts: self.counts(),
-            columns: self.columns,
+            items,
+            report: self.into_report(),
+        }
+    }
+
+    /// Gives the `apprise` sinks their server, or leaves them out.
+    fn set_apprise_server(&mut self, options: Options<'_>) {
+        if !self.sinks.iter().any(|it| it.keys.has("apprise")) {
+            return;
+        }
+        let mut server = (options.values)(APPRISE_URL).filter(|it| !it.is_empty());
+        if self.has_variables {
+            server = server.map(|it| escape(&it).into_owned());
+        }
+        self.variables.retain(|it| it.name != APPRISE_URL);
+        self.variables.insert(
+            0,
+            Variable {
+                name: APPRISE_URL.to_owned(),
+                has_default: false,
+                is_given: server.is_some(),
+            },
+        );
+
+        for sink in &mut self.sinks {
+            let channel = sink.keys.0.iter_mut().find(|(key, _)| key == "apprise");
+            let Some((_, Node::Map(channel))) = channel else {
+                continue;
+            };
+            if let Some(server) = &server {
+                channel.retain(|(key, _)| key != "url");
+                channel.push(("url".to_owned(), Node::text(server)));
+            } else {
+                sink.keys = Keys::default();
+                sink.warn(Warning::predicate(
+                    "is skipped because it needs the address of an Apprise API server",
+                ));
+            }
         }
     }
 
@@ -90,6 +120,7 @@ impl Builder {
         for entry in entries.chain(&mut self.windows) {
             entry.name = fill(&entry.name);
             entry.group = entry.group.as_deref().map(fill);
+            entry.covers = entry.covers.iter().map(|it| fill(it)).collect();
             fill_keys(&mut entry.keys);
             if let Some(condition) = entry.condition.take().filter(|it| fill(it) != "true") {
                 entry.keys = Keys::default();
@@ -106,10 +137,10 @@ impl Builder {
             }
         }
         for name in used.into_inner() {
-            self.skip(Message::new(
-                "the variable {} is not read, so its default applies",
+            self.skip(Warning::action(Message::new(
+                "the variable {} has no value, so its default applies",
                 [Message::quoted(name)],
-            ));
+            )));
         }
     }
 
@@ -141,7 +172,7 @@ impl Builder {
                 // A target may have only one of `enabled` and `paused`.
                 target.keys.remove("enabled");
                 target.pause(Message::new(
-                    "{} needs {}, which is not read; edit the target and set the value",
+                    "{} needs {}, which is missing; edit the target and set the value",
                     [Message::quoted(key), input],
                 ));
             }
@@ -188,19 +219,7 @@ impl Builder {
         }
     }
 
-    fn entries(&self) -> impl Iterator<Item = Item> {
-        let lists = [
-            ("targets", &self.targets),
-            (ALERTS, &self.sinks),
-            (MAINTENANCE, &self.windows),
-        ];
-        lists.into_iter().flat_map(move |(section, entries)| {
-            let valid = entries.iter().filter(|it| it.is_valid);
-            valid.map(move |entry| self.api_item(section, entry))
-        })
-    }
-
-    fn api_item(&self, section: &'static str, entry: &Entry) -> Item {
+    fn api_item(&self, section: &'static str, entry: &Entry) -> ImportItem {
         let mut keys = entry.keys.clone();
         keys.put_text("name", Some(entry.name.clone()));
         keys.put_text("group", entry.group.clone());
@@ -214,37 +233,27 @@ impl Builder {
         }
         item(section, &self.escaped(&keys.map()))
     }
-
-    fn pages(&self) -> impl Iterator<Item = Item> {
-        let named = match self.final_sections.get(STATUS_PAGES) {
-            Some(Node::List(pages)) => &pages[..],
-            _ => &[],
-        };
-        let default = self.final_sections.get(STATUS_PAGE);
-        let default = default.map(|page| item(STATUS_PAGE, page));
-        (default.into_iter()).chain(named.iter().map(|page| item(STATUS_PAGES, page)))
-    }
 }
 
 /// `node` is in the syntax of a config file, whereas the name of an item is literal.
-fn item(section: &'static str, node: &Node) -> Item {
+fn item(section: &'static str, node: &Node) -> ImportItem {
     let mut settings = match node.to_json() {
         Value::Object(settings) => settings,
         _ => Map::new(),
     };
     let name = settings.remove("name").unwrap_or_default();
     let name = name.as_str().unwrap_or_default();
-    Item {
-        section,
+    ImportItem {
+        section: section.to_owned(),
         name: expand(name, &|_| None).unwrap_or_else(|_| name.to_owned()),
-        settings,
+        settings: ItemSettings(settings),
     }
 }
 
 fn skip(entry: &mut Entry, input: &Message) {
     entry.keys = Keys::default();
     entry.warn(Warning::predicate(Message::new(
-        "is skipped because it needs {}, which is not read; add it by hand",
+        "is skipped because it needs {}, which is missing",
         [input.clone()],
     )));
 }

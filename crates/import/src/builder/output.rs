@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use config_reader::expand::{Piece, Pieces};
 
-use super::warnings::{self, Cause, Warning};
+use super::warnings::{self, Cause, Topic, Warning};
 use super::{Builder, Entry, Harm, Node, validate};
 use crate::render::{comment, pair};
 use crate::{Counts, Imported};
@@ -26,7 +26,7 @@ impl Builder {
         ]
     }
 
-    pub(super) fn write(self) -> Imported {
+    pub(super) fn write(self, headline: String) -> Imported {
         let (warnings, places) = self.warnings();
         let causes = warnings::group(&warnings);
         let mut head = String::new();
@@ -47,6 +47,7 @@ impl Builder {
         Imported {
             errors: validate("output", &config).err().unwrap_or_default(),
             config,
+            headline,
             left_out: warnings.iter().map(Warning::line).collect(),
             causes: causes.into_iter().map(|(cause, _)| cause).collect(),
             counts: self.counts(),
@@ -62,7 +63,17 @@ impl Builder {
                 for (number, warning) in (1..).zip(&entry.warnings) {
                     // The last warning of an entry that is left out gives the reason.
                     let is_lost = !entry.is_valid && number == entry.warnings.len();
+                    let topic = if is_lost || !entry.is_valid && warning.is_predicate {
+                        Topic::Lost
+                    } else if !entry.is_valid {
+                        Topic::Omitted
+                    } else if key == "maintenance" {
+                        Topic::Action
+                    } else {
+                        warning.topic
+                    };
                     let warning = Warning {
+                        topic,
                         item: Some(entry.name.clone()),
                         harm: warning.harm.min(Harm::in_section(key, is_lost)),
                         ..warning.clone()

@@ -29,6 +29,7 @@ impl Page {
     fn node(&self) -> Node {
         let mut targets = Vec::new();
         let mut groups = Vec::<(&str, Vec<Node>)>::new();
+        let mut positions = HashMap::new();
         let mut listed = HashSet::new();
         let mut grouped = HashSet::new();
         for service in self.services.iter().filter(|it| listed.insert(&it.target)) {
@@ -43,10 +44,12 @@ impl Page {
             });
             let group = service.group.as_deref();
             if let Some(group) = group.filter(|_| grouped.insert(&service.name)) {
-                match groups.iter_mut().find(|(known, _)| *known == group) {
-                    Some((_, services)) => services.push(name),
-                    None => groups.push((group, vec![name])),
-                }
+                let at = *positions.entry(group).or_insert_with(|| {
+                    groups.push((group, Vec::new()));
+                    groups.len() - 1
+                });
+                let (_, services) = &mut groups[at];
+                services.push(name);
             }
         }
         let groups = groups.into_iter().map(|(name, services)| {
@@ -91,7 +94,7 @@ impl Builder {
                 nodes.pop();
                 let name = page.keys.get("name").map(Node::strings).unwrap_or_default();
                 let name = name.concat();
-                self.skip(Message::new(
+                self.skip_page(Message::new(
                     "the status page {} is skipped: {}",
                     [Message::quoted(name), reason],
                 ));
@@ -107,6 +110,10 @@ impl Builder {
         let is_large = |limit| node.to_json().to_string().len() > limit;
         if self.page_bytes_max.is_some_and(is_large) || check_section("status_page", &node).is_err()
         {
+            // A node must learn that the labels belong to a page, and an empty page would be omitted.
+            if self.page_bytes_max.is_some() && page.keys.is_empty() {
+                page.keys.put("title", Node::text("Status"));
+            }
             for service in page.services.drain(..) {
                 let target = &mut self.targets[valid[&service.target]];
                 if target.labels().count() + 2 > Definition::LABELS_MAX {

@@ -1,189 +1,220 @@
-//! Gives each sink and maintenance window the shortest `match` that selects exactly its targets.
+//! Connects targets to sinks and maintenance windows by name, as the input does.
+//!
+//! A list of names cannot depend on a variable. A sink or window that a variable switches therefore
+//! matches a label, whose value is that variable.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use model::Definition;
 use model::alerting::label_name;
 
-use super::{Builder, Entry, Keys, Message, Node, Warning};
+use super::{Builder, Entry, Harm, Keys, Message, Node, Warning, name_entries};
 
-/// Labels that also match built-in values, or that users change for other reasons than routing.
-const UNSUITABLE: [&str; 10] = [
-    "target",
-    "group",
-    "instance",
-    "name",
-    "node",
-    "zone",
-    "alertname",
-    "description",
-    "status_page",
-    "status_page_group",
-];
-/// A longer list of groups is harder to read than a label.
-const GROUPS_MAX: usize = 5;
+/// The most targets of one window in a file. Their names become one regular expression.
+const WINDOW_TARGETS_MAX: usize = 250;
 
 impl Builder {
     pub(super) fn route(&mut self) {
-        let targets = self.targets.iter_mut().filter(|it| it.is_valid);
-        let mut router = Router::new(targets.collect(), self.has_variables);
-        for sink in self.sinks.iter_mut().filter(|it| !it.keys.is_empty()) {
-            router.sink(sink);
-        }
-        for window in self.windows.iter_mut().filter(|it| !it.keys.is_empty()) {
-            router.window(window);
-        }
-    }
-}
-
-/// Sets of targets are sorted indexes into `targets`.
-struct Router<'a> {
-    targets: Vec<&'a mut Entry>,
-    by_name: HashMap<String, usize>,
-    /// The targets with each value of `group` and of the input's labels that suit a `match`.
-    labels: BTreeMap<String, BTreeMap<String, Vec<usize>>>,
-    /// The names of all labels in Prometheus' syntax, under which a matcher finds them too.
-    taken: BTreeSet<String>,
-}
-
-impl<'a> Router<'a> {
-    fn new(targets: Vec<&'a mut Entry>, has_variables: bool) -> Self {
-        let mut labels = BTreeMap::<String, BTreeMap<String, Vec<usize>>>::new();
-        let mut groups = BTreeMap::<String, Vec<usize>>::new();
-        for (at, target) in targets.iter().enumerate() {
-            for (name, value) in target.labels() {
-                let values = labels.entry(name.to_owned()).or_default();
-                values.entry(value.to_owned()).or_default().push(at);
-            }
-            if let Some(group) = &target.group {
-                groups.entry(group.clone()).or_default().push(at);
-            }
-        }
-        let mut spellings = BTreeMap::<String, usize>::new();
-        for name in labels.keys() {
-            *spellings.entry(label_name(name)).or_default() += 1;
-        }
-        labels.retain(|name, _| {
-            let name = label_name(name);
-            spellings[&name] == 1 && !UNSUITABLE.contains(&&*name)
-        });
-        if !spellings.contains_key("group") {
-            labels.insert("group".to_owned(), groups);
-        }
-        // A variable may have any value when the config is loaded.
-        labels.retain(|_, values| !has_variables || values.keys().all(|it| !it.contains("${")));
-        for values in labels.values_mut() {
-            // The empty value also matches targets without the label.
-            values.remove("");
-        }
-        let names = targets.iter().map(|it| it.name.clone());
-        Self {
-            by_name: names.zip(0..).collect(),
-            targets,
-            labels,
-            taken: spellings.into_keys().collect(),
-        }
-    }
-
-    fn sink(&mut self, sink: &mut Entry) {
-        let all = 0..self.targets.len();
-        let members = Vec::from_iter(all.filter(|&at| self.targets[at].sinks.contains(&sink.name)));
-        if members.is_empty() {
-            let warning = "is skipped because no imported target uses it";
-            sink.keys = Keys::default();
-            sink.warnings = vec![Warning::predicate(warning)];
-        } else if members.len() < self.targets.len() || sink.condition.is_some() {
-            self.restrict(sink, "notify", &members);
-        }
-    }
-
-    /// A window for all targets keeps its `match`, or it would also silence alerts about nodes.
-    fn window(&mut self, window: &mut Entry) {
-        let members: BTreeSet<usize> = match window.keys.get("match") {
-            Some(names) => (names.strings().into_iter())
-                .filter_map(|name| self.by_name.get(name).copied())
-                .collect(),
-            None if window.condition.is_some() => (0..self.targets.len()).collect(),
-            None => return,
-        };
-        if members.is_empty() {
-            let warning = "is skipped because it applies to no imported target";
-            window.keys = Keys::default();
-            window.warnings = vec![Warning::predicate(warning)];
+        if !self.has_routing {
             return;
         }
-        window.keys.remove("match");
-        self.restrict(window, "maintenance", &Vec::from_iter(members));
+        let labels = self.targets.iter().flat_map(Entry::labels);
+        let mut labels = labels.map(|(name, _)| label_name(name)).collect();
+        self.route_windows(&mut labels);
+        self.route_sinks(&mut labels);
     }
 
-    fn restrict(&mut self, entry: &mut Entry, prefix: &str, members: &[usize]) {
-        let existing = self.existing(members).filter(|_| entry.condition.is_none());
-        if let Some(matcher) = existing {
-            return entry.keys.put("match", matcher);
+    fn route_sinks(&mut self, labels: &mut HashSet<String>) {
+        let mut users = HashMap::<String, BTreeSet<usize>>::new();
+        for (at, target) in self
+            .targets
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.is_valid)
+        {
+            for sink in &target.sinks {
+                users.entry(sink.clone()).or_default().insert(at);
+            }
         }
+
+        let mut ticks = vec![Vec::new(); self.targets.len()];
+        let mut sinks = std::mem::take(&mut self.sinks);
+        for sink in &mut sinks {
+            let members = users.remove(&sink.name).unwrap_or_default();
+            if !sink.is_valid {
+                self.warn_unnotified(sink, &members);
+            } else if let Some(label) = self.switch(sink, "notify", &members, labels) {
+                sink.keys
+                    .put("match", Node::single(&label, Node::text("true")));
+            } else {
+                sink.keys.put("match", Node::plain("none"));
+                for at in members {
+                    ticks[at].push(Node::text(&*sink.name));
+                }
+            }
+        }
+        self.sinks = sinks;
+
+        for (target, ticks) in self
+            .targets
+            .iter_mut()
+            .zip(ticks)
+            .filter(|(it, _)| it.is_valid)
+        {
+            // An empty list is written too, because it overrides the default sinks.
+            target.keys.0.push(("notify".to_owned(), Node::List(ticks)));
+        }
+    }
+
+    fn warn_unnotified(&mut self, sink: &Entry, members: &BTreeSet<usize>) {
+        for &at in members {
+            let message = Message::new(
+                "NO ALERT IS SENT to {}, which is not imported",
+                [Message::quoted(&sink.name)],
+            );
+            let target = self.targets[at].name.clone();
+            self.warn_about(&target, Warning::new(Harm::LostAlerts, message));
+        }
+    }
+
+    fn route_windows(&mut self, labels: &mut HashSet<String>) {
+        let valid = self
+            .targets
+            .iter()
+            .enumerate()
+            .filter(|(_, it)| it.is_valid);
+        let by_name: HashMap<_, _> = valid.map(|(at, it)| (it.name.clone(), at)).collect();
+        let mut covered = HashSet::new();
+        let mut windows = std::mem::take(&mut self.windows);
+        for window in windows.iter_mut().filter(|it| it.is_valid) {
+            let names = std::mem::take(&mut window.covers);
+            let members =
+                BTreeSet::from_iter(names.iter().filter_map(|it| by_name.get(it).copied()));
+            if members.is_empty() {
+                window.keys = Keys::default();
+                window.is_valid = false;
+                window.warnings = vec![Warning::predicate(
+                    "is skipped because it applies to no imported target",
+                )];
+            } else if let Some(label) = self.switch(window, "maintenance", &members, labels) {
+                window
+                    .keys
+                    .put("match", Node::single(&label, Node::text("true")));
+            } else {
+                window.covers = members
+                    .iter()
+                    .map(|&at| self.targets[at].name.clone())
+                    .collect();
+                window.keys.put("match", listing(&window.covers));
+                covered.extend(names);
+            }
+        }
+        self.windows = windows;
+        for target in &mut self.targets {
+            rename_ambiguous_label(target, &covered);
+        }
+    }
+
+    /// Gives `members` a new label with the variable that switches `entry`, and returns the label's name.
+    fn switch(
+        &mut self,
+        entry: &mut Entry,
+        prefix: &str,
+        members: &BTreeSet<usize>,
+        labels: &mut HashSet<String>,
+    ) -> Option<String> {
+        let condition = entry.condition.take()?;
         let is_full = |&at: &usize| self.targets[at].labels().count() >= Definition::LABELS_MAX;
         if members.iter().any(is_full) {
-            if let Some(condition) = entry.condition.take() {
-                entry.warn(Message::new(
-                    "it ignores {} because a target has too many labels; remove some",
-                    [Message::value(condition)],
-                ));
-            }
-            let names = members.iter().map(|&at| self.targets[at].name.clone());
-            return entry.keys.put_match(names.collect());
-        }
-        let label = self.new_label(prefix, &entry.name);
-        let value = entry.condition.clone();
-        if let Some(condition) = &value {
             entry.warn(Message::new(
-                "it is on only while {} is 'true'; do not set the variable to 'True' or 'yes'",
+                "it ignores {} because a target has too many labels; remove some",
                 [Message::value(condition)],
             ));
+            return None;
         }
-        let value = value.unwrap_or_else(|| "true".to_owned());
+
+        entry.warn(Message::new(
+            "it is on only while {} is 'true'; do not set the variable to 'True' or 'yes'",
+            [Message::value(&condition)],
+        ));
+        let label = new_label(labels, prefix, &entry.name);
         for &at in members {
-            self.targets[at].label(&label, value.clone());
+            self.targets[at].label(&label, condition.clone());
         }
-        let matcher = Node::single(&label, Node::text("true"));
-        entry.keys.put("match", matcher);
+        Some(label)
     }
 
-    /// A matcher that selects exactly `members` without a new label.
-    fn existing(&self, members: &[usize]) -> Option<Node> {
-        if let [only] = members
-            && !self.taken.contains("target")
-        {
-            let name = Node::text(&*self.targets[*only].name);
-            return Some(Node::single("target", name));
+    /// Divides the targets of a large window in a file among several windows. A node does that itself.
+    pub(super) fn split_windows(&mut self) {
+        for mut window in std::mem::take(&mut self.windows) {
+            let names = std::mem::take(&mut window.covers);
+            if !window.is_valid || names.is_empty() {
+                self.windows.push(window);
+                continue;
+            }
+            for names in names.chunks(WINDOW_TARGETS_MAX) {
+                window.keys.remove("match");
+                window.keys.put("match", listing(names));
+                self.windows.push(window.clone());
+                window.warnings.clear();
+            }
         }
-        let labelled = || {
-            self.labels.iter().find_map(|(name, values)| {
-                let (value, _) = values.iter().find(|(_, own)| *own == members)?;
-                Some(Node::single(name, Node::text(&**value)))
-            })
+        name_entries(&mut self.windows);
+    }
+
+    /// Makes the default sinks apply to the targets that are later added to the file.
+    pub(super) fn share_default_sinks(&mut self) {
+        if self.sinks.iter().any(|it| it.is_valid) {
+            self.comment(
+                "No sink receives alerts about nodes. For those, add a sink without 'match'.",
+            );
+        }
+        let sinks = self
+            .sinks
+            .iter()
+            .filter(|it| it.is_valid && it.keys.has("default"));
+        let names = Node::List(sinks.map(|it| Node::text(&*it.name)).collect());
+        let mut defaults = match self.sections.get("defaults") {
+            Some(Node::Map(pairs)) => Keys(pairs.clone()),
+            _ => Keys::default(),
         };
-        self.groups(members).or_else(labelled)
+        defaults.put("notify", self.escaped(&names));
+        if defaults.has("notify") {
+            self.sections.remove("defaults");
+            self.sections.put_first("defaults", defaults.map());
+        }
     }
+}
 
-    fn groups(&self, members: &[usize]) -> Option<Node> {
-        let groups = self.labels.get("group")?;
-        let own = members.iter().map(|&at| self.targets[at].group.as_ref());
-        let own: BTreeSet<&String> = own.collect::<Option<_>>()?;
-        let sizes = own.iter().map(|name| groups.get(*name).map(Vec::len));
-        let is_exact = sizes.sum::<Option<usize>>()? == members.len();
-        (is_exact && own.len() <= GROUPS_MAX)
-            .then(|| Node::single("group", Node::texts(own.into_iter().cloned().collect())))
-    }
+fn listing(targets: &[String]) -> Node {
+    Node::single("target", Node::texts(targets.to_vec()))
+}
 
-    /// A name such as `notify_slack` that no target uses.
-    fn new_label(&mut self, prefix: &str, name: &str) -> String {
-        let name = name.to_ascii_lowercase();
-        let words = name.split(|c: char| !c.is_ascii_alphanumeric());
-        let words = words.filter(|word| !word.is_empty() && *word != prefix);
-        let label = Vec::from_iter([prefix].into_iter().chain(words.take(5))).join("_");
-        let numbered = (2..).map(|number| format!("{label}_{number}"));
-        let mut choices = [label.clone()].into_iter().chain(numbered);
-        let free = choices.find(|choice| self.taken.insert(choice.clone()));
-        free.expect("the numbers do not end")
+/// A window that lists a name also covers each target whose own label `target` has that value.
+fn rename_ambiguous_label(target: &mut Entry, covered: &HashSet<String>) {
+    let is_ambiguous = target
+        .labels()
+        .any(|(name, value)| name == "target" && value != target.name && covered.contains(value));
+    let labels = target.keys.0.iter_mut().find(|(key, _)| key == "labels");
+    if is_ambiguous && let Some((_, Node::Map(labels))) = labels {
+        for (name, _) in labels.iter_mut().filter(|(name, _)| name == "target") {
+            "exported_target".clone_into(name);
+        }
+        target.warn(
+            "its label 'target' is renamed to 'exported_target', because it names another target",
+        );
     }
+}
+
+/// A name such as `notify_slack` that no target uses.
+fn new_label(taken: &mut HashSet<String>, prefix: &str, name: &str) -> String {
+    let name = name.to_ascii_lowercase();
+    let words = name
+        .split(|c: char| !c.is_ascii_alphanumeric())
+        .filter(|word| !word.is_empty() && *word != prefix);
+    let label = Vec::from_iter([prefix].into_iter().chain(words.take(5))).join("_");
+    let numbered = (2..).map(|number| format!("{label}_{number}"));
+    let mut choices = [label.clone()].into_iter().chain(numbered);
+    let free = choices.find(|choice| taken.insert(choice.clone()));
+    free.expect("the numbers do not end")
 }

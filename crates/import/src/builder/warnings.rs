@@ -11,6 +11,19 @@ const NAMED_MAX: usize = 5;
 /// Starts a warning about a difference that no key of the input causes.
 pub(crate) const GENERAL: &str = "general difference: ";
 
+/// Where the summary of an import into a running node shows a warning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Topic {
+    /// It is the reason why an item is not imported.
+    Lost,
+    /// The user must act on it.
+    Action,
+    /// Its harm decides.
+    Difference,
+    /// It is in the manual, or about a setting of an item that is not imported.
+    Omitted,
+}
+
 /// One difference between the input and the result. A plain message converts to one of [`Harm::Changed`].
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Warning {
@@ -23,6 +36,7 @@ pub(crate) struct Warning {
     /// Whether the message continues a sentence that begins with the name of its item.
     pub(super) is_predicate: bool,
     pub(crate) harm: Harm,
+    pub(super) topic: Topic,
 }
 
 impl Warning {
@@ -33,6 +47,7 @@ impl Warning {
             for_node: None,
             is_predicate: false,
             harm,
+            topic: Topic::Difference,
         }
     }
 
@@ -59,10 +74,19 @@ impl Warning {
 
     /// A warning about a difference that applies to every check of a kind.
     pub(crate) fn general(difference: &str) -> Self {
-        Self::new(
-            Harm::Minor,
-            Message::words(format!("{GENERAL}{difference}")),
-        )
+        let message = Message::words(format!("{GENERAL}{difference}"));
+        Self {
+            topic: Topic::Omitted,
+            ..Self::new(Harm::Minor, message)
+        }
+    }
+
+    /// A warning that the user must act on.
+    pub(crate) fn action(warning: impl Into<Self>) -> Self {
+        Self {
+            topic: Topic::Action,
+            ..warning.into()
+        }
     }
 
     /// A warning about a logo that is not imported. `warning` builds it around a remedy.

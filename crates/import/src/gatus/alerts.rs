@@ -3,6 +3,8 @@
 //! In Gatus, each alert of each endpoint has its own destination, thresholds and options. Alerts
 //! that agree in all of them share a sink.
 
+use std::collections::HashMap;
+
 use super::endpoint::Span;
 use super::load::has_variable;
 use super::switch::Switch;
@@ -92,7 +94,12 @@ pub(super) struct Providers<'a> {
     alerting: Input<'a>,
     /// Each sink with its provider.
     sinks: Vec<(String, Entry)>,
+    /// The names of each provider's sinks.
+    names: HashMap<String, HashMap<Content, String>>,
 }
+
+/// The keys of a sink, and the variable that switches it on.
+type Content = (Keys, Option<String>);
 
 /// An enabled alert of an endpoint.
 struct Alert {
@@ -104,10 +111,11 @@ struct Alert {
 }
 
 impl<'a> Providers<'a> {
-    pub(super) const fn new(alerting: Input<'a>) -> Self {
+    pub(super) fn new(alerting: Input<'a>) -> Self {
         Self {
             alerting,
             sinks: Vec::new(),
+            names: HashMap::new(),
         }
     }
 
@@ -232,33 +240,35 @@ impl<'a> Providers<'a> {
 
     /// Adds `sink` unless an equal one exists, and returns the name.
     fn add(&mut self, provider: String, mut sink: Entry) -> String {
-        let siblings = || self.sinks.iter().filter(|(own, _)| *own == provider);
-        let is_equal = |it: &Entry| it.keys == sink.keys && it.condition == sink.condition;
-        if let Some((_, equal)) = siblings().find(|(_, other)| is_equal(other)) {
-            return equal.name.clone();
+        let siblings = self.names.entry(provider.clone()).or_default();
+        let content = (sink.keys.clone(), sink.condition.clone());
+        if let Some(name) = siblings.get(&content) {
+            return name.clone();
         }
-        let name = match siblings().count() {
+        let name = match siblings.len() {
             0 => provider.clone(),
             count => format!("{provider} {}", count + 1),
         };
+        siblings.insert(content, name.clone());
+        sink.origin = Some(provider.clone());
         sink.name.clone_from(&name);
         self.sinks.push((provider, sink));
         name
     }
 
-    /// The sinks, with a warning for each provider that has none.
+    /// The sinks, including one for each provider that no endpoint uses.
     pub(super) fn finish(mut self) -> Vec<Entry> {
         for (kind, provider) in self.alerting.entries() {
             let first = self.sinks.iter_mut().find(|(own, _)| own == kind);
             let Some((_, first)) = first else {
-                let mut unused = Entry::named(kind);
-                unused.warn(match sink(kind, &Layers(vec![provider])).is_some() {
-                    true => "left out because no imported target uses it".into(),
-                    false => Message::new(
+                let mut unused = sink(kind, &Layers(vec![provider])).unwrap_or_default();
+                kind.clone_into(&mut unused.name);
+                if unused.keys.is_empty() {
+                    unused.warn(Message::new(
                         "left out because it is not supported; {}",
                         [apprise::REMEDY.into()],
-                    ),
-                });
+                    ));
+                }
                 provider.skip_all();
                 self.sinks.push((kind.to_owned(), unused));
                 continue;

@@ -12,7 +12,6 @@ use serde_json::{Map, Value};
 
 use crate::builder::{Message, Warning};
 use crate::file_error;
-use crate::input::Document;
 
 /// Encloses the index of a variable while the YAML is parsed. Gatus expands variables before it
 /// parses, so its configs may have them where YAML does not allow braces.
@@ -35,8 +34,27 @@ const SECTIONS: [&str; 13] = [
     "ui",
 ];
 
-/// Returns the merged config, and warnings about its variables and conflicting values.
-pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<Warning>), Vec<ConfigError>> {
+/// A config that has been read.
+pub(crate) struct Loaded {
+    pub(super) file: PathBuf,
+    pub(crate) sections: Map<String, Value>,
+    /// About its variables and conflicting values.
+    pub(super) warnings: Vec<Warning>,
+}
+
+/// Reads `text`, which errors refer to as `file`.
+pub(crate) fn load_text(file: &str, text: &str) -> Result<Loaded, Vec<ConfigError>> {
+    let mut warnings = Vec::new();
+    let sections = parse(file, text, &mut warnings)?;
+    Ok(Loaded {
+        file: file.into(),
+        sections,
+        warnings,
+    })
+}
+
+/// Reads and merges the files.
+pub(crate) fn load(paths: &[PathBuf]) -> Result<Loaded, Vec<ConfigError>> {
     let mut merged = Map::new();
     let mut warnings = Vec::new();
     for path in paths {
@@ -65,7 +83,11 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<(Document, Vec<Warning>), Vec<Co
         }
     }
     let file = paths.first().cloned().unwrap_or_default();
-    Ok((Document::new(file, Value::Object(merged)), warnings))
+    Ok(Loaded {
+        file,
+        sections: merged,
+        warnings,
+    })
 }
 
 fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigError>> {
@@ -88,7 +110,7 @@ fn walk(directory: &Path, files: &mut Vec<PathBuf>) -> Result<(), Vec<ConfigErro
     Ok(())
 }
 
-pub(super) fn parse(
+fn parse(
     file: &str,
     text: &str,
     warnings: &mut Vec<Warning>,

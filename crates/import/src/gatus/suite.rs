@@ -1,6 +1,7 @@
 //! Converts a suite of HTTP endpoints to the steps of an `http_steps` probe.
 
 use std::collections::HashMap;
+use std::sync::LazyLock;
 
 use regex::{Captures, Regex};
 
@@ -11,6 +12,11 @@ use crate::input::Input;
 
 /// Gatus' default interval of a suite, in milliseconds.
 pub(super) const INTERVAL: u64 = 600_000;
+
+/// A placeholder of Gatus, or text that a step would take for a capture.
+static SPECIAL: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new(r"\[CONTEXT\]\.([A-Za-z0-9_.-]+)|\(\((!*\w+)\)\)").expect("the regex is valid")
+});
 
 /// The text that replaces each `[CONTEXT].path`: an initial value, or a reference to a capture.
 #[derive(Default)]
@@ -27,9 +33,7 @@ impl Context {
 
     /// Leaves an unknown placeholder as it is.
     fn fill(&self, text: &str) -> String {
-        let special = Regex::new(r"\[CONTEXT\]\.([A-Za-z0-9_.-]+)|\(\((!*\w+)\)\)");
-        let special = special.expect("the regex is valid");
-        let filled = special.replace_all(text, |found: &Captures<'_>| match found.get(1) {
+        let filled = SPECIAL.replace_all(text, |found: &Captures<'_>| match found.get(1) {
             Some(path) => self
                 .0
                 .get(path.as_str())

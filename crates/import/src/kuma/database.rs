@@ -22,7 +22,7 @@ const IRRELEVANT: &str = "heartbeat stat_minutely stat_hourly stat_daily monitor
 pub(super) const OTHER_TABLES: &str = "other tables";
 
 const ROWS_MAX: usize = 1_000_000;
-/// The memory that the rows of an upload may take. A monitor takes about 12 KiB.
+/// The memory that the rows of an upload may take. A monitor takes about 6 KiB.
 const UPLOAD_MEMORY: usize = 256 << 20;
 /// The memory of a value apart from its text and the name of its column.
 const CELL_BYTES: usize = 96;
@@ -64,11 +64,11 @@ fn header(path: &Path) -> Option<[u8; HEADER]> {
     header.starts_with(MAGIC).then_some(header)
 }
 
-pub(super) fn is_database(path: &Path) -> bool {
+pub(crate) fn is_database(path: &Path) -> bool {
     header(path).is_some()
 }
 
-pub(super) fn uses_log(bytes: &[u8]) -> bool {
+fn uses_log(bytes: &[u8]) -> bool {
     bytes.get(HEADER - 1) == Some(&2)
 }
 
@@ -90,9 +90,9 @@ pub(super) fn read(path: &Path) -> Result<Value, String> {
     checked(tables(&database, usize::MAX)?)
 }
 
-/// Like [`read`], for the content of a file from anyone.
-pub(super) fn read_untrusted(bytes: &[u8]) -> Result<Value, String> {
-    let database = open_bytes(bytes).map_err(ReadError::from)?;
+/// Like [`read`], for a file from anyone.
+pub(crate) fn read_untrusted(path: &Path) -> Result<Value, String> {
+    let database = open_untrusted(path).map_err(ReadError::from)?;
     if computes_values(&database).map_err(ReadError::from)? {
         return Err("not an Uptime Kuma database: it has computed tables or columns".to_owned());
     }
@@ -117,16 +117,11 @@ fn checked(tables: Map<String, Value>) -> Result<Value, String> {
     }
 }
 
-fn open_bytes(bytes: &[u8]) -> rusqlite::Result<Connection> {
-    let mut database = Connection::open_in_memory()?;
+fn open_untrusted(path: &Path) -> rusqlite::Result<Connection> {
+    let database = open(path)?;
     database.set_db_config(DbConfig::SQLITE_DBCONFIG_DEFENSIVE, true)?;
     database.set_db_config(DbConfig::SQLITE_DBCONFIG_TRUSTED_SCHEMA, false)?;
     database.set_db_config(DbConfig::SQLITE_DBCONFIG_ENABLE_VIEW, false)?;
-    // SQLite opens no database in memory that claims to have a write-ahead log.
-    let start = bytes.get(..HEADER - 2).unwrap_or(bytes);
-    let content = start.chain(&[1, 1][..]);
-    let content = content.chain(bytes.get(HEADER..).unwrap_or_default());
-    database.deserialize_read_exact(rusqlite::MAIN_DB, content, bytes.len(), true)?;
     database.execute_batch("PRAGMA cell_size_check = ON")?;
     Ok(database)
 }
@@ -191,7 +186,7 @@ fn rows(database: &Connection, query: &str, memory: &mut usize) -> Result<Vec<Va
         let mut object = Map::new();
         for (index, column) in columns.iter().enumerate() {
             let value: Value = match row.get_ref(index)? {
-                ValueRef::Null => Value::Null,
+                ValueRef::Null => continue,
                 ValueRef::Integer(number) => number.into(),
                 ValueRef::Real(number) => number.into(),
                 ValueRef::Text(text) | ValueRef::Blob(text) => String::from_utf8_lossy(text).into(),

@@ -7,7 +7,7 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 
 use super::{Monitors, ignore, seconds, skip};
-use crate::builder::{Builder, Entry, Message, Node};
+use crate::builder::{Builder, Entry, Message, Node, Warning};
 use crate::input::Input;
 
 /// Each strategy uses only some of the schedule's columns.
@@ -16,7 +16,9 @@ const IRRELEVANT: &str = "user_id description start_time end_time weekdays days_
 
 pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &mut Builder) {
     if !tables.get("maintenance").exists() && tables.get("notification").exists() {
-        builder.skip("the input has no maintenance or status pages; import kuma.db to keep them");
+        builder.skip(Warning::action(
+            "the input has no maintenance or status pages; import kuma.db to keep them",
+        ));
     }
     let mut links: HashMap<Option<String>, BTreeSet<usize>> = HashMap::new();
     for link in tables.get("monitor_maintenance").items() {
@@ -109,7 +111,7 @@ fn window(
             entry.keys.put(key, Node::text(format!("{at:.0}")));
         }
         entry.keys.put("zone", Node::text(zone_name));
-        entry.keys.put_match(targets);
+        entry.covers = targets;
         return Ok(());
     }
     let (cron, duration) = schedule(row, strategy, entry)?;
@@ -128,7 +130,7 @@ fn window(
     entry.keys.put("cron", Node::text(cron));
     entry.keys.put("for", seconds(duration));
     entry.keys.put("zone", Node::text(zone_name));
-    entry.keys.put_match(targets);
+    entry.covers = targets;
     Ok(())
 }
 

@@ -14,21 +14,23 @@ mod monitor;
 mod notifications;
 mod pages;
 mod probes;
+mod servers;
 mod source;
 #[cfg(test)]
 mod tests;
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
 
 use config_reader::error::ConfigError;
-use serde_json::Value;
 
+use crate::Options;
 use crate::builder::{Builder, Entry, Keys, Message, Node, Taken, Warning};
 use crate::domain::Domains;
 use crate::input::{Document, Input};
-pub(crate) use database::{MAGIC, may_lack_log};
+use crate::summary::Noun;
+pub(crate) use database::{MAGIC, is_database, may_lack_log, read_untrusted};
 use monitor::Monitor;
+pub(crate) use source::{document, documents};
 
 /// Nothing in a database shows whether its write-ahead log was empty.
 pub(crate) const LOG_NOTE: &str = "if Uptime Kuma was running when kuma.db was copied, its latest \
@@ -59,34 +61,17 @@ const LENIENT: [(&[&str], &str); 3] = [
     (&["icmp"], crate::PING_NOTE),
 ];
 
-pub(crate) fn import(paths: &[PathBuf]) -> Result<Builder, Vec<ConfigError>> {
-    crate::convert(&source::documents(paths)?, convert)
+pub(crate) fn import(
+    documents: &[Document],
+    options: Options<'_>,
+) -> Result<Builder, Vec<ConfigError>> {
+    crate::convert(documents, |documents| Ok(convert(documents, options)))
 }
 
-/// Converts the content of a database, which errors refer to as `file`.
-pub(crate) fn import_database(file: &Path, bytes: &[u8]) -> Result<Builder, Vec<ConfigError>> {
-    let note = database::uses_log(bytes).then_some(LOG_NOTE);
-    let tree = database::read_untrusted(bytes).and_then(|tree| match tree["monitor"].get(0) {
-        Some(_) => Ok(tree),
-        None => Err("the database has no monitors".to_owned()),
-    });
-    let tree = tree.map_err(|error| {
-        let parts = Vec::from_iter([&*error].into_iter().chain(note));
-        crate::file_error(file, &parts.join("; "))
-    })?;
-    let mut builder = import_tree(file, tree)?;
-    if let Some(note) = note {
-        builder.warn_first(note);
-    }
-    Ok(builder)
-}
-
-pub(crate) fn import_tree(file: &Path, tree: Value) -> Result<Builder, Vec<ConfigError>> {
-    crate::convert(&[source::document(file, tree)?], convert)
-}
-
-fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
+fn convert(documents: &[Document], options: Options<'_>) -> Builder {
     let mut builder = Builder::default();
+    builder.noun = Noun::Monitor;
+    builder.has_routing = true;
     let mut defaults = Keys::default();
     defaults.put("interval", Node::plain("60s"));
     defaults.put("timeout", Node::plain("48s"));
@@ -109,7 +94,11 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         }
         let mut monitors = Monitors::read(tables, &mut target_names);
         for monitor in &mut monitors.all {
-            monitor.convert(tables);
+            let server = servers::address_of(monitor);
+            if server.is_some() {
+                builder.servers.push(monitor.entry.name.clone());
+            }
+            monitor.convert(tables, server.filter(|_| options.port_checks));
         }
         pages::convert(tables, &mut monitors, &mut builder);
         notifications::convert(tables, &mut monitors, &mut sink_names, &mut builder);
@@ -122,7 +111,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
             builder.warn_general(difference);
         }
     }
-    Ok(builder)
+    builder
 }
 
 /// The rows of the table `monitor`, including groups.

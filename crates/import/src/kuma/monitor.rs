@@ -112,7 +112,8 @@ impl<'a> Monitor<'a> {
         self.entry.warn(Warning::paused(reason));
     }
 
-    pub(super) fn convert(&mut self, tables: Input<'_>) {
+    /// `server` is the address for a port check, if the type is not supported.
+    pub(super) fn convert(&mut self, tables: Input<'_>, server: Option<String>) {
         ignore(self.row, IRRELEVANT);
         ignore(self.row, OTHER_COLUMNS);
         for (columns, kinds) in TYPE_COLUMNS {
@@ -143,7 +144,15 @@ impl<'a> Monitor<'a> {
                     "its type {} is not supported",
                     [Message::parenthesized(other)],
                 );
-                return skip(&mut self.entry, self.row, reason);
+                let Some(server) = server else {
+                    return skip(&mut self.entry, self.row, reason);
+                };
+                self.entry.keys.put("tcp", Node::Text(server));
+                self.entry.warn_weaker(Message::new(
+                    "only its port is checked, because {}",
+                    [reason],
+                ));
+                None
             }
         };
         if self.kind != "push" {

@@ -6,7 +6,7 @@ use config_reader::duration_text;
 use serde_json::Value;
 
 use super::http::with_login;
-use super::{Monitors, Names, address, ignore, skip};
+use super::{Monitors, Names, address, column, ignore, skip};
 use crate::apprise;
 use crate::builder::{Builder, Entry, Harm, Keys, Message, Node, Warning};
 use crate::input::Input;
@@ -35,29 +35,28 @@ pub(super) fn convert(
         let recipients = row.get("id").text().and_then(|id| links.remove(&id));
         let recipients = recipients.unwrap_or_default();
         let mut sink = sink(row);
-        for &at in recipients.keys().filter(|_| sink.keys.is_empty()) {
-            let name = &sink.name;
-            let message = Message::new(
-                "NO ALERT IS SENT to {}, which is not imported; add a sink",
-                [Message::quoted(name)],
-            );
-            let warning = Warning::new(Harm::LostAlerts, message);
-            builder.warn_about(&monitors.all[at].entry.name, warning);
-        }
+        sink.origin = Some(builder.sinks.len().to_string());
+        let mut is_default = column(row, "is_default")
+            .flag()
+            .unwrap_or_else(|| row.get("config").get("isDefault").is_true());
         // Reminders belong to a monitor in Kuma and to a sink here, so each interval gets a sink.
         let mut by_reminder: BTreeMap<Option<u64>, Vec<usize>> = BTreeMap::new();
         for (at, reminder) in recipients {
+            let reminder = reminder.filter(|_| !sink.keys.is_empty());
             by_reminder.entry(reminder).or_default().push(at);
         }
-        if by_reminder.is_empty() || sink.keys.is_empty() {
+        if by_reminder.is_empty() {
             by_reminder = [(None, Vec::new())].into();
         }
         for (reminder, members) in by_reminder {
             let reminder = reminder.map(|it| duration_text(std::time::Duration::from_secs(it)));
             let mut copy = sink.clone();
-            sink.warnings.clear();
             copy.name = names.unique(&sink.name, reminder.as_deref());
             copy.keys.put_plain("remind", reminder);
+            // A new target must not notify the same destination twice.
+            if std::mem::take(&mut is_default) && !copy.keys.is_empty() {
+                copy.keys.put("default", Node::plain(true));
+            }
             for at in members {
                 monitors.all[at].entry.sinks.push(copy.name.clone());
             }

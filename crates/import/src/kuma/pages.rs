@@ -49,11 +49,13 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
     }
     add_rows(tables, monitors, &mut pages);
     pages.sort_by_key(|page| page.slug.as_deref() != Some(DEFAULT_SLUG));
-    for page in pages {
+    for mut page in pages {
         // A page with a domain keeps its path too.
-        match builder.page.is_none() && page.domains.is_empty() {
-            true => default_page(page, monitors, builder),
-            false => named_page(page, monitors, builder),
+        if builder.page.is_none() && page.domains.is_empty() {
+            default_page(page, monitors, builder);
+        } else {
+            drop_shared_domains(&mut page, tables, monitors, builder);
+            named_page(page, monitors, builder);
         }
     }
     for incident in tables.get("incident").items() {
@@ -68,6 +70,37 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
     }
 }
 
+/// Kuma serves its dashboard and its push URLs at a page's domain too, whereas a node serves only the page.
+fn drop_shared_domains(
+    page: &mut Public,
+    tables: Input<'_>,
+    monitors: &Monitors<'_>,
+    builder: &mut Builder,
+) {
+    let has_jobs = monitors.all.iter().any(|it| it.kind == "push");
+    let own_url = tables
+        .get("setting")
+        .get("primaryBaseURL")
+        .parse(|it| url::Url::parse(it).ok());
+    let own_host = own_url
+        .as_ref()
+        .and_then(url::Url::host_str)
+        .unwrap_or_default();
+    for domain in page
+        .domains
+        .extract_if(.., |it| has_jobs || it.eq_ignore_ascii_case(own_host))
+    {
+        builder.skip(Warning::action(Message::new(
+            "the domain {} of the status page {} is not imported, because the web UI and push URLs \
+             would not work there; if only the page uses it, set it as the page's host",
+            [
+                Message::quoted(domain),
+                Message::quoted(page.slug.as_deref().unwrap_or_default()),
+            ],
+        )));
+    }
+}
+
 fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
     ignore(row, IRRELEVANT);
     let [id, slug, title, icon] = ["id", "slug", "title", "icon"].map(|key| row.get(key).text());
@@ -77,7 +110,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
     let texts = texts.map(|(key, column)| (key, row.get(column).text()));
     let has_password = row.get("password").text().is_some();
     if row.get("published").flag() == Some(false) || has_password {
-        builder.skip(Message::new(
+        builder.skip_page(Message::new(
             "the private status page {} is not imported",
             [Message::quoted(title)],
         ));
@@ -227,12 +260,12 @@ fn address(page: &Public, builder: &mut Builder) -> Keys {
 }
 
 /// The warning about the page `slug`, which is at `path` after the import.
-fn moved(slug: &str, path: &str) -> Message {
-    Message::new(
+fn moved(slug: &str, path: &str) -> Warning {
+    Warning::action(Message::new(
         "the status page at {} moves to {}; update your links",
         [
             Message::value(format!("/status/{slug}")),
             Message::value(path),
         ],
-    )
+    ))
 }

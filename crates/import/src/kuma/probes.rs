@@ -134,11 +134,11 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
         monitor.entry.keys.put("timeout", seconds(1));
     }
     let path = format!("/v1/push/{}", encode_segment(&monitor.entry.name));
-    monitor.entry.warn(Warning::predicate(Message::new(
+    monitor.entry.warn(Warning::action(Warning::predicate(Message::new(
         "is a push target: put a node's address in its push URL, or send its heartbeats with its \
          token to {}",
         [Message::value(path)],
-    )));
+    ))));
     None
 }
 

@@ -23,7 +23,7 @@ const JSON_COLUMNS: [(&str, &[&str]); 3] = [
     ("maintenance", &["weekdays", "days_of_month"]),
 ];
 
-pub(super) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
+pub(crate) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigError>> {
     let mut documents = Vec::new();
     for path in paths {
         for file in files(path)? {
@@ -37,7 +37,7 @@ pub(super) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigEr
     Ok(documents)
 }
 
-pub(super) fn document(file: &Path, tree: Value) -> Result<Document, Vec<ConfigError>> {
+pub(crate) fn document(file: &Path, tree: Value) -> Result<Document, Vec<ConfigError>> {
     let message = "expected kuma.db, Uptime Kuma's data directory, a JSON backup, or the table \
         'monitor' as JSON";
     let tables = tables(tree).ok_or_else(|| file_error(file, message))?;
@@ -52,7 +52,7 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
     // A database file that is left over from before a move to MariaDB would be out of date.
     if config.is_file() && source::tree(&config)?["type"] != "sqlite" {
         let message = "this installation uses MariaDB, which cannot be read directly; export its \
-             tables as one JSON object with a list of rows for each table, and import that file";
+             tables as JSON with the command in the migration guide, and import that file";
         return Err(file_error(&config, message));
     }
     let database = config.with_file_name(DATABASE);

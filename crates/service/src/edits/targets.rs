@@ -134,10 +134,14 @@ fn reject_unknown_sinks(handle: &NodeHandle, new: &Definition) -> Result<(), Err
     let mut added = new.notify().iter().filter(|name| !known.contains(name));
     match added.find(|name| !can_be_named(handle, name)) {
         None => Ok(()),
-        Some(name) => Err(Error::refused(vec![format!(
-            "the target cannot notify '{name}', which does not exist or receives no alerts; add it first, or choose another"
-        )])),
+        Some(name) => Err(unknown_sink(name)),
     }
+}
+
+pub(super) fn unknown_sink(name: &str) -> Error {
+    Error::refused(vec![format!(
+        "the target cannot notify '{name}', which does not exist or receives no alerts; add it first, or choose another"
+    )])
 }
 
 /// Rejects the label that marks discovered targets.

@@ -64,6 +64,7 @@ pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<Node
     };
     let mut handle = NodeHandle::new(Clock::start(), identity, settings, Box::new(driver));
     handle.config_source = source;
+    handle.upload_dir = std::env::temp_dir().into();
     let handle = Arc::new(handle);
     let slots: Vec<Slot> = rows.iter().map(|row| row.slot).collect();
     let version = Version {

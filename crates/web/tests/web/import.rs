@@ -1,5 +1,9 @@
 //! The upload of a file from Uptime Kuma or Gatus, `POST /v1/import`, and Kuma's push URLs.
 
+mod losses;
+mod merging;
+mod property;
+
 use axum::Router;
 use axum::body::Body;
 use axum::http::Request;
@@ -71,6 +75,31 @@ async fn save(user: &User, preview: &Reply) -> Reply {
     execute(&user.router, request(user, "items", items.as_bytes())).await
 }
 
+/// Uploads and saves a file, and returns the result, which must say what the preview said.
+async fn import(user: &User, file: &[u8]) -> Reply {
+    let preview = upload(user, file).await;
+    let saved = save(user, &preview).await;
+    let summary = |page: &Reply| {
+        between(&page.text, "id=\"summary\"", "id=\"items\"").replace("will be added", "added")
+    };
+    assert_eq!(summary(&preview), summary(&saved));
+    saved
+}
+
+/// The list with this ID in a preview or a result.
+fn section<'a>(page: &'a Reply, id: &str) -> &'a str {
+    between(&page.text, &format!("id=\"{id}\""), "</ul>")
+}
+
+/// The sinks that a target names.
+async fn ticks(router: &Router, target: &str) -> Value {
+    get(router, &format!("/v1/targets/{target}")).await.json()["definition"]["notify"].take()
+}
+
+async fn settings(router: &Router, path: &str) -> Value {
+    get(router, path).await.json()["settings"].take()
+}
+
 async fn admin() -> (User, Router) {
     let router = node(private).1;
     (User::sign_in(&router, "ada-token").await, router)
@@ -87,7 +116,7 @@ async fn a_database_is_previewed_on_one_node_and_saved_on_another() {
     let preview = upload(&user, &database("")).await;
     let shown = ["6 items will be added", "Box is skipped", "kuma.db-wal"];
     assert_text(&preview.text, &shown, &SECRETS);
-    user.assert_sees("/new-targets", "256 MiB").await;
+    user.assert_sees("/new-targets", "32 GiB").await;
     assert_eq!(
         count(&first, "/v1/targets").await,
         3,
@@ -100,8 +129,7 @@ async fn a_database_is_previewed_on_one_node_and_saved_on_another() {
         ..user
     };
     let saved = save(&user, &preview).await;
-    user.assert_sees(saved.header("location"), "6 items added")
-        .await;
+    saved.assert_is(200, "6 items added");
     let shop = handle.view.load().get("Shop ${HOME}").unwrap().definition();
     let shop = probes::target::target_with_secrets(&shop);
     assert_eq!(shop["http"]["auth"]["basic"]["password"], "hunter2$$$$");
@@ -133,7 +161,7 @@ async fn a_second_import_adds_nothing_and_undoes_no_edit() {
     // Both clicks of a double-click show the result of the first.
     let (first, second) = tokio::join!(save(&user, &preview), save(&user, &preview));
     for saved in [first, second] {
-        assert!(saved.header("location").ends_with("added=6&existing=0"));
+        saved.assert_is(200, "6 items added");
     }
     let window = |target: &str| json!({ "cron": "0 2 * * sun", "for": "1h", "zone": "UTC", "match": { "target": target } });
     put(&router, "/v1/maintenance/Updates", &window("Shop $${HOME}")).await;
@@ -145,11 +173,11 @@ async fn a_second_import_adds_nothing_and_undoes_no_edit() {
     let again = upload(&user, &database("")).await;
     assert_text(
         &again.text,
-        &["0 items will", "Skipped 6", "Already exists"],
+        &["0 items will", "Skipped 5", "Already exists"],
         &["id=\"save\""],
     );
     let saved = save(&user, &other_tab).await;
-    assert!(saved.header("location").ends_with("added=0&existing=6"));
+    saved.assert_is(200, "0 items added");
     assert_eq!(count(&router, "/v1/maintenance").await, 1);
     assert_eq!(count(&router, "/v1/targets").await, 5);
     get(&router, "/v1/targets/Backup")
@@ -159,7 +187,11 @@ async fn a_second_import_adds_nothing_and_undoes_no_edit() {
 
     put(&router, "/v1/maintenance/Updates", &window("Backup")).await;
     let again = upload(&user, &database("")).await;
-    again.assert_is(200, "1 item will be added");
+    assert_text(
+        &again.text,
+        &["0 items will", "keep their maintenance"],
+        &[],
+    );
 }
 
 #[tokio::test]
@@ -168,16 +200,12 @@ async fn an_item_that_cannot_be_saved_is_explained_and_the_others_are_saved() {
     let more = "INSERT INTO monitor (id, name, type, url) VALUES \
         (4, 'Local', 'http', 'http://127.0.0.1:9/'), (5, 'denied', 'http', 'http://192.0.2.3/')";
     let preview = upload(&user, &database(more)).await;
-    let shown = [
-        "1 cannot be added",
-        "allow_targets",
-        "reads its config from",
-    ];
+    let shown = ["3 of 5 monitors", "allow_targets", "reads its config from"];
     assert_text(&preview.text, &shown, &[]);
     let saved = save(&user, &preview).await;
     assert_text(
         &saved.text,
-        &["6 items added", "2 cannot be added", "a denied range"],
+        &["6 items added", "2 of 5 monitors", "a denied range"],
         &SECRETS,
     );
     assert_eq!(count(&router, "/v1/targets").await, 5);
@@ -188,11 +216,11 @@ async fn a_preview_can_be_larger_than_other_forms() {
     let (user, _) = admin().await;
     let more = "INSERT INTO monitor (id, name, type, url) \
         WITH RECURSIVE n(i) AS (SELECT 10 UNION ALL SELECT i + 1 FROM n WHERE i < 109) \
-        SELECT i, i, 'http', 'https://192.0.2.1/' || hex(zeroblob(1500)) FROM n";
+        SELECT i, i, 'http', 'https://192.0.2.1/' || hex(randomblob(1500)) FROM n";
     let preview = upload(&user, &database(more)).await;
     assert!(between(&preview.text, "name=\"items\"", ">").len() > 256 << 10);
     let saved = save(&user, &preview).await;
-    assert!(saved.header("location").contains("added=106"));
+    saved.assert_is(200, "106 items added");
 }
 
 #[tokio::test]
@@ -221,7 +249,7 @@ endpoints:
         "its default applies",
     ];
     assert_text(&preview.text, &warnings, &[&std::env::var("PATH").unwrap()]);
-    assert_eq!(save(&user, &preview).await.status, 303);
+    assert_eq!(save(&user, &preview).await.status, 200);
     let view = handle.view.load_full();
     let target = |name| probes::target::target_with_secrets(&view.get(name).unwrap().definition());
     assert!(view.get("host").is_none() && count(&router, "/v1/sinks").await == 0);
@@ -266,7 +294,7 @@ async fn a_backup_is_recognized_and_other_files_are_refused_with_a_remedy() {
     let mut large = request(&user, "file", b"");
     large
         .headers_mut()
-        .insert("content-length", (257 << 20).into());
+        .insert("content-length", (33_u64 << 30).into());
     execute(&user.router, large).await.assert_is(413, "--apply");
 }
 
@@ -372,7 +400,14 @@ async fn a_spreadsheet_gives_the_same_report_and_target_whether_uploaded_or_past
 
 #[tokio::test]
 async fn an_upload_reports_that_it_cannot_set_the_uplink() {
-    let file = b"endpoints: []\nconnectivity: { checker: { target: '192.0.2.1:53' } }";
+    let file = b"endpoints: [{ name: a, url: 'tcp://192.0.2.1:1' }]\nconnectivity: { checker: { target: '192.0.2.1:53' } }";
     let page = upload(&admin().await.0, file).await;
     assert_text(&page.text, &["node.uplink", "192.0.2.1:53"], &[]);
+}
+
+#[test]
+fn an_upload_that_would_fill_the_disk_is_refused_before_it_begins() {
+    let (handle, _) = node(private);
+    let error = service::edits::import::spool::Spool::create(&handle, 1 << 60).unwrap_err();
+    assert_text(error.detail(), &["too little free space", "--apply"], &[]);
 }

@@ -32,7 +32,14 @@ fn selected<'c>(config: &'c Config, matchers: &[Matcher]) -> Vec<&'c str> {
 fn notified<'c>(config: &'c Config, name: &str) -> Vec<&'c str> {
     let mut sinks = config.alerting.sinks.iter().map(|it| &it.sink);
     let sink = sinks.find(|it| &*it.name == name);
-    sink.map_or_else(Vec::new, |it| selected(config, &it.of))
+    let targets = config.targets.iter().filter(|target| {
+        sink.is_some_and(|sink| {
+            sink.is_routed(target.notify(), |it| {
+                it.selects(target, Kind::Outage, Patterns::default())
+            })
+        })
+    });
+    targets.map(|it| &*it.name).collect()
 }
 
 /// An endpoint with labels that are easily confused with each other or with built-in ones.
@@ -83,43 +90,25 @@ fn each_sink_and_window_selects_exactly_the_targets_of_the_input() {
         let covered = Vec::from_iter(windows.flat_map(|it| selected(&config, &it.of)));
         let has_window = |it: &Value| it["maintenance-windows"].is_array();
         assert_eq!(covered, expected(&has_window), "{text}");
-        assert!(!text.contains("target: ["), "{text}");
     }
 }
 
 #[test]
-fn a_sink_uses_a_group_or_a_label_of_the_input_before_a_new_label() {
-    let endpoints = [
-        ("a", "x", "p"),
-        ("b", "x", "q"),
-        ("c", "y", "p"),
-        ("d", "y", "q"),
-    ];
-    for (members, expected) in [
-        ("abcd", "states: [down, unknown]\n\n"),
-        ("ab", "match: { group: x }"),
-        ("ac", "match: { team: p }"),
-        ("d", "match: { target: d }"),
-        ("ad", "match: { notify_slack: \"true\" }"),
-    ] {
-        let endpoints = endpoints.map(|(name, group, team)| {
-            let alerts = json!([{ "type": "slack", "enabled": members.contains(name) }]);
-            let labels = json!({ "team": team });
-            endpoint(
-                name,
-                json!({ "group": group, "extra-labels": labels, "alerts": alerts }),
-            )
-        });
-        let alerting = json!({ "slack": { "webhook-url": "http://a/" } });
-        let input = json!({ "alerting": alerting, "endpoints": endpoints });
-        imported(Source::Gatus, &input).assert_contains(expected);
-    }
+fn a_target_that_is_added_to_the_file_notifies_the_default_of_kuma() {
+    let config = json!({ "type": "slack", "slackwebhookURL": "http://a/" });
+    let input = json!({
+        "notification": [{ "id": 1, "name": "phone", "is_default": 1, "config": config }],
+        "monitor": [{ "id": 1, "name": "printer", "url": "http://a/" }],
+    });
+    let mut found = imported(Source::Kuma, &input);
+    found.config += "  - { name: later, tcp: 'a:1' }\n";
+    assert_eq!(notified(&found.parsed(), "phone"), ["later"]);
 }
 
 #[test]
 fn a_target_without_room_for_a_label_is_routed_by_name() {
     let labels = Value::from_iter((0..64).map(|at| (format!("l{at}"), "a")));
-    let alerts = json!([{ "type": "slack" }]);
+    let alerts = json!([{ "type": "slack", "enabled": "$X" }]);
     let found = gatus(&[
         endpoint("a", json!({ "alerts": alerts, "extra-labels": labels })),
         endpoint("b", json!({ "alerts": alerts })),

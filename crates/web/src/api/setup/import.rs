@@ -25,12 +25,12 @@ pub(crate) async fn post(
     let request = serde_json::from_str(&body)
         .map_err(|why| Problem::bad_request(format!("invalid import: {why}")))?;
     let outcomes = import(&app.service, turn, request, caller.as_author(&app.handle)).await?;
-    let mut items = outcomes.items;
+    let mut result = outcomes.result;
     if let Some((at, remedy)) = outcomes.remedy
         && let Some(advice) = app.handle.config_source.advice(remedy, true)
-        && let Some(error) = &mut items[at].error
+        && let Some(error) = &mut result.items[at].error
     {
         *error = format!("{error}; {advice}");
     }
-    Ok(Json(ImportResult { items }))
+    Ok(Json(result))
 }

@@ -60,6 +60,8 @@ pub(crate) static PUBLIC_STYLE: LazyLock<Asset> = LazyLock::new(|| {
 });
 pub(crate) static EDITOR: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/editor.js")));
+pub(crate) static IMPORT: LazyLock<Asset> =
+    LazyLock::new(|| script(include_str!("../static/import.js")));
 /// The script of the forms for maintenance windows, sinks and the status page.
 pub(crate) static MAINTENANCE: LazyLock<Asset> =
     LazyLock::new(|| script(include_str!("../static/maintenance.js")));
@@ -93,6 +95,7 @@ static ALL: &[&LazyLock<Asset>] = &[
     &PUBLIC_STYLE,
     &ICON,
     &EDITOR,
+    &IMPORT,
     &MAINTENANCE,
     &TARGET,
     &CHART_STYLE,

@@ -1,13 +1,17 @@
 //! Reads the multipart forms of the import page, which are too large for other forms' limit.
 
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::BoxError;
-use axum::body::{Body, BodyDataStream, Bytes};
+use axum::body::{Body, BodyDataStream};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
-use multer::{Constraints, Multipart, SizeLimit};
-use service::edits::import::{Turn, turn};
+use multer::{Constraints, Field, Multipart, SizeLimit};
+use service::edits::import::spool::Spool;
+use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 use tokio_stream::{Elapsed, StreamExt as _};
 use url::form_urlencoded::Serializer;
@@ -16,27 +20,31 @@ use crate::problem::Problem;
 use crate::ui::{Form, Viewer};
 
 /// Most of a database is its history.
-pub(super) const FILE_MAX: usize = 256 << 20;
+pub(super) const FILE_MAX: u64 = 32 << 30;
 /// Leaves room for the other parts of the form.
-const BODY_MAX: usize = FILE_MAX + (64 << 10);
-const PARTS_MAX: usize = 16;
-/// An upload ends after a pause this long, or after this time in all.
-const IDLE_MAX: Duration = Duration::from_secs(30);
-const TIME_MAX: Duration = Duration::from_mins(15);
+const BODY_MAX: u64 = FILE_MAX + (64 << 10);
+/// The most bytes of a form that are not written to disk.
+const MEMORY_MAX: usize = 32 << 20;
+const WRITE_BYTES: usize = 1 << 20;
+const PARTS_MAX: usize = super::choices::VARIABLES_MAX + 16;
+/// An upload ends after a pause this long. It may take any time in all.
+const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long the body of a visitor who may not upload is discarded.
 const VISITOR_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The fields of a multipart form, as an extension of its request.
 #[derive(Clone)]
-pub(in crate::ui) struct Upload {
-    fields: Vec<(String, Bytes)>,
-    pub(super) turn: Turn,
+pub(in crate::ui) struct Upload(Arc<Mutex<Parts>>);
+
+#[derive(Default)]
+pub(super) struct Parts {
+    pub(super) fields: BTreeMap<String, String>,
+    pub(super) file: Option<Spool>,
 }
 
 impl Upload {
-    pub(super) fn get(&self, name: &str) -> Bytes {
-        let found = self.fields.iter().find(|it| it.0 == name);
-        found.map(|it| it.1.clone()).unwrap_or_default()
+    pub(super) fn take(&self) -> Parts {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -59,19 +67,21 @@ pub(crate) async fn unpack(
     let length = parts.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
     let received = receive(viewer, &mut body, boundary, length.unwrap_or(0)).await;
-    let upload = received.inspect_err(|_| discard(body, TIME_MAX))?;
+    let upload = received.inspect_err(|_| discard(body, Duration::MAX))?;
     let start = |name| {
-        let value = upload.get(name);
-        String::from_utf8_lossy(&value[..value.len().min(256)]).into_owned()
+        let value = upload.fields.get(name).map_or("", String::as_str);
+        &value[..value.floor_char_boundary(256)]
     };
-    // The items of each preview begin with a random nonce.
+    // The sealed file of each preview begins with a random nonce.
     let form = Serializer::new(String::new())
-        .append_pair(Form::TOKEN, &start(Form::TOKEN))
-        .append_pair(Form::ID, &start(super::ITEMS))
+        .append_pair(Form::TOKEN, start(Form::TOKEN))
+        .append_pair(Form::ID, start(super::ITEMS))
         .finish();
     let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
     parts.headers.insert(header::CONTENT_TYPE, kind);
-    parts.extensions.insert(upload);
+    parts
+        .extensions
+        .insert(Upload(Arc::new(Mutex::new(upload))));
     Ok(Request::from_parts(parts, form.into()))
 }
 
@@ -95,31 +105,68 @@ async fn receive(
     viewer: &Viewer,
     body: &mut BodyDataStream,
     boundary: String,
-    length: usize,
-) -> Result<Upload, Problem> {
+    length: u64,
+) -> Result<Parts, Problem> {
     if length > BODY_MAX {
         return Err(too_large());
     }
-    let turn = turn(&viewer.app).await?;
-    let pieces = body.timeout(IDLE_MAX).map(|piece| match piece {
-        Ok(piece) => piece.map_err(BoxError::from),
-        Err(elapsed) => Err(elapsed.into()),
+    // The parser buffers whatever is not the content of a part, without a limit.
+    let in_memory = AtomicUsize::new(0);
+    let pieces = body.timeout(IDLE_MAX).map(|piece| {
+        let piece = piece??;
+        if in_memory.fetch_add(piece.len(), Relaxed) > MEMORY_MAX {
+            return Err(BoxError::from("the form is too large"));
+        }
+        Ok(piece)
     });
-    let limits = Constraints::new().size_limit(SizeLimit::new().whole_stream(BODY_MAX as u64));
-    let parts = read_parts(Multipart::with_constraints(pieces, boundary, limits));
-    let fields = timeout(TIME_MAX, parts).await.map_err(|_| too_slow())??;
-    Ok(Upload { fields, turn })
+    let limits = Constraints::new().size_limit(SizeLimit::new().whole_stream(BODY_MAX));
+    let mut form = Multipart::with_constraints(pieces, boundary, limits);
+
+    let mut parts = Parts::default();
+    while let Some(field) = form.next_field().await.map_err(problem_of)? {
+        let name = field
+            .name()
+            .filter(|_| parts.fields.len() < PARTS_MAX)
+            .ok_or_else(incomplete)?
+            .to_owned();
+        if name == super::FILE.name {
+            let handle = Arc::clone(&viewer.app.handle);
+            let file = blocking(move || Spool::create(&handle, length)).await?;
+            parts.file = Some(spool(field, file, &in_memory).await?);
+        } else {
+            parts
+                .fields
+                .insert(name, field.text().await.map_err(problem_of)?);
+        }
+    }
+    Ok(parts)
 }
 
-/// The name and content of each part.
-async fn read_parts(mut form: Multipart<'_>) -> Result<Vec<(String, Bytes)>, Problem> {
-    let mut fields = Vec::new();
-    while let Some(field) = form.next_field().await.map_err(problem_of)? {
-        let name = field.name().filter(|_| fields.len() < PARTS_MAX);
-        let name = name.ok_or_else(incomplete)?.to_owned();
-        fields.push((name, field.bytes().await.map_err(problem_of)?));
+/// Writes the content of `field` to `file`.
+async fn spool(
+    mut field: Field<'_>,
+    mut file: Spool,
+    in_memory: &AtomicUsize,
+) -> Result<Spool, Problem> {
+    loop {
+        let mut buffer = Vec::new();
+        while buffer.len() < WRITE_BYTES
+            && let Some(chunk) = field.chunk().await.map_err(problem_of)?
+        {
+            buffer.extend_from_slice(&chunk);
+        }
+        if buffer.is_empty() {
+            return Ok(file);
+        }
+        in_memory.fetch_sub(buffer.len(), Relaxed);
+        file = blocking(move || file.append(&buffer).map(|()| file)).await?;
     }
-    Ok(fields)
+}
+
+pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    spawn_blocking(work)
+        .await
+        .expect("reading a file does not panic")
 }
 
 fn problem_of(error: multer::Error) -> Problem {
@@ -132,9 +179,9 @@ fn problem_of(error: multer::Error) -> Problem {
 
 fn too_large() -> Problem {
     let detail = format!(
-        "the file is too large (limit: {} MiB); run `roundsman import kuma kuma.db --apply`, which has \
+        "the file is too large (limit: {} GiB); run `roundsman import kuma kuma.db --apply`, which has \
          no such limit, or clear the statistics of Uptime Kuma and shrink its database",
-        FILE_MAX >> 20
+        FILE_MAX >> 30
     );
     Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
 }
