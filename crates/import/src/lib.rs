@@ -79,6 +79,8 @@ pub struct Imported {
     pub config: String,
     /// How much of the input it has, as in "46 of 50 monitors, 3 of 4 notifications".
     pub headline: String,
+    /// The likely cause, if no check was converted.
+    pub why_empty: Option<String>,
     /// One line for each setting that was not imported or needs attention.
     pub left_out: Vec<String>,
     /// The same warnings, grouped by cause, with the most harmful first.

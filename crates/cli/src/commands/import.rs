@@ -93,8 +93,8 @@ fn print(source: Source, options: &Import) -> Result<(), Failure> {
     };
     let imported = import::import_with(source, &options.files, choices).map_err(Failure::Config)?;
     out::bytes(imported.config.as_bytes());
-    if source != Source::Prometheus && !imported.headline.is_empty() {
-        warn(&imported.headline);
+    if matches!(source, Source::Gatus | Source::Kuma | Source::List) {
+        warn(imported.why_empty.as_ref().unwrap_or(&imported.headline));
     }
     imported.columns.iter().for_each(|it| warn(it));
     for cause in &imported.causes {

@@ -174,7 +174,7 @@ fn an_upload_takes_little_memory_and_leaves_no_file() {
     let mut preview = String::new();
     stream.read_to_string(&mut preview).unwrap();
     assert_has(&preview, &["1 of 1 monitor"]);
-    assert!(peak_kib(node.pid()) < before + (64 << 10));
+    assert!(peak_kib(node.pid()) < before + (100 << 10));
     assert!(!has_upload(&node));
 
     let aborted = begin_upload(&node, 1_000);

@@ -48,6 +48,7 @@ impl Builder {
             errors: validate("output", &config).err().unwrap_or_default(),
             config,
             headline,
+            why_empty: self.why_empty(),
             left_out: warnings.iter().map(Warning::line).collect(),
             causes: causes.into_iter().map(|(cause, _)| cause).collect(),
             counts: self.counts(),

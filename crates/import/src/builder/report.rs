@@ -114,7 +114,7 @@ impl Builder {
         }
     }
 
-    fn why_empty(&self) -> Option<String> {
+    pub(super) fn why_empty(&self) -> Option<String> {
         if self.targets.iter().any(|it| it.is_valid) {
             return None;
         }

@@ -24,7 +24,7 @@ fn domains(source: Source, text: &str) -> (Value, usize) {
         let json = target_to_json(target);
         let selects = |it: &Matcher| it.selects(target, Kind::Domain, patterns);
         let sinks = plan.sinks.iter().filter(|it| it.subscriptions.warning);
-        let sinks = sinks.filter(|it| it.after.is_zero() && it.of.iter().all(selects));
+        let sinks = sinks.filter(|it| it.after.is_zero() && it.is_routed(target.notify(), selects));
         let sinks = Vec::from_iter(sinks.map(|it| &*it.name));
         if let Some(domain) = json["domain"]["name"].as_str() {
             let period = &json["warn"]["domain_valid_for"];

@@ -169,6 +169,20 @@ impl Condition {
         }
     }
 
+    /// Keeps the status codes for which the condition holds. A number is parsed once instead of for each code.
+    pub(super) fn retain_codes(&self, codes: &mut Vec<u16>) {
+        let bound = self.bound();
+        let literal = integer(&self.literal);
+        codes.retain(|&code| match (&self.function, &bound, literal) {
+            (Function::Value, Some(Bound::AtLeast(limit)), _) => i64::from(code) >= *limit,
+            (Function::Value, Some(Bound::AtMost(limit)), _) => i64::from(code) <= *limit,
+            (Function::Value, None, Some(literal)) => {
+                (i64::from(code) == literal) == (self.operator == Operator::Equal)
+            }
+            _ => self.holds(&code.to_string()),
+        });
+    }
+
     /// Whether the condition holds if the check does not set its placeholder.
     pub(super) fn holds_if_unset(&self) -> bool {
         match self.subject {

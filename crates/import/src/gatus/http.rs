@@ -187,9 +187,11 @@ fn statuses(mut conditions: Vec<Condition>, follows: bool, entry: &mut Entry) ->
     for unknown in conditions.extract_if(.., |it| it.has_variable()) {
         unknown.drop_from(entry);
     }
-    let is_accepted = |code: &u16| conditions.iter().all(|it| it.holds(&code.to_string()));
     let is_next = |a: &u16, b: &u16| a + 1 == *b;
-    let codes: Vec<u16> = (100..=999).filter(is_accepted).collect();
+    let mut codes = Vec::from_iter(100..=999);
+    for condition in &conditions {
+        condition.retain_codes(&mut codes);
+    }
     // A range of only 3xx codes would accept the redirect itself, whereas Gatus follows it.
     let runs = codes.chunk_by(is_next).flat_map(|run| {
         let stops = follows && run.iter().all(|code| (300..400).contains(code));

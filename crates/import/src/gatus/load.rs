@@ -256,5 +256,5 @@ fn convert(written: &str) -> (String, bool) {
 
 /// Whether a string of the tree refers to a variable.
 pub(super) fn has_variable(text: &str) -> bool {
-    text.replace("$$", "").contains("${")
+    text.contains('$') && text.replace("$$", "").contains("${")
 }

@@ -70,11 +70,13 @@ fn endpoints_keep_their_conditions_alerts_and_maintenance_windows() {
         &[
             "defaults: { interval: 1m, timeout: 10s, fall: 1, rise: 1 }",
             "status_page: title: Shop status targets:",
-            "- name: slack slack: { url: https://hooks.example/all } states: [down, unknown, up] remind: 1h match: { target: shop }",
-            "user: a@b.example password: secret tls: { verify: false } states: [down, unknown] after: 2m match: { target: shop }",
-            "- name: slack 2 slack: { url: https://hooks.example/pay } states: [down, unknown, up] remind: 1h match: { target: shop (pay) }",
+            "- name: slack slack: { url: https://hooks.example/all } states: [down, unknown, up] remind: 1h match: none",
+            "user: a@b.example password: secret tls: { verify: false } states: [down, unknown] after: 2m match: none",
+            "rise: 2 notify: [slack, email]",
+            "- name: slack 2 slack: { url: https://hooks.example/pay } states: [down, unknown, up] remind: 1h match: none",
+            "notify: [slack 2, slack 3]",
             "- name: slack 3 slack: { url: https://hooks.example/own }",
-            "cron: \"0 23 * * 1,4\" for: 1h zone: Europe/Amsterdam - name: maintenance 2 cron: \"30 1 * * *\" for: 30m match: { target: shop }",
+            "cron: \"0 23 * * 1,4\" for: 1h zone: Europe/Amsterdam match: target: [shop, shop (pay), zone, console, backup] - name: maintenance 2 cron: \"30 1 * * *\" for: 30m match: { target: shop }",
             "headers: { User-Agent: Gatus/1.0 } tls: { verify: false, cert_file: \"/no/cert\", key_file: \"/no/key\" }",
             // The 302 would stop the probe from following the redirect.
             "status: 200 body: json: - path: \"$.state\" equals: up cert_valid_for: 48h latency: \"300ms\"",
@@ -206,12 +208,12 @@ endpoints:
 "#,
     );
     let config = found.parsed();
-    assert_eq!(config.alerting.sinks.len(), 2, "{}", found.config);
+    assert_eq!(config.alerting.sinks.len(), 3, "{}", found.config);
     assert_contains(
         &found,
         &[
             "'RESOLVED' if event == 'recovery' else 'firing'",
-            "discord: left out because no imported",
+            "notify: [custom, googlechat]",
         ],
     );
 }

@@ -22,7 +22,7 @@ const IRRELEVANT: &str = "heartbeat stat_minutely stat_hourly stat_daily monitor
 pub(super) const OTHER_TABLES: &str = "other tables";
 
 const ROWS_MAX: usize = 1_000_000;
-/// The memory that the rows of an upload may take. A monitor takes about 6 KiB.
+/// The memory that the rows of an upload may take. A monitor takes about 12 KiB.
 const UPLOAD_MEMORY: usize = 256 << 20;
 /// The memory of a value apart from its text and the name of its column.
 const CELL_BYTES: usize = 96;
@@ -186,7 +186,7 @@ fn rows(database: &Connection, query: &str, memory: &mut usize) -> Result<Vec<Va
         let mut object = Map::new();
         for (index, column) in columns.iter().enumerate() {
             let value: Value = match row.get_ref(index)? {
-                ValueRef::Null => continue,
+                ValueRef::Null => Value::Null,
                 ValueRef::Integer(number) => number.into(),
                 ValueRef::Real(number) => number.into(),
                 ValueRef::Text(text) | ValueRef::Blob(text) => String::from_utf8_lossy(text).into(),

@@ -88,7 +88,8 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     }));
     for part in [
         "defaults: { interval: 60s, timeout: 48s, fall: 1, rise: 1 }",
-        "  - name: My phone\n    telegram: { token: t, chat: \"-17\" }\n    match: { target: Files }\n",
+        "  - name: My phone\n    telegram: { token: t, chat: \"-17\" }\n    match: none\n",
+        "notify: [My phone]\n  - name: DB",
         r#"  - name: Files
     group: Home
     http:
@@ -389,8 +390,9 @@ fn groups_pass_on_their_pause_notifications_and_status_page() {
     assert_eq!(named("b")["labels"], json!({"tag_status_page": "x"}));
     found.assert_contains("title: Shop");
     found.assert_contains("footer: Acme Ltd");
-    found.assert_contains("name: chat\n    slack: { url: http://s/ }\n    match: { target: a }\n");
-    found.assert_contains("remind: 30m\n    match: { target: a (Inner) }\n");
+    found.assert_contains("notify: [chat]\n  - name: a (Inner)\n");
+    found.assert_contains("remind: 30m\n    match: none\n");
+    found.assert_contains("notify: [chat (30m)]\n  - name: b\n");
     found.assert_reports("b: NO ALERT IS SENT to 'sms'");
 }
 

@@ -93,7 +93,10 @@ fn section<'a>(page: &'a Reply, id: &str) -> &'a str {
 
 /// The sinks that a target names.
 async fn ticks(router: &Router, target: &str) -> Value {
-    get(router, &format!("/v1/targets/{target}")).await.json()["definition"]["notify"].take()
+    get(router, &format!("/v1/targets/{target}/explain"))
+        .await
+        .json()["definition"]["notify"]
+        .take()
 }
 
 async fn settings(router: &Router, path: &str) -> Value {

@@ -25,7 +25,7 @@ fn definitions(config: &Config) -> Vec<Definition> {
 fn assert_same_targets(build: &dyn Fn() -> Builder) -> bool {
     let mut plain = build();
     plain.resolve();
-    let texts = [plain.write().config, build().finish().config];
+    let texts = [plain.write(String::new()).config, build().finish().config];
     let both = texts.join("\n---\n");
     let [before, after] = texts.each_ref().map(|text| {
         let env = |name: &str| (name == "X").then(|| "1s".to_owned());
@@ -113,7 +113,9 @@ fn sharing_defaults_changes_no_target_of_the_corpus() {
                 true => [path.join("prometheus.yml")],
                 false => [path],
             };
-            changed += usize::from(assert_same_targets(&|| build(source, &files).unwrap()));
+            changed += usize::from(assert_same_targets(&|| {
+                build(source, &files, crate::Options::default()).unwrap()
+            }));
         }
     }
     assert!(changed > 5, "{changed}");
@@ -139,5 +141,5 @@ fn a_default_timeout_fits_the_default_interval() {
         |interval: u32| json!({ "url": "http://a/", "interval": interval, "timeout": 48 });
     let file = TempFile::new(json!([monitor(100), monitor(200)]).to_string());
     let files = [PathBuf::from(file.path())];
-    assert_same_targets(&|| build(Source::Kuma, &files).unwrap());
+    assert_same_targets(&|| build(Source::Kuma, &files, crate::Options::default()).unwrap());
 }

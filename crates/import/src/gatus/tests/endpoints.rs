@@ -226,7 +226,7 @@ suites:
             "step 'delete': it no longer runs",
             "[CONTEXT].item-id` is not supported; THE CHECK MAY PASS",
             "'endpoints[1].unknown' is not imported",
-            "match: { target: order }",
+            "rise: 2 notify: [slack]",
         ],
     );
     assert_eq!(
