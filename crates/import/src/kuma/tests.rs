@@ -89,7 +89,6 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     for part in [
         "defaults: { interval: 60s, timeout: 48s, fall: 1, rise: 1 }",
         "  - name: My phone\n    telegram: { token: t, chat: \"-17\" }\n    match: none\n",
-        "notify: [My phone]\n  - name: DB",
         r#"  - name: Files
     group: Home
     http:
@@ -106,6 +105,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
     fall: 4
     warn: { cert_valid_for: off }
     labels: { Infra: "true" }
+    notify: [My phone]
   - name: DB
     tcp: db.example:5432
     timeout: 5s
