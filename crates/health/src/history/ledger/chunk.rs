@@ -56,12 +56,16 @@ pub(super) fn encode(head: Head, records: &[u8]) -> Vec<u8> {
 impl<'a> Chunk<'a> {
     /// The chunk at the start of `bytes`, if there is an intact one.
     pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
+        Self::parse(bytes, |body, checksum| hash64(body) as u32 == checksum)
+    }
+
+    fn parse(bytes: &'a [u8], is_intact: impl Fn(&[u8], u32) -> bool) -> Option<Self> {
         let (length, rest) = bytes.strip_prefix(&MARKER)?.split_first_chunk()?;
         let length =
             Some(u32::from_le_bytes(*length) as usize).filter(|it| *it < BYTES_MAX - 10)?;
         let (body, rest) = rest.split_at_checked(length)?;
         let checksum = u32::from_le_bytes(*rest.first_chunk()?);
-        let mut r = Some(Reader::new(body)).filter(|_| hash64(body) as u32 == checksum)?;
+        let mut r = Some(Reader::new(body)).filter(|_| is_intact(body, checksum))?;
         let month = r.small("month").ok()?;
         let log = fixed(&mut r).ok()?;
         let number: u32 = r.small("number").ok()?;
@@ -88,6 +92,15 @@ impl<'a> Chunk<'a> {
             let (at, chunk) = offsets.find_map(|at| Some((at, Self::read(&bytes[at..])?)))?;
             next = at + chunk.bytes.len();
             Some((at, chunk))
+        })
+    }
+
+    /// The chunks that the archive has returned. It has just compared their checksums, which is a fifth of a read's time.
+    pub(super) fn verified(mut bytes: &'a [u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            let chunk = Self::parse(bytes, |_, _| true)?;
+            bytes = &bytes[chunk.bytes.len()..];
+            Some(chunk)
         })
     }
 

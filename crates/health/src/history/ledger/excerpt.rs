@@ -160,15 +160,17 @@ impl Excerpt {
         self.entries.len() >= Self::RECORDS_MAX
     }
 
-    /// Adds the whole chunks in each piece.
+    /// Adds pieces that [`Archive::read`](super::Archive::read) has returned.
     pub fn add(&mut self, pieces: impl IntoIterator<Item = impl AsRef<[u8]>>) {
-        let selected = self.selected.take();
+        let selected = self
+            .selected
+            .as_ref()
+            .map(|names| Vec::from_iter(names.iter().copied()));
         for bytes in pieces {
-            for (_, chunk) in Chunk::all(bytes.as_ref()) {
-                self.add_chunk(&chunk, selected.as_ref());
+            for chunk in Chunk::verified(bytes.as_ref()) {
+                self.add_chunk(&chunk, selected.as_deref());
             }
         }
-        self.selected = selected;
         // The sort is stable, so the records of a chunk keep their order.
         if self.entries.len() - self.merged > RECENT_MAX {
             self.entries.sort_by_key(|entry| entry.name);
@@ -178,7 +180,8 @@ impl Excerpt {
         self.entries[self.merged..].sort_by_key(|entry| entry.name);
     }
 
-    fn add_chunk(&mut self, chunk: &Chunk<'_>, selected: Option<&BTreeSet<u64>>) {
+    /// `selected` is sorted. Every record is looked up in it, which is faster than in a tree.
+    fn add_chunk(&mut self, chunk: &Chunk<'_>, selected: Option<&[u64]>) {
         let head = chunk.head;
         let part = *self.positions.entry(head.log).or_insert_with(|| {
             self.parts.push(Part {
@@ -193,7 +196,7 @@ impl Excerpt {
         let mut offered = 0;
         let wanted = |name| {
             offered += 1;
-            selected.is_none_or(|names| names.contains(&name))
+            selected.is_none_or(|names| names.binary_search(&name).is_ok())
         };
         for (target, record) in chunk.records().select(self.texts, wanted) {
             match target {
