@@ -22,7 +22,7 @@ use crate::builder::{Entry, Keys, Node};
 use crate::input::Input;
 
 /// The remedy for a provider without a conversion.
-pub(crate) const REMEDY: &str = "consider an 'apprise' or 'webhook' sink";
+pub(crate) const REMEDY: &str = "consider Apprise or a webhook";
 /// The variable with the address of the Apprise API server.
 pub const APPRISE_URL: &str = "APPRISE_URL";
 /// The warning about each `apprise` sink in a config file.

@@ -52,6 +52,8 @@ pub(crate) struct Entry {
     pub(crate) noun: Option<Noun>,
     /// Whether the import paused the target, which then counts as left out.
     pub(crate) is_unusable: bool,
+    /// Whether it is left out for lack of a value that a later import may have.
+    pub(crate) lacks_value: bool,
     /// For a sink or a window, a variable that switches it on if it is `true`.
     pub(crate) condition: Option<String>,
     /// Set by [`Builder::finish`]. An invalid entry is commented out.

@@ -103,7 +103,7 @@ fn a_provider_that_cannot_be_converted_names_the_apprise_sink() {
         matrix("${SERVER}"),
         matrix("https://example.org/matrix"),
     ] {
-        found.assert_reports("consider an 'apprise'");
+        found.assert_reports("consider Apprise");
         assert!(!found.config.contains("urls"), "{}", found.config);
     }
 }

@@ -94,6 +94,7 @@ impl Builder {
                 channel.push(("url".to_owned(), Node::text(server)));
             } else {
                 sink.keys = Keys::default();
+                sink.lacks_value = true;
                 sink.warn(Warning::predicate(
                     "is skipped because it needs the address of an Apprise API server",
                 ));
@@ -251,6 +252,7 @@ fn item(section: &'static str, node: &Node) -> ImportItem {
 }
 
 fn skip(entry: &mut Entry, input: &Message) {
+    entry.lacks_value = true;
     entry.keys = Keys::default();
     entry.warn(Warning::predicate(Message::new(
         "is skipped because it needs {}, which is missing",

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use model::Definition;
-use model::alerting::label_name;
+use model::alerting::{Sink, label_name};
 
 use super::{Builder, Entry, Harm, Keys, Message, Node, Warning, name_entries};
 
@@ -43,6 +43,9 @@ impl Builder {
             let members = users.remove(&sink.name).unwrap_or_default();
             if !sink.is_valid {
                 self.warn_unnotified(sink, &members);
+                for at in members {
+                    ticks[at].extend(placeholder(sink));
+                }
             } else if let Some(label) = self.switch(sink, "notify", &members, labels) {
                 sink.keys
                     .put("match", Node::single(&label, Node::text("true")));
@@ -180,10 +183,19 @@ impl Builder {
         };
         defaults.put("notify", self.escaped(&names));
         if defaults.has("notify") {
+            self.comment(
+                "In a config directory, 'defaults.notify' also applies to the other files.",
+            );
             self.sections.remove("defaults");
             self.sections.put_first("defaults", defaults.map());
         }
     }
+}
+
+/// The tick that the node replaces when a later import has the missing value of `sink`.
+fn placeholder(sink: &Entry) -> Option<Node> {
+    let name = format!("{} (not imported)", sink.name);
+    (sink.lacks_value && name.len() <= Sink::NAME_MAX).then_some(Node::Text(name))
 }
 
 fn listing(targets: &[String]) -> Node {

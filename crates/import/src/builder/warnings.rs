@@ -89,6 +89,14 @@ impl Warning {
         }
     }
 
+    /// A warning whose remedy is a key in a file, but a field of a form on a running node.
+    pub(crate) fn with_remedies(problem: &str, in_file: &str, in_form: &str) -> Self {
+        Self {
+            for_node: Some(Message::words(format!("{problem} {in_form}"))),
+            ..Message::words(format!("{problem} {in_file}")).into()
+        }
+    }
+
     /// A warning about a logo that is not imported. `warning` builds it around a remedy.
     pub(crate) fn logo(warning: impl Fn(Message) -> Self) -> Self {
         let for_file = warning("save the image as a file and set 'status_page.logo_file'".into());

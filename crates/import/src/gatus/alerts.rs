@@ -218,7 +218,7 @@ impl<'a> Providers<'a> {
             }
             None => {
                 let problem = if provider.exists() {
-                    "supported; add a sink by hand"
+                    "supported; add a notification by hand"
                 } else {
                     "configured; add the file with its 'alerting' entry to the command"
                 };
@@ -352,7 +352,11 @@ fn mail(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
         channel.put_text("password", password);
     }
     if !matches!(port.as_deref(), Some("465" | "587")) {
-        sink.warn("STARTTLS is now required; if the server lacks it, set 'tls: none' in 'mail'");
+        sink.warn(Warning::with_remedies(
+            "STARTTLS is now required; if the server lacks it,",
+            "set 'tls: none' in 'mail'",
+            "set Encryption to None",
+        ));
     }
 }
 

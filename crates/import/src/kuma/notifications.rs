@@ -241,9 +241,11 @@ fn mail(config: Input<'_>, sink: &mut Entry) -> Keys {
         (true, _) => mail.put("tls", Node::plain("tls")),
         (false, true) => mail.put("tls", Node::text("none")),
         (false, false) if matches!(port, 465 | 587) => {}
-        (false, false) => {
-            sink.warn("STARTTLS is required; if the server lacks it, set 'tls: none'")
-        }
+        (false, false) => sink.warn(Warning::with_remedies(
+            "STARTTLS is required; if the server lacks it,",
+            "set 'tls: none'",
+            "set Encryption to None",
+        )),
     }
     mail.put_text("user", text("smtpUsername"));
     mail.put_text("password", text("smtpPassword"));
@@ -259,7 +261,11 @@ fn mail(config: Input<'_>, sink: &mut Entry) -> Keys {
 fn webhook(config: Input<'_>, sink: &mut Entry) -> Keys {
     config.get("httpMethod").accept(&["post", "POST"]);
     config.get("webhookContentType").accept(&["json"]);
-    sink.warn("the request has a different JSON body; adapt the receiver or set 'body'");
+    sink.warn(Warning::with_remedies(
+        "the request has a different JSON body; adapt the receiver or",
+        "set 'body'",
+        "fill in Body",
+    ));
     let mut webhook = Keys::default();
     webhook.put(
         "url",

@@ -1,12 +1,13 @@
 //! Adds many items at once, for `POST /v1/import` and the upload in the web UI.
 //!
-//! No existing item is changed, so an import can be repeated, also after it was interrupted.
+//! Only `pending` changes an existing item, so an import can be repeated, also after it was interrupted.
 //! The sinks, windows and pages of an import with targets apply only to the targets that it adds.
 //! A preview takes the same steps as a save, without the writes. Start reading at `Run::steps`.
 
 mod names;
 mod outcomes;
 mod pages;
+mod pending;
 mod sinks;
 pub mod spool;
 mod targets;
@@ -15,6 +16,7 @@ mod windows;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
+use agent::compat::Feature;
 use agent::handle::NodeHandle;
 use api::{ImportItem, ImportRequest};
 use base::Duration;
@@ -69,6 +71,15 @@ pub async fn import(
         );
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
+    // A part of the import would leave pages that a repeat after the upgrade cannot complete.
+    if request.items.iter().any(names_sinks) {
+        compat::require(
+            &service.handle,
+            Feature::Routing,
+            "an import with notifications",
+        )?;
+    }
+
     let service = Arc::clone(service);
     // The task goes on if the client disconnects, which would otherwise leave targets without their sinks.
     // It has a thread of its own, because it parses and compares thousands of targets between its waits.
@@ -89,6 +100,11 @@ pub async fn import(
     });
     task.await
         .map_err(|_| Error::new(ErrorKind::Internal, "the import was interrupted; repeat it"))
+}
+
+fn names_sinks(item: &ImportItem) -> bool {
+    let ticks = item.settings.0.get("notify").and_then(Value::as_array);
+    item.section == TARGETS && ticks.is_some_and(|it| !it.is_empty())
 }
 
 /// An import in progress.

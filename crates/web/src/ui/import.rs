@@ -91,7 +91,7 @@ async fn respond(viewer: &Viewer, form: &Form, file: Option<Spool>) -> Result<Re
     let wants_save = !form.get(ITEMS).is_empty() && !form.has(UPDATE) && report.why_empty.is_none();
     if !wants_save || !converted.choices.are_previewed(form) {
         let outcomes = converted.run(viewer, Stage::Preview).await?;
-        // A mistyped value must not lose an alert unseen, because a later import changes no target.
+        // A mistyped value must not lose an alert unseen.
         if !wants_save || !report.summary(&outcomes.result).not_imported.is_empty() {
             return Ok(converted.preview(viewer, &outcomes, wants_save));
         }
@@ -155,7 +155,8 @@ impl Converted {
 
     fn preview(&self, viewer: &Viewer, outcomes: &Outcomes, was_save: bool) -> Response {
         let report = &self.content.report;
-        let can_save = summary::added(outcomes) > 0 && report.why_empty.is_none();
+        let has_changes = summary::added(outcomes) > 0 || outcomes.completed > 0;
+        let can_save = has_changes && report.why_empty.is_none();
         let fields = html! {
             input type="hidden" name=(ITEMS) value=(self.sealed);
             (self.choices.fields(report))

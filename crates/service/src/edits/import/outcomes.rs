@@ -13,6 +13,8 @@ pub struct Outcomes {
     pub result: ImportResult,
     /// The position of the first item whose error has a remedy. Its steps are long, and the same for all.
     pub remedy: Option<(usize, Remedy)>,
+    /// How many existing targets get a sink that an earlier import left out.
+    pub completed: usize,
 }
 
 /// What became of an item that did not fail.
@@ -39,6 +41,7 @@ impl Outcomes {
         Self {
             result,
             remedy: None,
+            completed: 0,
         }
     }
 

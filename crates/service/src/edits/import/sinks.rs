@@ -14,6 +14,7 @@ use notify::config::MATCH_NONE;
 use tokio::task::JoinSet;
 
 use super::names::{Names, is_derived};
+use super::pending::{is_placeholder, placeholder};
 use super::targets::Existing;
 use super::{Item, Outcome, Run};
 use crate::edits::{sinks, targets};
@@ -28,10 +29,10 @@ pub(super) struct Checked {
 }
 
 /// A sink that receives alerts, as in the request and as on the node.
-struct Route {
-    source: Sink,
+pub(super) struct Route {
+    pub(super) source: Sink,
     /// `None` if it has failed.
-    actual: Option<Sink>,
+    pub(super) actual: Option<Sink>,
 }
 
 /// Validates the sinks and looks up their hosts.
@@ -63,6 +64,7 @@ impl Run {
             self.routes(sinks).await
         };
         self.tick(&before, &routes);
+        self.complete_ticks(&routes).await;
 
         let differing = self
             .existing
@@ -177,6 +179,7 @@ impl Run {
             ticks.retain(|name| routes.iter().all(|it| it.source.name != *name));
             if let Some(name) = ticks
                 .iter()
+                .filter(|name| !is_placeholder(name))
                 .find(|name| before.sinks().iter().all(|it| it.name != **name))
             {
                 self.outcomes
@@ -190,10 +193,13 @@ impl Run {
             for route in routes.iter().filter(|it| reaches(definition, &it.source)) {
                 let is_ticked = definition.notify().contains(&route.source.name);
                 match &route.actual {
-                    None => unnotified
-                        .entry(&route.source.name)
-                        .or_default()
-                        .push(target.at),
+                    None => {
+                        ticks.extend(placeholder(&route.source.name));
+                        unnotified
+                            .entry(&route.source.name)
+                            .or_default()
+                            .push(target.at);
+                    }
                     Some(sink) if is_ticked || !is_matched(sink, definition) => {
                         ticks.push(Arc::clone(&sink.name))
                     }
@@ -215,7 +221,7 @@ fn has_alerts(item: &Item, filter: &Sink) -> bool {
     kind_of(&item.settings) != "alive" && filter.subscriptions.has_alerts()
 }
 
-fn reaches(target: &Definition, sink: &Sink) -> bool {
+pub(super) fn reaches(target: &Definition, sink: &Sink) -> bool {
     target.notify().contains(&sink.name) || is_matched(sink, target)
 }
 

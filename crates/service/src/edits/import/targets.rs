@@ -142,13 +142,9 @@ impl Run {
                     {
                         return (at, Ok(Outcome::Exists));
                     }
-                    (
-                        at,
-                        editor
-                            .define_target(definition)
-                            .await
-                            .map(|_| Outcome::Added),
-                    )
+                    // `tick` has checked the sinks, and allows placeholders.
+                    let defined = editor.define_with_any_sinks(definition).await;
+                    (at, defined.map(|_| Outcome::Added))
                 }
             });
             for (at, outcome) in JoinSet::from_iter(writes).join_all().await {

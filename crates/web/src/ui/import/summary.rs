@@ -118,7 +118,7 @@ fn table(items: &[ImportOutcome], stage: Stage) -> Markup {
 fn row(item: &ImportOutcome, stage: Stage) -> Markup {
     html! {
         tr {
-            td { (Summary::name_of(item)) p.hint { (item.description) } }
+            td { (Summary::name_of(item)) p.hint { (description(item)) } }
             td {
                 @if let Some(error) = &item.error { p { span.invalid { (format::sentence(error)) } } }
                 @else if let Some(why) = &item.skipped { (format::sentence(why)) }
@@ -127,5 +127,14 @@ fn row(item: &ImportOutcome, stage: Stage) -> Markup {
                 @if let Some(name) = &item.saved_as { p.hint { "as " (name) } }
             }
         }
+    }
+}
+
+/// The API's description, in the words of the forms.
+fn description(item: &ImportOutcome) -> String {
+    if item.section == "alerts" {
+        item.description.replace("sink", "notification")
+    } else {
+        item.description.clone()
     }
 }

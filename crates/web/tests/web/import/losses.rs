@@ -48,7 +48,10 @@ async fn the_result_counts_the_source_and_names_each_loss() {
         &["Backup: NO ALERT IS SENT to 'Pigeon'", "alerts about nodes"],
         &[],
     );
-    assert_eq!(ticks(&router, "Backup").await, json!(["Team"]));
+    assert_eq!(
+        ticks(&router, "Backup").await,
+        json!(["Local (not imported)", "Team"])
+    );
 
     put(
         &router,
@@ -168,4 +171,52 @@ async fn a_domain_is_kept_only_if_neither_the_administrator_nor_a_job_can_need_i
             !is_kept
         );
     }
+}
+
+/// A Gatus config with one endpoint that alerts `hook`.
+fn alerting(name: &str, port: u16, hook: &str) -> Vec<u8> {
+    let endpoint = json!({
+        "name": name, "url": format!("tcp://192.0.2.1:{port}"),
+        "conditions": ["[CONNECTED] == true"], "alerts": [{ "type": "slack" }],
+    });
+    let file = json!({ "alerting": { "slack": { "webhook-url": hook } }, "endpoints": [endpoint] });
+    file.to_string().into_bytes()
+}
+
+#[tokio::test]
+async fn a_repeat_adds_the_notification_that_lacked_a_value_or_was_refused() {
+    for unusable in ["${HOOK}", "http://127.0.0.1:9/"] {
+        let (user, router) = admin().await;
+        import(&user, &alerting("db", 1, unusable)).await;
+
+        // Another team has a target and a sink with the same names.
+        import(&user, &alerting("db", 2, "http://192.0.2.2/theirs")).await;
+        import(&user, &alerting("cache", 3, "http://192.0.2.2/ours")).await;
+        let corrected = alerting("db", 1, "http://192.0.2.2/ours");
+        upload(&user, &corrected)
+            .await
+            .assert_is(200, "id=\"save\"");
+        assert_eq!(ticks(&router, "db").await, json!(["slack (not imported)"]));
+
+        let saved = import(&user, &corrected).await;
+        assert_text(
+            &saved.text,
+            &["an earlier import"],
+            &["other notifications"],
+        );
+        assert_eq!(ticks(&router, "db").await, json!(["slack (imported)"]));
+    }
+}
+
+#[tokio::test]
+async fn warnings_use_the_words_of_the_forms() {
+    let (user, _) = admin().await;
+    let more = r#"INSERT INTO notification VALUES (2, 'Pigeon', '{"type":"pigeon"}'), (3, 'Mail',
+        '{"type":"smtp","smtpHost":"192.0.2.2","smtpPort":25,"smtpFrom":"a@a.example","smtpTo":"b@a.example"}')"#;
+    let preview = upload(&user, &database(more)).await;
+    assert_text(
+        &preview.text,
+        &["set Encryption to None"],
+        &["tls: none", " sink"],
+    );
 }
