@@ -19,7 +19,7 @@ use super::delivery::{Alert, Delivery};
 use super::dispatch::group_key;
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
 use crate::timing::{
-    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GAP_GRACE, GATHER, GROUP_QUIET, JOIN_WITHIN,
+    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GAP_GRACE, GATHER, GROUP_QUIET, JOIN_WITHIN, OVERDUE,
     RECOVERIES_WAIT_MAX,
 };
 use ties::{Tie, ties};
@@ -272,10 +272,12 @@ impl Group {
         if deadline < last_change {
             deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
         }
+        // Targets that fail alike go down within one interval, however long their timeout is.
+        let spread = (subject.interval + GATHER).max(OVERDUE);
         let wait = Wait {
             last_change,
             quiet_at: after(last_change, GROUP_QUIET),
-            deadline,
+            deadline: deadline.min(after(last_change, spread)),
         };
         self.alerts = Some(wait.and(self.alerts));
         true

@@ -70,6 +70,8 @@ pub struct Subject {
     pub incidents: Box<[Incident]>,
     /// The recent outages, including those that have ended.
     pub outages: RecentOutages,
+    /// The time between two checks.
+    pub interval: Duration,
     /// The time within which a check notices that the target has failed: the interval, plus the timeout, plus
     /// 1 s. Targets that fail at the same moment therefore all have a failed check within this time.
     pub falls_in: Duration,
@@ -210,6 +212,7 @@ impl Subject {
             domain: None,
             incidents: incidents.into(),
             outages: RecentOutages::of(status),
+            interval: definition.interval,
             falls_in: definition.interval + definition.timeout + Duration::from_secs(1),
             down_within: definition.verdict_time()
                 + definition.timeout * 2
@@ -374,6 +377,7 @@ impl Subject {
             domain: None,
             incidents: [incident].into(),
             outages: RecentOutages::default(),
+            interval: Duration::ZERO,
             falls_in: Duration::ZERO,
             down_within: Duration::ZERO,
             rises_in: Duration::ZERO,

@@ -414,3 +414,12 @@ fn a_target_rings_the_pager_that_it_names_although_the_filter_excludes_it() {
         assert!(matches!(rings(&run)[..], [200..300]), "{:?}", rings(&run));
     }
 }
+
+#[test]
+fn a_long_timeout_does_not_delay_the_alert_of_a_refusing_target_that_joins_a_group() {
+    let targets = "target first interval=1s timeout=1s fall=1 subnet=rack
+        target slow count=10 interval=20s timeout=16s fall=1 subnet=rack";
+    let run = run(300, &["node n1", PAGER, targets, "100s.. refuse *"]);
+    let last = second(messages(&run).last().unwrap());
+    assert!(rings(&run).len() == 1 && last < 147, "{last}");
+}
