@@ -7,10 +7,11 @@ use crate::{ImportRequest, ImportResult, KumaResponse};
 
 pub fn import() -> Operation {
     Operation::write("import", "Add many targets, sinks, windows and pages")
-        .description("No existing item is changed. An item that fails does not affect the others.")
+        .description("No existing item is changed, except that a target gets the sinks that an earlier import left out. An item that fails does not affect the others.")
         .body::<ImportRequest>()
         .json::<ImportResult>(200, "The outcome for each item.")
-        .error(429, "Another import is running.")
+.error(409, "A member runs a release whose targets cannot name sinks.")
+.error(429, "Another import is running.")
 }
 
 pub fn export() -> Operation {

@@ -299,6 +299,7 @@ fn alerting() -> impl Strategy<Value = Box<Alerting>> {
     let span_or_off = prop_oneof![span(), Just(Duration::ZERO)];
     (of(span()), of(span_or_off), names).prop_map(|(latency, cert_valid_for, names)| {
         Box::new(Alerting {
+            notify: names.iter().skip(1).take(1).cloned().collect(),
             latency,
             cert_valid_for,
             domain_valid_for: latency,

@@ -113,7 +113,8 @@ pub fn obstacle(row: &Row, role: Role) -> Option<&'static str> {
 impl Editor {
     /// Ends the pauses of the selected targets, and clears `paused: true` of the named ones that `role` may edit.
     ///
-    /// Labels change no definition, so that pausing and resuming a label leaves its targets as they were.
+    /// Pausing and then resuming must leave a target as it was. So labels change no definition, and neither does a
+    /// name that has a pause of its own.
     pub async fn resume(&self, selectors: &[Selector], role: Role) -> Result<PauseResult, Error> {
         let handle = self.handle();
         let view = handle.view.load_full();
@@ -126,7 +127,10 @@ impl Editor {
         }
 
         let ended = end_pauses(handle, selectors, self.by()).await?;
-        let cleared = self.clear_paused(selectors, role).await?;
+        let with_pause = BTreeSet::from_iter(view.pauses().iter().map(|(of, _)| of));
+        let mut without_pause = selectors.to_vec();
+        without_pause.retain(|of| !with_pause.contains(of));
+        let cleared = self.clear_paused(&without_pause, role).await?;
         let Some(version) = cleared.or(ended) else {
             let cause = still_paused(&view, selectors, role).next();
             let none = || format!("no pause applies to {}", describe(selectors));
@@ -257,7 +261,7 @@ fn still_paused<'a>(
         match obstacle(row, role) {
             Some(why) => format!("'{title}' is {why}"),
             None if row.definition().paused => format!(
-                "'{title}' is paused {}; resume it by name",
+                "'{title}' is paused {}; resume it by name once more to change that",
                 cause(view, row)
             ),
             None => format!("'{title}' is paused {}", cause(view, row)),

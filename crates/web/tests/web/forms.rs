@@ -49,7 +49,9 @@ impl Filled {
             };
             let is_tick = matches!(attribute("type").as_deref(), Some("checkbox" | "radio"));
             let (name, value) = match tag.split(' ').next() {
-                Some("input") if !is_tick || tag.contains(" checked") => {
+                Some("input")
+                    if !is_tick || tag.contains(" checked") && !tag.contains(" disabled") =>
+                {
                     let value = attribute("value").or_else(|| is_tick.then(|| "on".into()));
                     (attribute("name"), value)
                 }

@@ -34,6 +34,11 @@ pub(crate) async fn push(
     };
     let index = tokens.get(&app.handle).await;
     let name = match index.targets.get(&hash(&token)) {
+        None if token.contains('/') => {
+            return refused(
+                "this URL takes no suffix; append it to /v1/push/NAME/token=TOKEN instead",
+            );
+        }
         None => return refused("no push target has this token"),
         Some(None) => return refused("several targets have this token; use /v1/push/NAME"),
         Some(Some(name)) => name,

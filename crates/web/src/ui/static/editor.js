@@ -46,6 +46,16 @@
     infer();
   });
 
+  // After such a change, a rule may no longer apply, so its box shows the target's own choice.
+  form.addEventListener("input", (event) => {
+    if (!event.target.matches("#group, #labels")) return;
+    for (const box of form.querySelectorAll("#notify [data-own]:disabled")) {
+      box.checked = box.dataset.own === "true";
+      box.disabled = false;
+      form.querySelector(`[type=hidden][name="${CSS.escape(box.name)}"]`)?.remove();
+    }
+  });
+
   // A browser suggests only whole values, so each suggestion repeats the items that precede it.
   for (const input of form.querySelectorAll("#labels, #depends_on, #from, #from_each")) {
     const values = [...input.list.options].map((option) => option.value);

@@ -105,6 +105,13 @@ fn saving_in_a_browser_does_not_turn_a_rule_into_a_tick() {
     let handle = runtime().block_on(async {
         let (handle, user) = admin().await;
         add_sink(&user, "everything", &[]).await;
+        add_sink(&user, "dba", &[("scope", "groups"), ("group:db", "on")]).await;
+        add_target(
+            &user,
+            "/new-target",
+            &[("name", "primary"), ("group", "db")],
+        )
+        .await;
         handle
     });
     browser.open(&format!(
@@ -119,4 +126,12 @@ fn saving_in_a_browser_does_not_turn_a_rule_into_a_tick() {
     browser.fill("#name", "wiki");
     browser.follow("#save");
     assert_eq!(ticks(&handle, "wiki"), "");
+
+    // A target that leaves the group can keep its notification in the same edit.
+    browser.eval("location = '/targets/primary/edit'");
+    browser.until("location.pathname.endsWith('/edit') && document.readyState === 'complete'");
+    browser.fill("#group", "web");
+    browser.click("[name='notify:dba']");
+    browser.follow("#save");
+    assert_eq!(ticks(&handle, "primary"), "dba");
 }

@@ -47,7 +47,7 @@ pub(super) fn show(handle: &NodeHandle, form: &Form, target: &Definition) -> Mar
                 @for name in form.checked(PREFIX).filter(is_gone) {
                     label {
                         input type="checkbox" name={ (PREFIX) (name) } checked;
-                        span { (name) " " span.badge.failing { "deleted, or receives no alerts" } }
+                        span { (name) " " span.badge.failing { "receives nothing" } }
                     }
                 }
             }
@@ -67,7 +67,8 @@ fn checkbox(handle: &NodeHandle, form: &Form, sink: &Sink, target: &Definition) 
         // A browser does not submit a disabled box, and the target's own choice must outlast the rule.
         @if is_matched && is_ticked { input type="hidden" name=(name) value="on"; }
         label {
-            input type="checkbox" name=(name) checked[is_ticked || is_matched] disabled[is_matched];
+            input type="checkbox" name=(name) checked[is_ticked || is_matched] disabled[is_matched]
+                data-own=[(is_matched && !sink.of.is_empty()).then_some(is_ticked)];
             span {
                 (sink.name)
                 @if !sink.matches_none {
