@@ -302,7 +302,7 @@ impl TargetDetails {
         self.explain(&since, |keys| format!(" ({keys})"))
     }
 
-    /// Like [`Self::why`], with this text for the time and without config keys. `None` if it would add nothing to "up".
+    /// Like `why`, with this text for the time and without config keys. `None` if it would add nothing to "up".
     pub fn remark(&self, since: &str) -> Option<String> {
         let is_well = self.shown.state == Condition::Up && !self.row.awaits_first_heartbeat();
         let has_more = if self.row.is_overall() {
