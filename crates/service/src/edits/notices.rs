@@ -8,17 +8,19 @@ use std::sync::Arc;
 
 use agent::handle::{NodeHandle, NodeRequest};
 use api::NoticeDraft;
+use base::Duration;
 use config::status_page::DEFAULT;
 use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
 use health::notice::{Change, Impact, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use tokio::task::spawn_blocking;
 
 use crate::change_log;
 use crate::error::Error;
 use crate::format::strings;
 use crate::items::submission::{self, derived_id};
-use crate::published::names::Names;
+use crate::published::names::{self, Names};
 use crate::published::{is_on, pages_of};
 
 /// In characters.
@@ -192,9 +194,28 @@ fn too_many_open() -> Error {
     ))
 }
 
+/// Makes the roster know the names that a notice uses, so that it recognizes even an immediate rename.
+async fn record_services(handle: &Arc<NodeHandle>) {
+    /// A slow disk must not hold a notice back for long.
+    const WAIT_MAX: Duration = Duration::from_secs(2);
+    if !names::is_up_to_date(handle) {
+        return;
+    }
+    let handle = Arc::clone(handle);
+    let record = async move {
+        while !handle.history.totals().is_ready {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        let view = handle.view.load_full();
+        spawn_blocking(move || names::record(&handle, &view, handle.pages(), handle.clock.wall()))
+            .await
+    };
+    drop(tokio::time::timeout(WAIT_MAX, record).await);
+}
+
 /// Stores an update of `notice`, or a new notice, on this node and one other. Returns its ID.
 pub async fn post(
-    handle: &NodeHandle,
+    handle: &Arc<NodeHandle>,
     notice: Option<&Notice>,
     update: Update,
 ) -> Result<Arc<str>, Error> {
@@ -202,6 +223,13 @@ pub async fn post(
     // The duplicate of a form would otherwise make its update the latest.
     if find(handle, &id).is_ok_and(|it| it.update(update.id).is_some()) {
         return Ok(id);
+    }
+    if update
+        .services
+        .as_ref()
+        .is_some_and(|names| !names.is_empty())
+    {
+        record_services(handle).await;
     }
     let state = update.progress.name();
     let by = Arc::clone(&update.by);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::Wall;
-use config::status_page::StatusPage;
+use config::status_page::{Access, StatusPage};
 use health::history::ledger::{Lineup, Roster, Span, Spans};
 use health::{Row, View};
 
@@ -44,6 +44,27 @@ pub(crate) fn lineup<'a>(listed: impl Iterator<Item = (&'a str, &'a Row)>) -> Li
             .insert(row.shared_name());
     }
     lineup
+}
+
+/// Whether this node knows the present pages and targets well enough to [`record`] them.
+pub(crate) fn is_up_to_date(handle: &NodeHandle) -> bool {
+    handle.is_ready() && !handle.is_syncing() && !handle.is_catching_up()
+}
+
+/// Records that `pages` have had their present services `since` then, if this node keeps the roster. This blocks.
+pub(crate) fn record(handle: &NodeHandle, view: &View, pages: Vec<Arc<StatusPage>>, since: Wall) {
+    for page in pages
+        .into_iter()
+        .filter(|page| page.access != Access::Unavailable)
+    {
+        let lineup = lineup(listed(view, &page));
+        let is_writer = handle
+            .history
+            .with_ledger(move |it| it.list_services(page.id(), &lineup, since));
+        if !is_writer.unwrap_or(false) {
+            return;
+        }
+    }
 }
 
 impl Names {

@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Time, Wall};
-use config::status_page::{Access, StatusPage};
+use config::status_page::StatusPage;
 use health::Placement;
 
-use crate::published::names::{lineup, listed};
+use crate::published::names;
 
 /// How often the pages and targets are examined for an apparent change.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -45,11 +45,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
                 .iter()
                 .map(Arc::as_ptr)
                 .eq(last.pages.iter().map(Arc::as_ptr));
-        if is_same && now < last.due
-            || !handle.is_ready()
-            || handle.is_syncing()
-            || handle.is_catching_up()
-        {
+        if is_same && now < last.due || !names::is_up_to_date(&handle) {
             continue;
         }
         let mut deleted = std::mem::take(&mut last.pages);
@@ -69,18 +65,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
                     return;
                 }
             }
-            for page in pages
-                .into_iter()
-                .filter(|page| page.access != Access::Unavailable)
-            {
-                let lineup = lineup(listed(&view, &page));
-                let is_writer = own
-                    .history
-                    .with_ledger(move |it| it.list_services(page.id(), &lineup, since));
-                if !is_writer.unwrap_or(false) {
-                    return;
-                }
-            }
+            names::record(&own, &view, pages, since);
         };
         if tokio::task::spawn_blocking(record).await.is_err() {
             return;

@@ -2,6 +2,8 @@
 
 pub(crate) mod corrections;
 
+use std::sync::Arc;
+
 use agent::handle::NodeHandle;
 use api::{NoticeDraft, NoticeUpdate, Notices};
 use axum::body::Body;
@@ -102,7 +104,7 @@ pub(super) async fn update(
 }
 
 async fn submit(
-    handle: &NodeHandle,
+    handle: &Arc<NodeHandle>,
     id: Option<&str>,
     by: &str,
     body: Body,

@@ -237,3 +237,25 @@ fn the_report_of_a_page_has_nothing_that_the_page_hides() {
     }
     assert_eq!(node.status("/v1/report?page=missing"), Some(404));
 }
+
+#[test]
+fn a_service_that_is_renamed_right_after_its_publication_keeps_its_notice() {
+    let node = Node::start("targets: [{ name: job, push: 1d }]");
+    let publish = |name: &str| {
+        let page = json!({ "targets": [{ "target": "job", "name": name }] });
+        assert!(
+            node.send("PUT", "/v1/status-page", &page.to_string())
+                .status
+                < 300
+        );
+    };
+    publish("Shop");
+    let notice = r#"{"title": "Checkout fails", "text": "Sorry", "services": ["Shop"]}"#;
+    node.wait("the notice is posted", || {
+        node.send("POST", "/v1/notices", notice).status == 201
+    });
+    publish("Store");
+    node.wait("the notice follows its service", || {
+        report(&node, PAGE)["page"]["notices"][0]["services"] == json!(["Store"])
+    });
+}

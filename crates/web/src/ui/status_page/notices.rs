@@ -472,7 +472,7 @@ async fn publish(
             if changed.is_some_and(|it| is_stale(form, &current(viewer, it))) {
                 return Ok(None);
             }
-            let id = notices::post(handle, notice, update).await?;
+            let id = notices::post(&viewer.app.handle, notice, update).await?;
             Ok(Some(format!("{PATH}/{id}")))
         }
         Err(errors) => {
