@@ -8,6 +8,7 @@ mod rng;
 mod time;
 mod way;
 pub mod wire;
+pub mod zone;
 
 pub use hash::{hash64, hash64_of};
 pub use id::{NodeId, Origin, Slot, Ticket, Version};

@@ -181,9 +181,15 @@ impl Definition {
     #[must_use]
     pub fn wire_version(&self) -> u8 {
         let probe = probe_wire_version(self.probe.tag()).unwrap_or(u8::MAX);
-        let from = self.from.as_ref().map_or(0, |_| Locations::WIRE);
+        let from = self.from.as_ref().map_or(0, Locations::wire_version);
         let notify = self.notify().first().map_or(0, |_| Alerting::NOTIFY_WIRE);
         probe.max(from).max(notify)
+    }
+
+    /// The only node that checks the target, if `from` names one.
+    #[must_use]
+    pub fn node(&self) -> Option<&str> {
+        self.from.as_ref()?.node()
     }
 
     /// Whether the target's status is derived from separate checks in several zones. Such a target runs no

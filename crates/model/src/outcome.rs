@@ -235,6 +235,20 @@ pub enum Reason {
     DomainSuspended,
     /// The job reported the start of a run, and no result in time.
     Unfinished,
+    /// The container has exited with this status.
+    ContainerExited(u8),
+    /// The daemon has no container with this name.
+    ContainerNotFound,
+    /// The container was created, but has not run.
+    ContainerNotStarted,
+    /// The container's health check fails, or has not passed in time.
+    ContainerUnhealthy,
+    /// The container is paused.
+    ContainerPaused,
+    /// The container keeps restarting.
+    ContainerRestarting,
+    /// The kernel has killed the container for lack of memory.
+    ContainerOutOfMemory,
 }
 
 impl Reason {
@@ -245,6 +259,7 @@ impl Reason {
             Self::Timeout(phase) => format!("timeout_{}", phase.name()),
             Self::Status(status) => format!("status_{status}"),
             Self::Exit(status) => format!("exit_{status}"),
+            Self::ContainerExited(status) => format!("container_exited_{status}"),
             Self::None
             | Self::Refused
             | Self::Reset
@@ -282,6 +297,12 @@ impl Reason {
             | Self::DomainExpired
             | Self::DomainNotRegistered
             | Self::DomainSuspended
+            | Self::ContainerNotFound
+            | Self::ContainerNotStarted
+            | Self::ContainerUnhealthy
+            | Self::ContainerPaused
+            | Self::ContainerRestarting
+            | Self::ContainerOutOfMemory
             | Self::NotServing => self.description().replace(' ', "_"),
         }
     }
@@ -293,6 +314,7 @@ impl Reason {
             Self::Timeout(phase) => format!("timeout in {}", phase.name()),
             Self::Status(status) => format!("status {status}"),
             Self::Exit(status) => format!("exit status {status}"),
+            Self::ContainerExited(status) => format!("container exited with status {status}"),
             other => other.plain().to_owned(),
         }
     }
@@ -340,6 +362,13 @@ impl Reason {
             Self::DomainExpired => "domain expired",
             Self::DomainNotRegistered => "domain not registered",
             Self::DomainSuspended => "domain suspended",
+            Self::ContainerExited(_) => "container exited",
+            Self::ContainerNotFound => "container not found",
+            Self::ContainerNotStarted => "container not started",
+            Self::ContainerUnhealthy => "container unhealthy",
+            Self::ContainerPaused => "container paused",
+            Self::ContainerRestarting => "container restarting",
+            Self::ContainerOutOfMemory => "container out of memory",
         }
     }
 
@@ -415,6 +444,13 @@ impl Reason {
             Self::DomainExpired => (36, 0),
             Self::DomainNotRegistered => (37, 0),
             Self::DomainSuspended => (38, 0),
+            Self::ContainerExited(status) => (39, u32::from(status)),
+            Self::ContainerNotFound => (40, 0),
+            Self::ContainerNotStarted => (41, 0),
+            Self::ContainerUnhealthy => (42, 0),
+            Self::ContainerPaused => (43, 0),
+            Self::ContainerRestarting => (44, 0),
+            Self::ContainerOutOfMemory => (45, 0),
             Self::Deleted => (200, 0),
         };
         kind | (argument << 8)
@@ -468,6 +504,13 @@ impl Reason {
             36 => Self::DomainExpired,
             37 => Self::DomainNotRegistered,
             38 => Self::DomainSuspended,
+            39 => Self::ContainerExited(u8::try_from(argument).unwrap_or(u8::MAX)),
+            40 => Self::ContainerNotFound,
+            41 => Self::ContainerNotStarted,
+            42 => Self::ContainerUnhealthy,
+            43 => Self::ContainerPaused,
+            44 => Self::ContainerRestarting,
+            45 => Self::ContainerOutOfMemory,
             200 => Self::Deleted,
             _ => Self::None,
         }
@@ -499,11 +542,13 @@ pub enum InconclusiveReason {
     NoExpiryDate,
     /// The address rules forbid the connection.
     Denied,
+    /// A container is being started or replaced, and still has time. The target keeps its state.
+    Starting,
 }
 
 impl InconclusiveReason {
     /// All reasons.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Late,
         Self::Descriptors,
         Self::Ports,
@@ -515,6 +560,7 @@ impl InconclusiveReason {
         Self::RegistryQueued,
         Self::NoExpiryDate,
         Self::Denied,
+        Self::Starting,
     ];
 
     /// The reasons that last until the config changes. See [`crate::Status::obstacle`].
@@ -544,6 +590,7 @@ impl InconclusiveReason {
             Self::RegistryQueued => "waiting for registry",
             Self::NoExpiryDate => "no expiry date",
             Self::Denied => Reason::Denied.plain(),
+            Self::Starting => "waiting for container",
         }
     }
 }
@@ -595,7 +642,7 @@ mod tests {
     use super::*;
 
     fn every_reason() -> Vec<Reason> {
-        let mut all: Vec<Reason> = (0..=38).map(Reason::from_stored).collect();
+        let mut all: Vec<Reason> = (0..=45).map(Reason::from_stored).collect();
         all.extend(Phase::ALL.map(Reason::Timeout));
         all.extend([Reason::Status(200), Reason::Status(503), Reason::Exit(2)]);
         all.push(Reason::Unfinished);

@@ -64,6 +64,10 @@ impl Member {
     /// Whether the member may own or vote on a target that is restricted to `zones`. `None` means any zone.
     #[must_use]
     pub fn is_eligible(&self, zones: Option<&Zones>) -> bool {
-        zones.is_none_or(|zones| self.supports_zones && zones.binary_search(&self.zone).is_ok())
+        let is_listed = |zones: &Zones| match base::zone::sole_node(zones) {
+            Some(node) => *self.name == *node,
+            None => zones.binary_search(&self.zone).is_ok(),
+        };
+        zones.is_none_or(|zones| self.supports_zones && is_listed(zones))
     }
 }

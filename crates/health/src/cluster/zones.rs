@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::NodeId;
+use base::zone::sole_node;
 use membership::{Member, State};
 use model::{Locations, Zones};
 
@@ -43,6 +44,7 @@ impl Members {
             return Cow::Borrowed(&self.quorum);
         };
         let members = zones.iter().filter_map(|zone| self.zones.get(zone));
+        // A node's own zone is not in the table, so that node is a quorum by itself.
         let mut quorum = Quorum::default();
         quorum.count(self.me, members.clone().flatten().copied(), 0);
         for &id in members.flatten() {
@@ -56,7 +58,10 @@ impl Members {
     /// Whether this node may check a target that is restricted to `zones`. `None` means no restriction.
     pub(crate) fn is_eligible(&self, zones: Option<&Zones>) -> bool {
         let mine = zone_of(self.membership.me());
-        zones.is_none_or(|zones| mine.is_some_and(|mine| zones.contains(mine)))
+        zones.is_none_or(|zones| match sole_node(zones) {
+            Some(node) => *self.name == *node,
+            None => mine.is_some_and(|mine| zones.contains(mine)),
+        })
     }
 
     /// The other members with their addresses, live ones first.

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use base::zone::{node_of_zone, own_zone, sole_node};
 use base::{Slot, Wall};
 use model::{Definition, Detail, Locations, Reason, State, Status, Zones, zone_check_name};
 
@@ -26,7 +27,7 @@ pub(super) struct ZoneIndex {
     /// The targets that are checked from every zone (`each: all`). `all` caches the list of those zones.
     everywhere: BTreeSet<Slot>,
     all: Option<Zones>,
-    /// The zones with a live node; `None` until this node has caught up with the cluster.
+    /// The zones with a live node, including each node's own; `None` until this node has caught up with the cluster.
     live: Option<BTreeSet<Arc<str>>>,
     are_members_old: bool,
     /// The next target in `everywhere` whose per-zone checks must be updated because `all` has changed.
@@ -88,6 +89,9 @@ impl Targets {
         old: Option<&Locations>,
         new: Option<&Locations>,
     ) -> Option<Zones> {
+        let applies = |from: &&Locations| from.node().is_none() || !members.is_alone();
+        let old = old.filter(applies);
+        let new = new.filter(applies);
         let index = &mut self.zones;
         index.everywhere.remove(&slot);
         if let Some(zones) = old.and_then(Locations::named) {
@@ -125,7 +129,8 @@ impl Targets {
             self.zones.next_to_define = Some(Slot(0));
         }
         let eligible = cluster.ownership.members().filter(|it| it.supports_zones);
-        let live = Some(eligible.map(|it| Arc::clone(&it.zone)).collect());
+        let live = eligible.flat_map(|it| [Arc::clone(&it.zone), own_zone(&it.name)]);
+        let live = Some(live.collect());
         if cluster.members().is_ready() && self.zones.live != live {
             (self.zones.live, self.zones.next_to_mask) = (live, Some(Slot(0)));
         }
@@ -174,7 +179,11 @@ impl Targets {
         };
         if !row.is_paused() {
             (status.state, status.reason) = (State::Unknown, Reason::NoLiveNode);
-            status.detail = Some(Detail::NoLiveNode(&zones.join(" or ")).to_string().into());
+            let detail = match sole_node(zones) {
+                Some(node) => format!("node {node} is stopped or unreachable"),
+                None => Detail::NoLiveNode(&zones.join(" or ")).to_string(),
+            };
+            status.detail = Some(detail.into());
         }
         let shown = row.with_status(&status, &None);
         self.zones.masked.insert(slot, row);
@@ -197,6 +206,8 @@ impl Targets {
             return Vec::new();
         };
         let named = self.zones.named.keys().flat_map(|zones| zones.iter());
+        // A lost node has an alert of its own.
+        let named = named.filter(|zone| node_of_zone(zone).is_none());
         let lost: BTreeSet<&Arc<str>> = named.filter(|zone| !live.contains(*zone)).collect();
         let needed = lost
             .into_iter()

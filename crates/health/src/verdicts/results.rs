@@ -25,6 +25,20 @@ impl Verdicts {
         let (passed, reason) = match result {
             CheckResult::Passed => (true, Reason::None),
             CheckResult::Failed(reason) => (false, reason),
+            // A container that is being replaced keeps its state. The daemon has responded, so there is no gap.
+            CheckResult::Inconclusive(InconclusiveReason::Starting) => {
+                let counters = &mut cx.active[slot.index()].counters;
+                if counters.state != State::Up {
+                    // An open streak would hold back the watermark of all targets for as long.
+                    if !counters.is_at_rest() {
+                        *counters = Counters::new(counters.state);
+                        self.effects.push_back(Effect::CountersChanged(slot));
+                    }
+                    self.end_gap(cx, slot);
+                    return self.advance_watermark(cx, slot);
+                }
+                (true, Reason::None)
+            }
             CheckResult::Inconclusive(InconclusiveReason::Waiting) => {
                 let cause = self.yields.cause(slot);
                 if cause.is_some_and(Cause::is_no_uplink) && !self.uplink.is_lost() {

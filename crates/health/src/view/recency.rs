@@ -67,7 +67,7 @@ impl<'a> Recency<'a> {
                 .next()
                 .is_some_and(|it| **it == *name);
         }
-        let from = row.locations();
+        let from = row.locations().filter(|from| from.node().is_none());
         let zones = from.as_ref().and_then(Locations::named);
         zones.is_none_or(|zones| zones.iter().any(|it| **it == *zone))
     }

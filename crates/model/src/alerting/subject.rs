@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use base::zone::node_of_zone;
 use base::{Duration, Wall};
 
 use super::course::RecentOutages;
@@ -258,7 +259,7 @@ impl Subject {
     }
 
     /// Adds an outage for a target that no node has been able to check since `began`. Also makes the target
-    /// depend on `zones`, so that a sink gets one alert for a lost zone instead of one per target.
+    /// depend on `zones`, so that a sink gets one alert for a lost zone or node instead of one per target.
     pub fn unchecked(
         self,
         (began, floor): (Wall, Wall),
@@ -271,7 +272,10 @@ impl Subject {
             level: UNCERTAIN,
             floor,
         };
-        let zones = zones.iter().map(|zone| node_id(&zone_as_node(zone)));
+        let zones = zones.iter().map(|zone| match node_of_zone(zone) {
+            Some(node) => node_id(node),
+            None => node_id(&zone_as_node(zone)),
+        });
         Self {
             is_unchecked: true,
             is_overall: false,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
+use base::zone::{own_zone, sole_node};
 
 use super::DefinitionError;
 use crate::ZONE_MAX;
@@ -13,7 +14,8 @@ pub type Zones = Arc<[Arc<str>]>;
 /// Where a target is checked from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Locations {
-    /// One node of these zones checks the target, and only nodes of these zones vote.
+    /// One node of these zones checks the target, and only nodes of these zones vote. See also
+    /// [`Self::on_node`].
     Only(Zones),
     /// Each of these zones checks the target; `None` stands for every zone of the cluster.
     Each(Option<Zones>, DownIf),
@@ -51,6 +53,30 @@ impl Locations {
     pub const ZONES_MAX: usize = 64;
     /// The first wire version whose nodes can check targets with `from`.
     pub const WIRE: u8 = 4;
+    /// The first wire version whose nodes know [`Self::on_node`].
+    pub const NODE_WIRE: u8 = 7;
+
+    /// Only this node checks the target. A standalone node checks it whatever its own name is, because a
+    /// container gets a new host name whenever it is recreated.
+    #[must_use]
+    pub fn on_node(name: &str) -> Self {
+        Self::Only([own_zone(name)].into())
+    }
+
+    /// The inverse of [`Self::on_node`].
+    #[must_use]
+    pub fn node(&self) -> Option<&str> {
+        match self {
+            Self::Only(zones) => sole_node(zones),
+            Self::Each(..) => None,
+        }
+    }
+
+    /// The first wire version whose nodes can apply this setting.
+    #[must_use]
+    pub fn wire_version(&self) -> u8 {
+        self.node().map_or(Self::WIRE, |_| Self::NODE_WIRE)
+    }
 
     /// Sorts names and removes duplicates.
     pub fn zones<T: Into<Arc<str>>>(names: impl IntoIterator<Item = T>) -> Zones {
@@ -70,6 +96,9 @@ impl Locations {
     }
 
     pub(super) fn check(&self) -> Result<(), DefinitionError> {
+        if let Some(node) = self.node() {
+            return super::check_name(node).map_err(|_| DefinitionError::Zones);
+        }
         let is_name = |zone: &Arc<str>| {
             (1..=ZONE_MAX).contains(&zone.len()) && !zone.contains(char::is_control)
         };

@@ -350,3 +350,57 @@ fn an_incident_stays_open_while_the_zone_of_its_target_has_no_live_node() {
     let found = found.iter().map(|it| (it.cause().reason, it.ended));
     assert_eq!(Vec::from_iter(found), [(Reason::Refused, None)]);
 }
+
+fn on_node(name: &str, node: &str) -> Arc<Definition> {
+    located(name, Locations::on_node(node))
+}
+
+#[test]
+fn a_target_of_one_node_is_neither_outvoted_nor_taken_over() {
+    let mut cluster = sites(
+        &["", "", ""],
+        vec![on_node("db", "n1"), on_node("web", "n1")],
+    );
+    cluster.sees(1, "web", REFUSED);
+    cluster.run(8);
+    assert_eq!(cluster.state(0, "web"), (State::Down, 2));
+    assert_eq!(sent(&mut cluster), ["outage web"]);
+
+    cluster.kill(1);
+    cluster.run(120);
+    assert_eq!(cluster.row(0, "db").status().reason, Reason::NoLiveNode);
+    assert_eq!(sent(&mut cluster), ["outage n1"]);
+    cluster.boot(1);
+    cluster.run(40);
+    assert_eq!(sent(&mut cluster), ["end of outage n1"]);
+    assert_eq!(cluster.state(0, "db").0, State::Up);
+    assert_eq!(checkers(&cluster, "db"), [1].into());
+    assert_eq!(checkers(&cluster, "web"), [1].into());
+}
+
+#[test]
+fn a_target_whose_node_is_no_member_has_a_gap() {
+    let mut cluster = sites(&["", ""], vec![on_node("web", "gone")]);
+    cluster.run(60);
+    assert_eq!(
+        sent(&mut cluster),
+        ["outage web: node gone is stopped or unreachable"]
+    );
+    assert_eq!(checkers(&cluster, "web"), [].into());
+}
+
+#[test]
+fn a_starting_container_keeps_its_state_and_causes_no_gap() {
+    const STARTING: CheckResult = CheckResult::Inconclusive(model::InconclusiveReason::Starting);
+    let names = ["down", "other", "up"];
+    let mut cluster = sites(&["", "", ""], names.map(|name| on_node(name, "n1")).into());
+    cluster.sees(1, "down", REFUSED);
+    cluster.run(8);
+    assert_eq!(sent(&mut cluster), ["outage down"]);
+    cluster.sees(1, "down", STARTING);
+    cluster.sees(1, "up", STARTING);
+    cluster.run(180);
+    assert_eq!(sent(&mut cluster), [""; 0]);
+    let states = names.map(|name| cluster.state(0, name).0);
+    assert_eq!(states, [State::Down, State::Up, State::Up]);
+}

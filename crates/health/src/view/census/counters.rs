@@ -71,7 +71,7 @@ impl Counters {
             }
         }
         if flags.has_no_live_node() {
-            let from = row.locations();
+            let from = row.locations().filter(|from| from.node().is_none());
             let named = from.as_ref().and_then(Locations::named);
             for zone in named.into_iter().flat_map(|zones| zones.iter()) {
                 count_name(&mut self.unchecked_zones, zone, step);
