@@ -20,7 +20,13 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 23] = [
+pub(crate) const TOOLS: [Tool; 24] = [
+    Tool {
+        name: "Docker's API specification",
+        programs: &["/usr/share/doc/docker-doc/api/v1.41.yaml.gz"],
+        package: "docker-doc",
+        variable: "ROUNDSMAN_TEST_DOCKER_API",
+    },
     Tool {
         name: "git",
         programs: &["git"],

@@ -122,13 +122,16 @@ pub fn require_targets<'d>(
     else {
         return Ok(());
     };
-    let part = if target.from.is_some() && oldest < Locations::WIRE {
-        "'from'"
-    } else if !target.notify().is_empty() && oldest < Feature::Routing.wire() {
-        "'notify'"
-    } else {
-        "the probe"
-    };
+    let needs = |from: &Locations| from.wire_version() > oldest;
+    let is_probe_known = health::probe_wire_version(target.probe.tag()) <= Some(oldest);
+    let part =
+        if target.from.as_ref().is_some_and(needs) && (is_probe_known || target.node().is_none()) {
+            "'from'"
+        } else if !target.notify().is_empty() && oldest < Feature::Routing.wire() {
+            "'notify'"
+        } else {
+            "the probe"
+        };
     let (name, _) = split_zone(&target.name);
     require(view, feature(target), &format!("{part} of target '{name}'"))
 }

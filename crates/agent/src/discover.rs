@@ -2,25 +2,28 @@
 //!
 //! Of the nodes that can read a list, the first in the rendezvous order of its name fetches it and
 //! writes its targets to the store, labeled `discovered_by`. Losing that node removes no targets,
-//! and neither does an unreadable list.
+//! and neither does an unreadable list. The containers of a daemon are the exception: every node lists
+//! its own (`discover/per_node.rs`).
 
+mod per_node;
 mod write;
 
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::Arc;
 
-use base::{Duration, Time};
+use base::{Duration, Time, Wall};
 use config::shared::DISCOVER;
 use config_reader::expand::process_env;
 use discovery::config::Discovery;
-use discovery::{Fetcher, Listing, Update};
+use discovery::{Defined, Departures, Fetcher, Listing, Update};
 use health::MemberState;
 use health::owners::{Member, Standing, order};
 use tokio::task::JoinSet;
 
 use crate::handle::NodeHandle;
 use crate::telemetry::meters::DiscoveryMeters;
+pub use per_node::remove_targets_of;
 use write::write;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,6 +58,7 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
         if let Some(lists) = lists.all.clone() {
             tasks.spawn(sweep(Arc::clone(handle), lists));
         }
+        tasks.spawn(per_node::sweep(Arc::clone(handle)));
         while Arc::ptr_eq(&settings, &handle.settings.load())
             && Arc::ptr_eq(&lists, &handle.applied.lists.load())
         {
@@ -120,6 +124,9 @@ struct Follower {
     entries: usize,
     /// When to write the targets even if the list is unchanged, to undo changes made by others.
     next_write: Time,
+    departures: Departures,
+    /// Since when the list cannot be read.
+    failing_since: Option<Wall>,
     /// The errors that were logged last.
     fetch_error: Option<String>,
     target_errors: BTreeSet<String>,
@@ -136,6 +143,8 @@ impl Follower {
             listing: None,
             entries: 0,
             next_write: Time::ZERO,
+            departures: Departures::default(),
+            failing_since: None,
             fetch_error: None,
             target_errors: BTreeSet::new(),
             apply_error: None,
@@ -146,7 +155,10 @@ impl Follower {
         loop {
             let name = &self.discovery.name;
             let is_ready = self.handle.is_ready();
-            let is_owner = is_owner(&self.handle, name);
+            let is_owner = match self.discovery.is_per_node() {
+                true => per_node::is_ready(&self.handle),
+                false => is_owner(&self.handle, name),
+            };
             // A node that has passed the list on keeps trying, so that it can take it back.
             let is_retrying = self.handle.applied.unreadable().contains_key(name);
             if is_owner || is_retrying {
@@ -168,6 +180,10 @@ impl Follower {
     async fn poll(&mut self, is_owner: bool) {
         let now = self.handle.clock.now();
         let update = self.fetch(now).await;
+        let since = self
+            .failing_since
+            .unwrap_or_else(|| self.handle.clock.wall());
+        self.failing_since = update.error.as_ref().map(|_| since);
         self.log_fetch_error(update.error);
         if let Some(listing) = update.listing {
             if !listing.is_partial || listing.entries() > 0 {
@@ -180,8 +196,35 @@ impl Follower {
         if is_responsible && now >= self.next_write {
             self.apply(now, is_owner).await;
         }
-        let error = self.fetch_error.as_ref().or(self.apply_error.as_ref());
+        let error = self
+            .fetch_error
+            .as_ref()
+            .filter(|_| !self.do_targets_alert());
+        let error = error.or(self.apply_error.as_ref());
         self.set_error(error.filter(|_| is_responsible).cloned());
+    }
+
+    /// Whether the alert of the list's own targets reports its failure, so that a warning would repeat it.
+    fn do_targets_alert(&self) -> bool {
+        let since = self.failing_since.filter(|_| self.discovery.is_per_node());
+        since.is_some_and(|since| per_node::lack_results(&self.handle, &self.discovery, since))
+    }
+
+    fn define(&mut self, now: Time) -> Option<Defined> {
+        let listing = self.listing.as_ref()?;
+        if !self.discovery.is_per_node() {
+            return Some(self.discovery.define_all(listing, &process_env));
+        }
+        // An outdated list would remove the targets of a daemon that does not respond.
+        if self.fetch_error.is_some() {
+            return None;
+        }
+        let stored = per_node::definitions(&self.handle, &self.discovery);
+        let departures = &mut self.departures;
+        Some(
+            self.discovery
+                .define_containers(listing, &stored, departures, now, &process_env),
+        )
     }
 
     async fn fetch(&mut self, now: Time) -> Update {
@@ -205,8 +248,7 @@ impl Follower {
 
     async fn apply(&mut self, now: Time, is_owner: bool) {
         // Even without a listing, a changed allow-list must reach the targets found earlier.
-        let listing = self.listing.as_ref().filter(|_| is_owner);
-        let defined = listing.map(|listing| self.discovery.define_all(listing, &process_env));
+        let defined = is_owner.then(|| self.define(now)).flatten();
         let mut defined = defined.unwrap_or_default();
         self.log_target_errors(std::mem::take(&mut defined.errors));
         // Publishes the number of errors together with the targets.
@@ -232,7 +274,8 @@ impl Follower {
         let listing = self.listing.as_ref();
         let has_nothing =
             listing.is_none_or(|listing| listing.is_partial && listing.entries() == 0);
-        let error = self.fetch_error.clone().filter(|_| has_nothing);
+        let can_pass_on = has_nothing && !self.discovery.is_per_node();
+        let error = self.fetch_error.clone().filter(|_| can_pass_on);
         let is_unserved = error.is_some()
             && applied
                 .get(DISCOVER, &name)

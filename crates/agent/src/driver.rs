@@ -335,6 +335,7 @@ impl Driver {
     fn apply_node_settings(&mut self) {
         let settings = self.handle.settings.load_full();
         self.shared.allow_programs(settings.runs_programs);
+        self.shared.set_daemons(&settings.daemons);
         self.read_subnets();
         self.feed(Input::Uplink(settings.uplink.clone()));
     }

@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use probes::docker::Daemons;
 use tracing_subscriber::filter::Targets;
 
 use crate::commands;
@@ -30,6 +31,26 @@ pub(crate) struct Arguments {
     /// Log format
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
+}
+
+/// The Docker daemons that a command may query.
+#[derive(Debug, Args)]
+pub(crate) struct DockerFlag {
+    /// Socket of a Docker or Podman daemon, or tcp://HOST:PORT of a socket proxy; overrides the config
+    /// file. Separate several with commas, and name them
+    #[arg(
+        long,
+        value_name = "[NAME=]ADDRESS",
+        env = "ROUNDSMAN_DOCKER",
+        hide_env_values = true
+    )]
+    docker: Option<Daemons>,
+}
+
+impl DockerFlag {
+    pub(crate) fn daemons(&self) -> Daemons {
+        self.docker.clone().unwrap_or_default()
+    }
 }
 
 /// The node to connect to, and the API token.

@@ -31,6 +31,7 @@ use config_reader::error::{ConfigError, Position};
 use config_reader::secret::SecretFiles;
 use config_reader::watch::Inputs;
 use net::clock::Clock;
+use probes::docker::Daemons;
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
@@ -67,6 +68,10 @@ pub(crate) struct RunOptions {
     pub(crate) join: Vec<Address>,
     /// The node's name.
     pub(crate) node: Option<String>,
+    /// Docker daemons, which replace those with the same names in the file.
+    pub(crate) docker: Daemons,
+    /// Whether the containers of all daemons become targets.
+    pub(crate) docker_sd: bool,
     /// The highest wire version to use. Defaults to the highest that this build supports.
     pub(crate) wire: Option<u8>,
     /// Signals received before the node started.
@@ -98,10 +103,15 @@ impl RunOptions {
             ("cluster-listen", text(&self.cluster_listen)),
             ("cluster-advertise", text(&self.cluster_advertise)),
             ("join", Some(join).filter(|it| !it.is_empty())),
+            (
+                "docker",
+                Some(self.docker.to_string()).filter(|it| !it.is_empty()),
+            ),
             ("wire-version", self.wire.map(|it| it.to_string())),
         ];
         let flags = (flags.into_iter())
             .filter_map(|(flag, value)| Some(format!("--{flag} {}", shell_word(&value?))));
+        let flags = flags.chain(self.docker_sd.then(|| "--docker-sd".to_owned()));
         ConfigSource::Flags(Vec::from_iter(flags).join(" "))
     }
 }
@@ -126,6 +136,15 @@ pub(crate) enum RunError {
     /// The cluster port would be reachable without authentication (exit status 2).
     #[error("{0}")]
     Open(String),
+    /// A target cannot be checked in a cluster as it is written (exit status 2).
+    #[error("{0}")]
+    Target(String),
+    /// `--docker-sd` is given without a daemon (exit status 2).
+    #[error(
+        "--docker-sd (ROUNDSMAN_DOCKER_SD) requires a daemon: set --docker, ROUNDSMAN_DOCKER or \
+             node.docker to its socket, such as /var/run/docker.sock"
+    )]
+    MissingDaemon,
     /// Cluster settings are given without a cluster address (exit status 2).
     #[error(
         "joining a cluster requires cluster.listen (or --cluster-listen): set it to this \
@@ -390,6 +409,11 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
         config::check_node_name(name).map_err(RunError::Name)?;
         config.node.name = name.as_str().into();
     }
+    config.node.docker.extend(&options.docker);
+    config.node.discovers_containers = options.docker_sd;
+    if options.docker_sd && config.node.docker.is_empty() {
+        return Err(RunError::MissingDaemon);
+    }
     check(&config)?;
     check_complete(&config)?;
     Ok(config)
@@ -427,6 +451,7 @@ pub(crate) fn check_complete(config: &Config) -> Result<(), RunError> {
 /// If `run` would reject them.
 pub(crate) fn check(config: &Config) -> Result<(), RunError> {
     config.cluster.check_key().map_err(RunError::Open)?;
+    config.check_nodes_of_targets().map_err(RunError::Target)?;
     match config.cluster.listen {
         Some(_) => config::check_cluster_node(&config.node).map_err(RunError::Name),
         None => Ok(()),

@@ -44,6 +44,7 @@ use ipnet::IpNet;
 use model::{Cause, Definition, Targets};
 use notify::Alerting;
 use probes::blackbox::modules::Modules;
+use probes::docker::Daemons;
 use transport::{Address, Keyring};
 
 use builder::parse_all;
@@ -112,6 +113,10 @@ pub struct Node {
     /// Whether the node runs `exec` targets. Default false, because write access to one node's
     /// config would otherwise allow running programs on every node.
     pub exec: bool,
+    /// The Docker daemons that this node may query. Default: none.
+    pub docker: Daemons,
+    /// Whether the containers of all those daemons become targets. Only `--docker-sd` sets this.
+    pub discovers_containers: bool,
     /// The servers, as `HOST:PORT`, whose responses prove that the uplink works. Default: none.
     pub uplink: Vec<Arc<str>>,
     /// For how many finished months reports and incidents are kept. Default 25; 1 to 120.
@@ -211,6 +216,8 @@ impl Default for Config {
                 zone: "".into(),
                 weight: 1,
                 exec: false,
+                docker: Daemons::default(),
+                discovers_containers: false,
                 uplink: Vec::new(),
                 retention_months: 25,
             },
@@ -253,6 +260,27 @@ impl Config {
             targets: self.targets_written.map(encode),
             cause,
             sections: self.shared.sections.clone(),
+        }
+    }
+
+    /// In a cluster, fails for the first target that needs a node and names none.
+    ///
+    /// # Errors
+    /// A message with the remedy.
+    pub fn check_nodes_of_targets(&self) -> Result<(), String> {
+        let lacks_node =
+            |it: &&Arc<Definition>| probes::needs_node(&it.probe) && it.node().is_none();
+        let mut targets = self
+            .targets
+            .iter()
+            .filter(|_| self.cluster.listen.is_some());
+        match targets.find(lacks_node) {
+            Some(target) => Err(format!(
+                "target '{}': {}",
+                target.title(),
+                probes::target::NEEDS_NODE
+            )),
+            None => Ok(()),
         }
     }
 

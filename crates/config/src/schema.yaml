@@ -17,6 +17,7 @@ node:
   name: text | public | Unique in the cluster. Defaults to the host name.
   zone: text | public | The node's site or failure domain
   weight: 1..1000 | public | The node's relative share of the targets. Defaults to 1.
+  docker: text or map of text | public | The socket or socket proxy of a Docker or Podman daemon, or several by name
   exec: boolean | public | Allows this node to run commands. Defaults to false.
   retention_months: 1..120 | public | For how many finished months reports and incidents are kept. Defaults to 25.
   uplink: some text | public | Servers beyond the uplink, as HOST or HOST:PORT. They decide whether timeouts count, on each path where one has responded.
@@ -122,8 +123,10 @@ defaults:
   fall: text | public | The number of consecutive failures that mark a target as down, or a ratio such as "3 of 5". Defaults to 3.
   rise: 1..65535 | public | The number of consecutive passes that mark a target as up. Defaults to 2.
   confirm: 0..255 | public | The number of other nodes that vote before a target goes down. Defaults to 2.
-  from: some text or each_zone | public | The zones that check the target. Defaults to 'any'.
+  from: some text or each_zone or one_node | public | The zones that check the target, or the only node that does. Defaults to 'any'.
   notify: text or list of text | public | The sinks that receive the target's alerts, besides those whose 'match' selects it
+one_node:
+  node!: text | public | The name of the node
 each_zone:
   each!: some text | public | The zones that each check the target, or 'all'
   down_if: any/majority/all | public | How many zones must report the target as down. Defaults to majority.

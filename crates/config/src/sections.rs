@@ -5,6 +5,7 @@ use std::sync::Arc;
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
 use config_reader::{Decoder, narrow, network, quote};
+use probes::docker::Daemons;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
 
@@ -63,6 +64,9 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     });
     if let Some(tree) = fields.take("uplink") {
         node.uplink = uplink(decoder, tree);
+    }
+    if let Some(tree) = fields.take("docker") {
+        node.docker = Daemons::read(decoder, tree);
     }
     fields.finish(decoder, &[]);
     node.name = name.unwrap_or_else(|| Arc::clone(&node.name));

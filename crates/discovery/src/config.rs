@@ -9,19 +9,23 @@ use std::sync::Arc;
 
 use base::Duration;
 use config_reader::expand::expand;
-use config_reader::{Decoder, Key, Kind, Node, Position, network, quote};
+use config_reader::{Decoder, Fields, Key, Kind, Node, Position, network, quote};
 use probes::target::defaults::Defaults;
 use serde_json::Value;
 
 use crate::relabel::{Labels, Rule};
-use crate::source::{self, Fetcher, Source};
+use crate::source::docker::DockerSd;
+use crate::source::{self, Fetcher, Machine, Source, SourceKind};
 
 /// The label that names the `discover` item which a target came from.
 pub const FOUND_BY: &str = "discovered_by";
-/// The label and value of a target that a Kubernetes annotation controls.
+/// The label and value of a target that a Kubernetes annotation or a Docker label controls.
 pub(crate) const RESTRICTED: (&str, &str) = ("configured_by", "annotation");
 /// The label that chooses one of `probes`.
 pub(crate) const MODULE: &str = "module";
+/// Only the targets of `docker_sd` belong to a node, and each node removes its own.
+pub(crate) const NO_NODE: &str =
+    "a discovered target cannot have 'from: { node }'; use a zone, or `from: any`";
 /// The maximum number of networks in `allow_targets`. Every target stores them.
 const NETWORKS_MAX: usize = 256;
 /// Keys that an item of `discover` shares with a target.
@@ -64,6 +68,40 @@ impl Discovery {
     /// hold a different list elsewhere.
     pub fn zones(&self) -> Option<&model::Zones> {
         self.template.defaults.zones()
+    }
+
+    /// The source of `--docker-sd` for one daemon: `{ name: DAEMON, docker_sd: { daemon: DAEMON } }`.
+    pub fn of_daemon(daemon: &Arc<str>, defaults: &Defaults) -> Self {
+        Self {
+            name: Arc::clone(daemon),
+            source: Source::Docker(Box::new(DockerSd::of_daemon(daemon))),
+            refresh: DockerSd::REFRESH,
+            networks: None,
+            template: Template {
+                at: Position::START,
+                probe: None,
+                probes: BTreeMap::new(),
+                rules: Vec::new(),
+                initial: Labels::new(),
+                name_from: None,
+                labels: Vec::new(),
+                keys: Vec::new(),
+                defaults: defaults.clone().without_from(),
+            },
+        }
+    }
+
+    /// The source as the node on `machine` reads it. Fails if the source needs a daemon that the node lacks.
+    pub fn on(mut self, machine: &Machine) -> Result<Self, String> {
+        if let Source::Docker(docker) = &mut self.source {
+            docker.bind(machine)?;
+        }
+        Ok(self)
+    }
+
+    /// Whether every node reads a list of its own, and is the only one to check its targets.
+    pub const fn is_per_node(&self) -> bool {
+        matches!(self.source, Source::Docker(_))
     }
 
     /// Replaces each name in `depends_on` for which `replacement` returns another.
@@ -168,7 +206,12 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let mut fields = decoder.fields("a 'discover' item", node)?;
     let at = fields.at;
     let name = fields.require(decoder, "name").read(decoder, "name", name);
+    let is_docker = fields.has(DockerSd::KEY);
     let mut source = source::parse(decoder, &mut fields);
+    if is_docker {
+        defaults = defaults.without_from();
+        refuse_for_docker(decoder, &mut fields);
+    }
     let probe = fields.take("probe").and_then(|node| probe(decoder, node));
     let mut probes = BTreeMap::new();
     if let Some(node) = fields.take("probes") {
@@ -184,6 +227,12 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let rules = rules.map_or_else(Vec::new, |node| self::rules(decoder, node));
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
     defaults.read_from(decoder, &mut fields);
+    if defaults
+        .zones()
+        .is_some_and(|zones| base::zone::sole_node(zones).is_some())
+    {
+        decoder.error(at, NO_NODE);
+    }
     let mut keys = Vec::new();
     let mut labels = Vec::new();
     let mut initial = Labels::new();
@@ -213,7 +262,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
             let message = "annotated targets are named after their objects; remove 'name_from'";
             decoder.error(at, message);
         }
-    } else if !has_probe && decoder.errors.count() == before {
+    } else if !has_probe && !is_docker && decoder.errors.count() == before {
         let message = "a 'discover' item requires 'probe' or 'probes', such as `probe: { http: { \
                  path: /healthz } }`";
         decoder.error(at, message);
@@ -245,6 +294,25 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         networks,
         template,
     })
+}
+
+/// Reports the keys that mean nothing for containers.
+fn refuse_for_docker(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) {
+    const BY_LABEL: &str = "add checks with the container's label 'roundsman.check'";
+    let keys = [
+        ("probe", BY_LABEL),
+        ("probes", BY_LABEL),
+        ("name_from", "targets are named after their containers"),
+        ("from", "each node checks its own containers"),
+    ];
+    for (key, why) in keys {
+        if let Some(node) = fields.take(key) {
+            decoder.error(
+                node.at,
+                format!("'{key}' does not apply to 'docker_sd'; {why}"),
+            );
+        }
+    }
 }
 
 /// The networks of `allow_targets`.

@@ -9,16 +9,18 @@ use model::Definition;
 use probes::{Discovered, target};
 
 use crate::address::Address;
+use crate::annotation::check_restricted;
 use crate::config::{Discovery, FOUND_BY, MODULE, Probe, RESTRICTED, Template};
 use crate::credentials::{Credentials, without_credentials};
-use crate::source::kubernetes::check_restricted;
 use crate::source::{ListedTarget, Listing, Source};
 
 mod annotated;
+mod containers;
 mod names;
 mod relabeling;
 
 pub(crate) use annotated::Annotated;
+pub use containers::Departures;
 use names::Named;
 use relabeling::{Relabeling, SCHEDULE};
 
@@ -189,7 +191,10 @@ impl Template {
         found: &ListedTarget,
         address: &Address<'_>,
     ) -> Result<Definition, String> {
-        let tree = self.tree(name, found, address)?;
+        self.parse(decoder, self.tree(name, found, address)?)
+    }
+
+    fn parse(&self, decoder: &mut Decoder<'_>, tree: Node<'_>) -> Result<Definition, String> {
         if let (_, Some(definition)) = target::item(decoder, tree, &self.defaults) {
             return Ok(definition);
         }
@@ -226,8 +231,19 @@ impl Template {
         found: &ListedTarget,
         address: &Address<'_>,
     ) -> Result<Node<'_>, String> {
-        let at = self.at;
         let probe = self.probe_of(found)?;
+        let settings = probe.with_address(address)?;
+        Ok(self.tree_with(name, found, (probe.kind.clone(), settings)))
+    }
+
+    /// Like [`Self::tree`], with the key and the complete settings of the probe.
+    fn tree_with<'t>(
+        &'t self,
+        name: &str,
+        found: &ListedTarget,
+        probe: (Key<'t>, Node<'t>),
+    ) -> Node<'t> {
+        let at = self.at;
         let key = |text: &'static str| Key {
             at,
             text: Cow::Borrowed(text),
@@ -235,7 +251,7 @@ impl Template {
         let target_name = self.target_name(name, found);
         let mut pairs = vec![
             (key("name"), literal(at, &target_name)),
-            (probe.kind.clone(), probe.with_address(address)?),
+            probe,
             (key("labels"), self.labels(name, found)),
         ];
         let keys = self
@@ -253,7 +269,7 @@ impl Template {
             pairs.push((key("group"), literal(at, name)));
         }
         let kind = Kind::Map(pairs);
-        Ok(Node { at, kind })
+        Node { at, kind }
     }
 
     /// The target's labels, which override the source's. Internal `__` labels are dropped.

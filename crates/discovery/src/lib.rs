@@ -2,6 +2,7 @@
 //! definitions. Each source is one file that implements `SourceKind` (`source.rs`).
 
 pub mod address;
+mod annotation;
 pub mod config;
 mod credentials;
 mod define;
@@ -11,8 +12,8 @@ pub mod relabel;
 mod source;
 
 pub use credentials::without_credentials;
-pub use define::Defined;
-pub use source::{Fetcher, ListedTarget, Listing, Update, matching_files};
+pub use define::{Defined, Departures};
+pub use source::{Fetcher, ListedTarget, Listing, Machine, Update, matching_files};
 
 /// The keys of `discover` for `roundsman schema`.
 pub const SCHEMA: &str = include_str!("schema.yaml");

@@ -25,6 +25,12 @@ sources:
   http_sd: http_sd | Fetches the list from an HTTP endpoint
   dns_sd: dns_sd | Reads the list from DNS records
   kubernetes_sd: kubernetes_sd | Watches the Kubernetes API
+  docker_sd: nothing or docker_sd | Lists the containers of each node's Docker or Podman daemon
+docker_sd:
+  daemon: text | public | The name of a daemon in 'node.docker'. Defaults to docker.
+  grace: duration or off | public | How long a new container may take to become healthy, and a removed one stays. Defaults to 2m.
+  host: text | public | The checks of labels connect to published ports at this address, instead of to the containers
+  refresh: duration | public | How often the containers are listed. Defaults to 5s.
 file_sd:
   files!: some text | public | Paths of JSON or YAML files. The file name may contain '*'.
   refresh: duration | public | How often the files are read again. Defaults to 5m.

@@ -3,6 +3,7 @@
 //! To add a source, implement [`SourceKind`] in one file and add it to `sources!` below.
 
 mod dns;
+pub(crate) mod docker;
 mod file;
 mod http;
 pub(crate) mod kubernetes;
@@ -11,8 +12,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Time};
-use config_reader::{Decoder, Fields, Node, one_of};
+use config_reader::{Decoder, Fields, Kind, Node, one_of};
 
+pub use docker::Machine;
 pub use file::matching as matching_files;
 
 /// A kind of discovery source, implemented by the type that holds its settings.
@@ -92,6 +94,7 @@ sources! {
     Http(http::HttpSd),
     Dns(dns::DnsSd),
     Kubernetes(kubernetes::KubernetesSd),
+    Docker(docker::DockerSd),
 }
 
 /// The static parts of a [`SourceKind`].
@@ -114,7 +117,7 @@ pub(crate) fn parse(
         let message = format!("'{first}' and '{second}' are mutually exclusive; use two items");
         return decoder.fail(item.at, message);
     }
-    let Some((kind, node)) = given.pop() else {
+    let Some((kind, mut node)) = given.pop() else {
         let keys: Vec<String> = KINDS.iter().map(|it| format!("'{}'", it.key)).collect();
         let keys = one_of(&keys.iter().map(String::as_str).collect::<Vec<_>>());
         return decoder.fail(
@@ -122,6 +125,10 @@ pub(crate) fn parse(
             format!("a 'discover' item requires a source: {keys}"),
         );
     };
+    // A source without required keys may be written without a value.
+    if config_reader::is_empty(&node) && kind.key == docker::DockerSd::KEY {
+        node.kind = Kind::Map(Vec::new());
+    }
     let mut fields = decoder.fields(format!("'{}'", kind.key), node)?;
     let source = (kind.parse)(decoder, &mut fields);
     let refresh = fields.read(decoder, "refresh", Decoder::duration);
@@ -207,12 +214,14 @@ pub struct Listing {
     pub is_partial: bool,
     /// Kubernetes objects whose annotations specify their targets.
     pub(crate) annotated: Vec<Arc<kubernetes::Object>>,
+    /// The containers of a Docker daemon.
+    pub(crate) containers: Vec<docker::Container>,
 }
 
 impl Listing {
-    /// The number of listed targets and annotated objects.
+    /// The number of listed targets, annotated objects and containers.
     pub fn entries(&self) -> usize {
-        self.found.len() + self.annotated.len()
+        self.found.len() + self.annotated.len() + self.containers.len()
     }
 }
 
@@ -256,9 +265,16 @@ mod tests {
             let errors = fetcher(&format!("{key}: {{ refresh: 1s, colour: red }}"))
                 .err()
                 .unwrap();
-            assert_eq!(errors.len(), 2, "{errors:?}");
-            assert!(errors[0].starts_with(&format!("'{key}' is missing the required key")));
-            assert!(errors[1].starts_with(&format!("unknown key 'colour' in '{key}'")));
+            let (unknown, missing) = errors.split_last().unwrap();
+            assert_eq!(
+                missing.len(),
+                usize::from(*key != "docker_sd"),
+                "{errors:?}"
+            );
+            let is_missing =
+                |it: &String| it.starts_with(&format!("'{key}' is missing the required key"));
+            assert!(missing.iter().all(is_missing), "{errors:?}");
+            assert!(unknown.starts_with(&format!("unknown key 'colour' in '{key}'")));
         }
         let errors = fetcher("{ file_sd: {}, dns_sd: {} }").err().unwrap();
         assert!(errors[0].contains("mutually exclusive"), "{errors:?}");

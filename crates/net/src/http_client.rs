@@ -35,6 +35,7 @@ use crate::{Alpn, Guard, Tls, lock, tls, to_base64};
 
 pub use route::{Proxy, Route};
 
+const USER_AGENT: &str = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
 /// How many bytes of a sink's response are read. The start is enough to explain an error.
 const RESPONSE_MAX: usize = 16 << 10;
 /// The timeout per address, which leaves time for the next one.
@@ -366,6 +367,22 @@ impl StreamedBody {
     }
 }
 
+/// Sends a GET request over an open connection, such as a Unix socket. The caller enforces the timeout.
+pub async fn get(
+    stream: Box<dyn Stream>,
+    host: &str,
+    path: &str,
+) -> Result<(Parts, StreamedBody), String> {
+    let request = Request::get(path)
+        .header(header::HOST, host)
+        .header(header::USER_AGENT, USER_AGENT)
+        .header(header::CONNECTION, "close");
+    let request = request
+        .body(String::new())
+        .map_err(|error| error.to_string())?;
+    response(stream, request).await
+}
+
 async fn response(
     stream: Box<dyn Stream>,
     request: Request<String>,
@@ -401,12 +418,11 @@ fn request(
     let origin = forwarder.map_or("", |_| "http://");
     let path = format!("{origin}{}", &url[from..Position::AfterQuery]);
     let host = &url[Position::BeforeHost..Position::AfterPort];
-    let agent = concat!("roundsman/", env!("CARGO_PKG_VERSION"));
     let mut request = Request::builder()
         .method(outgoing.method.clone())
         .uri(path)
         .header(header::HOST, host)
-        .header(header::USER_AGENT, agent);
+        .header(header::USER_AGENT, USER_AGENT);
     let headers = request
         .headers_mut()
         .ok_or("the URL is not a valid request target")?;

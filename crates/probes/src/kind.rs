@@ -36,6 +36,8 @@ pub(crate) trait ProbeKind: Sized {
     const HAS_CERTIFICATE: bool = false;
     /// Whether it examines the node's own machine, so that other nodes cannot confirm a failure.
     const IS_LOCAL: bool = false;
+    /// Whether its subject exists on only one machine, so that a target belongs to one node of a cluster.
+    const NEEDS_NODE: bool = false;
 
     /// The probe with variables expanded, files read and patterns compiled. Every target holds one,
     /// so a large type should be boxed.
@@ -126,6 +128,7 @@ macro_rules! probe_kinds {
                 is_checked: <$kind>::IS_CHECKED,
                 is_timed: <$kind>::IS_TIMED,
                 has_certificate: <$kind>::HAS_CERTIFICATE,
+                needs_node: <$kind>::NEEDS_NODE,
                 rank: <$kind>::RANK,
             },
             is_url_enough: <$kind>::IS_URL_ENOUGH,
@@ -164,6 +167,10 @@ macro_rules! probe_kinds {
 
             const fn is_local(&self) -> bool {
                 match self { $(Self::$variant(_) => <$kind>::IS_LOCAL,)* }
+            }
+
+            const fn needs_node(&self) -> bool {
+                match self { $(Self::$variant(_) => <$kind>::NEEDS_NODE,)* }
             }
 
             fn to_json(&self) -> config_reader::export::Object {

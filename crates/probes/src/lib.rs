@@ -23,6 +23,7 @@ mod weak_map;
 mod worker;
 
 pub mod dns;
+pub mod docker;
 pub mod domain;
 pub mod exec;
 pub mod grpc;
@@ -42,7 +43,7 @@ use prepare::Preparer;
 use run::Run;
 
 pub use discovered::Discovered;
-pub use lookup::{PROBE_KINDS, kind_of, safe_address};
+pub use lookup::{PROBE_KINDS, kind_of, needs_node, safe_address};
 pub use prepare::{PrepareError, Prepared, prepare, reads_outside};
 pub use run::{Shared, probe_once};
 pub use worker::{Finished, Job, Workers};
@@ -61,4 +62,5 @@ kind::probe_kinds! {
     WebSocket(websocket::WebSocket),
     Postgres(postgres::Postgres),
     Domain(domain::Domain),
+    Docker(docker::Docker),
 }

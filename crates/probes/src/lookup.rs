@@ -30,6 +30,12 @@ pub fn kind_of(tag: u64) -> &'static str {
     entry(tag).map_or("unknown", |kind| kind.name)
 }
 
+/// Whether a target with this probe belongs to one node of a cluster.
+#[must_use]
+pub fn needs_node(spec: &ProbeSpec) -> bool {
+    entry(spec.tag()).is_some_and(|kind| kind.profile.needs_node)
+}
+
 /// The probe's address without secrets, for pages, API responses and notifications.
 #[must_use]
 pub fn safe_address(spec: &ProbeSpec) -> String {

@@ -19,6 +19,8 @@ pub struct Profile {
     pub is_timed: bool,
     /// Whether its form offers a warning about an expiring certificate.
     pub has_certificate: bool,
+    /// Whether a target belongs to one node of a cluster, which `from` must name.
+    pub needs_node: bool,
     pub(crate) rank: u8,
 }
 
@@ -30,6 +32,12 @@ impl Profile {
             .iter()
             .find(|kind| kind.name == name)
             .map(|kind| &kind.profile)
+    }
+
+    /// The profile of the kind that is stored under `tag`.
+    #[must_use]
+    pub fn of_tag(tag: u64) -> Option<&'static Self> {
+        Self::named(crate::kind_of(tag))
     }
 
     /// The profiles of all kinds, in the order of the target form.
@@ -66,6 +74,8 @@ pub enum Address {
     Record,
     /// A host in `name`, which may be taken from any URL.
     Domain,
+    /// The name of a container in `container`.
+    Container,
 }
 
 impl Address {
@@ -77,6 +87,7 @@ impl Address {
             Self::UrlOrSocket if text.contains("://") => "url",
             Self::UrlOrSocket | Self::Socket(_) | Self::Host => "address",
             Self::Record | Self::Domain => "name",
+            Self::Container => "container",
         }
     }
 }

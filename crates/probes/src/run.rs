@@ -11,6 +11,7 @@ use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
 use crate::capacity::Capacity;
+use crate::docker::{Clients, Daemons};
 use crate::domain::client::Registries;
 use crate::exec::run::Programs;
 use crate::http::idle::Idle;
@@ -33,6 +34,7 @@ pub struct Shared {
     pub(crate) oauth2_clients: WeakMap<Client>,
     pub(crate) secret_files: WeakMap<SecretFile>,
     pub(crate) registries: Registries,
+    pub(crate) docker: Clients,
     /// If set, it is notified when a check begins to wait for an excerpt.
     #[cfg(test)]
     pub(crate) awaits_excerpt: std::sync::OnceLock<Arc<tokio::sync::Notify>>,
@@ -48,6 +50,11 @@ impl Shared {
     /// Allows or forbids `exec` probes. They are forbidden by default.
     pub fn allow_programs(&self, are_allowed: bool) {
         self.programs.are_allowed.store(are_allowed, Relaxed);
+    }
+
+    /// Sets the only daemons that `docker` probes can reach. There are none by default.
+    pub fn set_daemons(&self, daemons: &Daemons) {
+        self.docker.set(daemons);
     }
 }
 

@@ -16,7 +16,7 @@ use config_reader::{
     ConfigError, Decoder, Fields, Node, Object, Position, duration_text, escape, one_of, put,
     put_if, quote,
 };
-use model::{Definition, DefinitionError, check_name};
+use model::{Definition, DefinitionError, Locations, check_name};
 use serde_json::{Value, json};
 
 use crate::{KINDS, Probe};
@@ -70,6 +70,10 @@ pub fn target_with_secrets(definition: &Definition) -> Value {
     probe.reveal(&mut json[probe.kind()]);
     json
 }
+
+/// The error for a target that [needs a node](crate::needs_node) and names none.
+pub const NEEDS_NODE: &str =
+    "a container exists on one machine; name its node with `from: { node: NAME }`";
 
 /// Keys reserved for future versions.
 const LATER: [&str; 1] = ["exclusive"];
@@ -231,6 +235,13 @@ fn definition_from(
     {
         decoder.error(at, DefinitionError::PushFrom.to_string());
     }
+    let needs_node = probe.as_ref().is_some_and(Probe::needs_node);
+    if let Some((Some(from), at)) = &from
+        && needs_node
+        && from.node().is_none()
+    {
+        decoder.error(*at, NEEDS_NODE);
+    }
     let paused = paused(decoder, &mut fields);
     let ignore_uplink = fields.read_at(decoder, "ignore_uplink", Decoder::boolean);
     if let Some((true, at)) = ignore_uplink
@@ -266,6 +277,7 @@ fn definition_from(
     let mut rule = defaults.rule;
     let mut confirm = votes;
     timing.apply(&mut rule, &mut confirm);
+    let is_inherited = |from: &Locations| !is_push && (!needs_node || from.node().is_some());
     let definition = Definition {
         title: title.filter(|title| *title != name),
         name,
@@ -281,7 +293,7 @@ fn definition_from(
         alerting,
         networks: None,
         from: from.map_or_else(
-            || defaults.from.clone().filter(|_| !is_push),
+            || defaults.from.clone().filter(is_inherited),
             |(from, _)| from,
         ),
     };

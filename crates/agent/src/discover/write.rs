@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::Duration;
 use discovery::Defined;
 use discovery::config::Discovery;
-use health::{Answer, Definition, Row, Source, View};
+use health::{Answer, Definition, Row, Source};
 use tokio::task::{JoinError, JoinSet};
 
 use crate::handle::{NodeHandle, QUEUE_CAPACITY, RequestError, found_by};
@@ -31,7 +31,7 @@ pub(super) async fn write(
 ) -> Written {
     let list = &*source.name;
     let targets = defined.targets.len();
-    let changes = changes(&handle.view.load(), source, defined);
+    let changes = changes(handle, source, defined);
     if changes.is_empty() {
         return Ok(());
     }
@@ -56,22 +56,29 @@ pub(super) async fn write(
 pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) -> bool) {
     let view = handle.view.load_full();
     let mut removed_lists = BTreeMap::new();
-    let mut changes = Vec::new();
+    let mut names = Vec::new();
     for row in view.rows(None).filter(|row| row.source == Source::Api) {
         // Discovered names start with the list's name, so most rows need no label lookup.
         let Some((list, _)) = row.name().split_once('/') else {
             continue;
         };
-        if found_by(&row.definition()) != Some(list) {
+        let definition = row.definition();
+        if found_by(&definition) != Some(list) || definition.node().is_some() {
             continue;
         }
         if *removed_lists
             .entry(list.to_owned())
             .or_insert_with(|| is_removed(list))
         {
-            changes.push(Change::Remove(row.shared_name()));
+            names.push(row.shared_name());
         }
     }
+    remove(handle, names).await;
+}
+
+/// Removes targets that no source maintains any more.
+pub(super) async fn remove(handle: &Arc<NodeHandle>, names: Vec<Arc<str>>) {
+    let changes = Vec::from_iter(names.into_iter().map(Change::Remove));
     if !changes.is_empty() {
         tracing::info!(
             event = "discovery_removed",
@@ -83,7 +90,8 @@ pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) ->
     }
 }
 
-fn changes(view: &View, source: &Discovery, mut defined: Defined) -> Vec<Change> {
+fn changes(handle: &NodeHandle, source: &Discovery, mut defined: Defined) -> Vec<Change> {
+    let view = handle.view.load();
     let list = &*source.name;
     let prefix = format!("{list}/");
     let rows = view.rows(Some(&prefix));
@@ -93,6 +101,7 @@ fn changes(view: &View, source: &Discovery, mut defined: Defined) -> Vec<Change>
             Some(new) if is_changed(row, &new) => changes.push(Change::Define(Box::new(new))),
             Some(_) => {}
             None if row.source != Source::Api || found_by(&row.definition()) != Some(list) => {}
+            None if super::per_node::is_foreign(handle, &view, row) => {}
             None if !defined.keeps(row.name()) => changes.push(Change::Remove(row.shared_name())),
             None if row.definition().networks != source.networks => {
                 let mut kept = Definition::clone(&row.definition());

@@ -38,6 +38,8 @@ pub(super) struct Defined {
     is_reading: bool,
     /// It has failed with an HTTP response, and has not been seen in a state other than down since.
     pub(super) may_be_down: bool,
+    /// Its probe reads [`Job::down_with`] in every check.
+    needs_status: bool,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
 }
@@ -49,7 +51,7 @@ pub(super) struct Preparer(Option<Sender<(Slot, Encoded)>>);
 impl Driver {
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
         // A discovered target's probe comes from the config file, so it is trusted like one. API
-        // clients cannot set this label. A probe from a Kubernetes annotation is not trusted.
+        // clients cannot set this label. A probe from an annotation or a label is not trusted.
         let is_trusted = crate::handle::found_by(definition).is_some()
             && !discovery::config::is_restricted(definition);
         let source = if is_trusted { Source::File } else { source };
@@ -74,6 +76,7 @@ impl Driver {
             compiled: None,
             is_reading: false,
             may_be_down: false,
+            needs_status: probes::needs_node(&definition.probe),
             secret_files: None,
         };
         self.prepare(slot, &mut defined, definition);
@@ -102,7 +105,7 @@ impl Driver {
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
         let mut down_with = Reason::None;
-        if defined.may_be_down {
+        if defined.may_be_down || defined.needs_status {
             match self.node.view().find(&defined.definition().name) {
                 Some(row) if row.state() == State::Down => down_with = row.status().reason,
                 _ => defined.may_be_down = false,
@@ -164,6 +167,13 @@ impl Driver {
         // Only its per-zone checks are probed.
         if definition.is_overall() {
             return;
+        }
+        // Such a target remains from the time before the node joined a cluster. Any node could own it.
+        if self.cluster.is_some()
+            && probes::needs_node(&definition.probe)
+            && definition.node().is_none()
+        {
+            return defined.take(Err(probes::target::NEEDS_NODE.into()));
         }
         if defined.reads_files && self.prepare_later(slot, &defined.encoded) {
             defined.is_reading = true;

@@ -292,7 +292,8 @@ impl Driver {
 /// A standalone node cannot leave the targets of other zones to other nodes.
 fn warn_about_other_zones(view: &View, zone: &Arc<str>) {
     let mut unchecked = view.rows(None).filter_map(|row| {
-        let zones = Arc::clone(row.locations()?.named()?);
+        let from = row.locations().filter(|from| from.node().is_none())?;
+        let zones = Arc::clone(from.named()?);
         (!zones.contains(zone)).then_some((row.name(), zones))
     });
     if let Some((first, zones)) = unchecked.next() {

@@ -13,15 +13,18 @@ use base::{Duration, Time};
 use config::Config;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::secret::SecretFiles;
+use discovery::Machine;
+use discovery::config::Discovery;
 use health::Input;
 use health::section::{Changes, Item, MAINTENANCE, Section};
 use notify::Alerting;
+use probes::target::defaults::Defaults;
 
 use super::Driver;
-use crate::handle::ConfigSource;
 use crate::handle::applied::{Availability, Lists};
 use crate::handle::items::ApiItems;
 use crate::handle::running::{LoadedFile, Running};
+use crate::handle::{ConfigSource, NodeHandle};
 
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
@@ -230,7 +233,14 @@ impl Sections {
     }
 
     /// This node's action for each item; `None` until all are resolved.
-    fn assign(&self, zone: &Arc<str>, from_api: &ApiItems) -> Option<Assignment> {
+    fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
+        let zone = &handle.identity.zone;
+        let settings = handle.settings.load();
+        let machine = Machine {
+            node: Arc::clone(&handle.identity.name),
+            is_member,
+            daemons: settings.daemons.clone(),
+        };
         let mut all = Assignment::default();
         for (kind, section, item) in self.all() {
             let id = item.id();
@@ -246,7 +256,7 @@ impl Sections {
                 **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
             let fallback = || self.local.item(ALERTS, &name).filter(|_| may_fall_back);
             let mut error = result.as_ref().err().cloned();
-            let mut is_for_other_zones = false;
+            let mut is_for_other_nodes = false;
             match result.as_ref().ok().or_else(fallback).cloned() {
                 Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
                 Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
@@ -259,12 +269,18 @@ impl Sections {
                     error = Some(format!(
                         "the source has 'from', so only nodes with 'node.zone' {zones} read it"
                     ));
-                    is_for_other_zones = true;
+                    is_for_other_nodes = true;
                 }
-                Some(Resolved::List(list)) => {
-                    error = self.unreadable.get(&name).cloned();
-                    all.lists.usable.push(*list);
-                }
+                Some(Resolved::List(list)) => match list.on(&machine) {
+                    Ok(list) => {
+                        error = self.unreadable.get(&name).cloned();
+                        all.lists.usable.push(list);
+                    }
+                    Err(lacks_daemon) => {
+                        error = Some(lacks_daemon);
+                        is_for_other_nodes = true;
+                    }
+                },
                 None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
                 None => {}
             }
@@ -274,11 +290,15 @@ impl Sections {
                 Availability {
                     nodes,
                     error: error.map(Into::into),
-                    is_for_other_zones,
+                    is_for_other_nodes,
                 },
             );
         }
-        all.add(from_api);
+        all.add(&handle.items.load());
+        if settings.discovers_containers {
+            let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
+            all.add_daemons(&machine, &defaults);
+        }
         let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
         all.lists.all = lists.map(|lists| {
             lists
@@ -301,6 +321,20 @@ struct Assignment {
 }
 
 impl Assignment {
+    /// Adds a source for each daemon, unless a file has a source with the daemon's name.
+    fn add_daemons(&mut self, machine: &Machine, defaults: &Defaults) {
+        for (name, _) in machine.daemons.iter() {
+            if !self
+                .items
+                .contains_key(&(DISCOVER.into(), Arc::clone(name)))
+            {
+                self.lists
+                    .usable
+                    .extend(Discovery::of_daemon(name, defaults).on(machine));
+            }
+        }
+    }
+
     /// Adds the items from the API whose names no file has.
     fn add(&mut self, from_api: &ApiItems) {
         for section in [ALERTS, MAINTENANCE] {
@@ -360,7 +394,7 @@ impl Driver {
         let sections = &self.sections;
         let applied = &self.handle.applied;
         let Some(assignment) = is_changed
-            .then(|| sections.assign(&self.handle.identity.zone, &self.handle.items.load()))
+            .then(|| sections.assign(&self.handle, self.cluster.is_some()))
             .flatten()
         else {
             return;
@@ -399,7 +433,7 @@ fn log_availability(
             "no live node can use this config item"
         );
     }
-    if !now.is_for_other_zones && before.and_then(|before| before.error) != now.error {
+    if !now.is_for_other_nodes && before.and_then(|before| before.error) != now.error {
         match now.error.as_ref().map(health::Private::for_log) {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",

@@ -41,8 +41,8 @@ pub struct Availability {
     pub nodes: Vec<Arc<str>>,
     /// Why this node cannot use it.
     pub error: Option<Private>,
-    /// The item is meant for other zones, so the error is expected.
-    pub(crate) is_for_other_zones: bool,
+    /// The item is meant for other nodes, so the error is expected.
+    pub(crate) is_for_other_nodes: bool,
 }
 
 /// The discovery sources in effect.

@@ -8,6 +8,7 @@ use config::{Config, Metrics, Oidc, ReadCredentials, Token};
 use config_reader::secret::Secret;
 use ipnet::IpNet;
 use probes::blackbox::modules::Modules;
+use probes::docker::Daemons;
 
 /// The node's identity, which is fixed for the life of the process.
 #[derive(Clone, Debug)]
@@ -55,6 +56,10 @@ pub struct Settings {
     pub url: Option<Arc<str>>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
+    /// The Docker daemons that this node may query.
+    pub daemons: Daemons,
+    /// Whether the containers of all daemons become targets, without a source in the file.
+    pub discovers_containers: bool,
     /// The servers that prove the uplink.
     pub uplink: Vec<Arc<str>>,
     /// The number of finished months that the ledger keeps.
@@ -91,6 +96,8 @@ impl Settings {
             modules: config.probe_modules.clone(),
             url: api.url.clone(),
             runs_programs: config.node.exec,
+            daemons: config.node.docker.clone(),
+            discovers_containers: config.node.discovers_containers,
             uplink: config.node.uplink.clone(),
             retention_months: config.node.retention_months,
         }

@@ -7,12 +7,15 @@ use std::time::{Duration, SystemTime};
 
 use base::Wall;
 use clap::Args;
-use health::{CheckResult, Definition, Locations, Outcome, Phase, ProbeSpec};
+use health::{CheckResult, Definition, Locations, Outcome, Phase};
 use net::guard::Trust;
 use probes::Probe;
+use probes::docker::Daemons;
+use probes::profile::Profile;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 
+use crate::arguments::DockerFlag;
 use crate::failure::Failure;
 use crate::out;
 use crate::table::{millis, pad, plain, span};
@@ -29,6 +32,9 @@ pub(crate) struct Check {
     /// Print JSON: one result for a URL, or {"items": […]} for targets from a config file
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    docker: DockerFlag,
 }
 
 /// Built at run time so that it lists the schemes of every registered probe kind.
@@ -43,6 +49,7 @@ fn check_input_help() -> String {
 pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
     let (first, names) = check.what.split_first().expect("clap requires one value");
     let is_url = first.contains("://");
+    let mut daemons = Daemons::default();
     let targets = if is_url {
         if let Some(second) = names.first() {
             let text =
@@ -51,9 +58,10 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
         }
         vec![Arc::new(from_url(first, check.timeout)?)]
     } else {
-        from_config(Path::new(first), names)?
+        from_config(Path::new(first), names, &mut daemons)?
     };
-    let results = probe_all(&targets)?;
+    daemons.extend(&check.docker.daemons());
+    let results = probe_all(&targets, &daemons)?;
     if check.json {
         let mut items: Vec<Value> = results.iter().map(Checked::document).collect();
         match is_url {
@@ -86,11 +94,17 @@ fn from_url(url: &str, timeout: Duration) -> Result<Definition, Failure> {
     })
 }
 
-fn from_config(path: &Path, names: &[String]) -> Result<Vec<Arc<Definition>>, Failure> {
+/// The named targets. The file's daemons are added to `daemons`.
+fn from_config(
+    path: &Path,
+    names: &[String],
+    daemons: &mut Daemons,
+) -> Result<Vec<Arc<Definition>>, Failure> {
     if names.is_empty() && !path.exists() {
         return Err(Failure::Input(neither(&path.display().to_string())));
     }
     let config = config::load(path).map_err(Failure::Config)?;
+    daemons.extend(&config.node.docker);
     let shown = path.display();
     if names.is_empty() {
         let text =
@@ -151,11 +165,12 @@ pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
     runtime.map_err(|error| Failure::Other(format!("cannot start the async runtime: {error}")))
 }
 
-fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
+fn probe_all(targets: &[Arc<Definition>], daemons: &Daemons) -> Result<Vec<Checked>, Failure> {
     runtime()?.block_on(async {
         let shared = Shared::new();
         // Allowing `exec` probes grants nothing: the user could run the program directly.
         shared.allow_programs(true);
+        shared.set_daemons(daemons);
         let mut results = Vec::new();
         for target in targets {
             let prepared = prepare(target, Trust::File, &shared)
@@ -166,7 +181,7 @@ fn probe_all(targets: &[Arc<Definition>]) -> Result<Vec<Checked>, Failure> {
                 target: Arc::clone(&target.name),
                 title: target.title().into(),
                 from: target.from.clone(),
-                is_timed: !ProbeSpec::is_domain_tag(target.probe.tag()),
+                is_timed: Profile::of_tag(target.probe.tag()).is_some_and(|kind| kind.is_timed),
                 at,
                 outcome,
             });
@@ -223,6 +238,9 @@ impl Checked {
         let tls = outcome.tls_fallback.as_ref();
         let fallback = tls.map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher));
         let from = self.from.as_ref().map(|from| {
+            if let Some(node) = from.node() {
+                return format!("this machine (node {node} checks it)");
+            }
             let zones = from
                 .named()
                 .map_or_else(|| "every zone".to_owned(), |it| it.join(", "));

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use agent::telemetry::log::Log;
 use clap::Args;
-use clap::builder::TypedValueParser;
+use clap::builder::{BoolishValueParser, TypedValueParser};
 use config::PartialConfig;
 use transport::Address;
 
+use crate::arguments::DockerFlag;
 use crate::failure::Failure;
 use crate::node::{self, EarlySignals, RunError, RunOptions};
 use crate::out;
@@ -46,6 +47,13 @@ pub(crate) struct Run {
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
 
+    #[command(flatten)]
+    docker: DockerFlag,
+
+    /// Monitor all containers of this node's Docker daemons, without a source in the config file
+    #[arg(long, env = "ROUNDSMAN_DOCKER_SD", hide_env_values = true, value_parser = BoolishValueParser::new())]
+    docker_sd: bool,
+
     /// Highest wire protocol version to use, to allow a rollback to an older release
     #[arg(long, value_name = "N", hide = true, value_parser = wire_version())]
     wire_version: Option<u8>,
@@ -65,6 +73,8 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         cluster_advertise: run.cluster_advertise.clone(),
         join: run.join.clone(),
         node: run.node.clone(),
+        docker: run.docker.daemons(),
+        docker_sd: run.docker_sd,
         wire: run.wire_version,
         signals,
         log,
@@ -79,6 +89,8 @@ fn failure(error: RunError) -> Failure {
         RunError::Config(faults) => Failure::Config(faults),
         RunError::Name(_)
         | RunError::Open(_)
+        | RunError::Target(_)
+        | RunError::MissingDaemon
         | RunError::MissingJoinName
         | RunError::MissingListen => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),

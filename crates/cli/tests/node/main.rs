@@ -14,6 +14,7 @@ mod changes;
 mod client;
 mod cluster;
 mod compat;
+mod containers;
 mod crash;
 mod diff;
 mod discover;

@@ -1,10 +1,10 @@
-//! Builds the definitions of targets that Kubernetes annotations control.
+//! Builds the definitions of targets that Kubernetes annotations or Docker labels control.
 
 use config_reader::{Decoder, Env, Node};
 use model::Definition;
 
 use super::{Address, Defined, Relabeling};
-use crate::config::{Discovery, MODULE, Probe, RESTRICTED};
+use crate::config::{Discovery, MODULE, NO_NODE, Probe, RESTRICTED, Template};
 use crate::source::{ListedTarget, Listing, Source};
 
 /// A target that an annotation specifies.
@@ -28,8 +28,9 @@ impl Discovery {
         let rules = Relabeling::new(&self.template, &self.name);
         for object in &listing.annotated {
             let id = object.id();
-            let define = |target| {
-                self.annotated(&mut decoder, &id, target, &rules)
+            let define = |target: Annotated| {
+                let name = format!("{id}/{}", target.name);
+                self.annotated(&mut decoder, name, target, &rules)
                     .transpose()
             };
             let targets = source.annotated(object).map(Vec::into_iter);
@@ -46,41 +47,52 @@ impl Discovery {
         }
     }
 
-    /// Returns `None` if the relabeling rules drop the target.
-    fn annotated(
+    /// Returns `None` if the relabeling rules drop the target. `name` follows the source's name.
+    pub(super) fn annotated(
         &self,
         decoder: &mut Decoder<'_>,
-        id: &str,
+        name: String,
         target: Annotated,
         rules: &Relabeling<'_>,
     ) -> Result<Option<Definition>, String> {
         let Some(found) = rules.apply(&target.listed)? else {
             return Ok(None);
         };
-        let mut template = self.template.clone();
-        template.probe = Some(target.probe);
-        for (key, node) in target.keys {
-            // Otherwise an annotation could direct probes into the networks of other zones.
-            if key == "from" && self.zones().is_some() {
-                return Err(
-                    "'from' is set by the discovery source or 'defaults'; remove it".to_owned(),
-                );
-            }
-            template.keys.retain(|(own, _)| *own != key);
-            template.keys.push((key, node));
+        // Otherwise an annotation could direct probes into the networks of other zones.
+        if target.keys.iter().any(|(key, _)| *key == "from") && self.zones().is_some() {
+            return Err(
+                "'from' is set by the discovery source or 'defaults'; remove it".to_owned(),
+            );
         }
+        let mut template = self.template.with_keys(target.keys);
+        template.probe = Some(target.probe);
         let mut public = ListedTarget {
-            address: format!("{id}/{}", target.name),
+            address: name,
             labels: found.labels.clone(),
         };
         let (label, value) = RESTRICTED;
         public.labels.insert(label.to_owned(), value.to_owned());
         let definition = template.target(decoder, &self.name, &public, &Address::of(&found))?;
+        if definition.node().is_some() {
+            return Err(NO_NODE.to_owned());
+        }
         let networks = self.networks.clone();
         Ok(Some(Definition {
             networks,
             ..definition
         }))
+    }
+}
+
+impl Template {
+    /// The template with these keys in place of its own.
+    pub(super) fn with_keys(&self, keys: Vec<(&'static str, Node<'static>)>) -> Self {
+        let mut template = self.clone();
+        for (key, node) in keys {
+            template.keys.retain(|(own, _)| *own != key);
+            template.keys.push((key, node));
+        }
+        template
     }
 }
 

@@ -20,7 +20,6 @@ use tokio::task::JoinSet;
 
 use super::{Listing, Poll, SourceKind, Update};
 use crate::groups::Groups;
-pub(crate) use annotation::check_restricted;
 use client::{Client, Server};
 pub(crate) use object::Object;
 use watch::{Cache, Collection, Watcher};
@@ -239,6 +238,7 @@ impl KubernetesSd {
             found: groups.found,
             annotated,
             is_partial: error.is_some(),
+            ..Listing::default()
         });
         Update { listing, error }
     }

@@ -43,6 +43,12 @@ impl Defaults {
         }
     }
 
+    /// The same defaults for targets that choose their node themselves.
+    #[must_use]
+    pub fn without_from(self) -> Self {
+        Self { from: None, ..self }
+    }
+
     /// The keys whose value differs from the built-in one, and which no target has.
     pub fn unused(&self, targets: &[Arc<Definition>]) -> Vec<&'static str> {
         let base = Self::built_in();

@@ -552,9 +552,12 @@ impl Lint<'_> {
             Probe::Grpc(grpc) => (grpc.tls.is_some(), grpc.cert_valid_for),
             Probe::Dns(dns) => (dns.transport == crate::dns::Transport::Tls, None),
             Probe::Postgres(postgres) => postgres.certificate(),
-            Probe::Udp(_) | Probe::Icmp(_) | Probe::Push(_) | Probe::Exec(_) | Probe::Domain(_) => {
-                (false, None)
-            }
+            Probe::Docker(_)
+            | Probe::Udp(_)
+            | Probe::Icmp(_)
+            | Probe::Push(_)
+            | Probe::Exec(_)
+            | Probe::Domain(_) => (false, None),
         }
     }
 }

@@ -32,7 +32,12 @@ pub(crate) fn read(
 
 fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locations>> {
     if matches!(node.kind, Kind::Map(_)) {
-        return each(decoder, node).map(Some);
+        let fields = decoder.fields("'from'", node)?;
+        let from = match fields.has("node") {
+            true => on_node(decoder, fields),
+            false => each(decoder, fields),
+        };
+        return from.map(Some);
     }
     match keyword(decoder, "from", &node)?.as_str() {
         ANY => Some(None),
@@ -45,9 +50,25 @@ fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locatio
     }
 }
 
-fn each(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Locations> {
-    let mut fields = decoder.fields("'from'", node)?;
+fn on_node(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> {
+    let node = |name: &str| check_node_name(name).map(|()| Locations::on_node(name));
+    let from = fields.read(decoder, "node", |r, k, n| r.parsed(k, n, node));
+    for key in ["each", "down_if"] {
+        if let Some(other) = fields.take(key) {
+            decoder.error(
+                other.at,
+                format!("'{key}' conflicts with 'node'; remove one"),
+            );
+        }
+    }
+    fields.finish(decoder, &[]);
+    from
+}
+
+fn each(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> {
     let at = fields.at;
+    // The key is absent, but an error about a misspelled key should suggest it.
+    fields.take("node");
     let each = fields.take("each");
     let rules = DownIf::ALL.map(|rule| (rule.name(), rule));
     let down_if = fields.read_at(decoder, "down_if", |r, k, n| r.choice(k, n, &rules));
@@ -59,7 +80,7 @@ fn each(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Locations> {
             }
             None => decoder.fail(
                 at,
-                "'from' must be a zone, a list of zones, or a mapping with 'each'",
+                "'from' must be a zone, a list of zones, or a mapping with 'each' or 'node'",
             ),
         };
     };
@@ -118,6 +139,9 @@ fn check_zone(name: &str, earlier: &[Arc<str>]) -> Result<(), String> {
 }
 
 pub(crate) fn export(from: &Locations) -> Value {
+    if let Some(node) = from.node() {
+        return json!({ "node": escape(node) });
+    }
     let list = |zones: &Zones| Value::from_iter(zones.iter().map(|zone| escape(zone)));
     match from {
         Locations::Only(zones) => list(zones),

@@ -6,7 +6,7 @@ use agent::handle::{NodeHandle, found_by};
 use base::Version;
 use config_reader::Diagnostic;
 use discovery::config::FOUND_BY;
-use health::{Answer, Definition, Row, Source, View};
+use health::{Answer, Definition, Locations, Row, Source, View};
 use serde_json::Value;
 
 use super::{Author, Editor};
@@ -103,6 +103,7 @@ impl Editor {
         titles::admit(&handle.view.load(), &definition)?;
         titles::resolve_dependencies(&handle.view.load(), &mut definition);
         let old = handle.view.load().get(name).map(Row::definition);
+        assign_node(handle, &mut definition);
         let answer = handle
             .put(definition.clone())
             .await?
@@ -124,6 +125,17 @@ impl Editor {
         change_log::target(handle, old, Some(&definition), by).await;
         Ok(Defined { is_new, version })
     }
+}
+
+/// Gives a target that needs a node and names none the node that it has, or else the one that has received it.
+pub(super) fn assign_node(handle: &NodeHandle, definition: &mut Definition) {
+    if definition.from.is_some() || !probes::needs_node(&definition.probe) {
+        return;
+    }
+    let view = handle.view.load();
+    let old = view.get(&definition.name).and_then(Row::locations);
+    let old = old.filter(|from| from.node().is_some() && view.cluster_view().is_some());
+    definition.from = Some(old.unwrap_or_else(|| Locations::on_node(&handle.identity.name)));
 }
 
 /// Rejects a newly named sink that would receive nothing. The name of a deleted sink may stay, so that

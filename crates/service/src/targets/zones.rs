@@ -65,6 +65,9 @@ pub(super) fn locations(from: &Locations) -> api::Locations {
 
 /// Describes which zones may check a target, and how they decide its state.
 pub fn locations_text(from: &Locations) -> String {
+    if let Some(node) = from.node() {
+        return format!("only node {node} checks it");
+    }
     match from {
         Locations::Only(zones) => {
             format!(

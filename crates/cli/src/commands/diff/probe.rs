@@ -100,6 +100,9 @@ async fn check(target: &Definition, shared: &Shared) -> (&'static str, String) {
         _ if target.paused => Some("the target is paused"),
         Probe::Push(_) => Some("a push target only receives heartbeats"),
         Probe::Exec(_) => Some("the program must run on a node; use `roundsman check` there"),
+        _ if probes::needs_node(&target.probe) => {
+            Some("only its node can check it; use `roundsman check` there")
+        }
         _ => None,
     };
     if let Some(why) = skipped {

@@ -37,6 +37,9 @@ pub(crate) async fn forget(
     if is_gone && credentials::withdraw(&app.handle, &name).await {
         answer = Answer::Accepted;
     }
+    if is_gone && agent::discover::remove_targets_of(&app.handle, &name).await {
+        answer = Answer::Accepted;
+    }
     accepted("forgotten", answer, &name)
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use agent::handle::Settings;
 use axum::http::StatusCode;
 use base::Duration;
 use health::{Definition, Outcome};
@@ -29,19 +30,28 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
             "a push target waits for heartbeats, so there is no check to test",
         ));
     }
+    let is_member = app.handle.view.load().cluster_view().is_some();
+    let elsewhere = definition
+        .node()
+        .filter(|node| is_member && **node != *app.handle.identity.name);
+    if let Some(node) = elsewhere {
+        return Err(Problem::bad_request(format!(
+            "only node {node} checks this target; open that node's web UI to test it"
+        )));
+    }
     let permit = Arc::clone(&app.trials).try_acquire_owned().map_err(|_| {
         let limit = Service::TRIALS_MAX;
         let detail = format!("too many tests are running (limit: {limit}); try again");
         Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
     })?;
-    let guard = Guard::opening(app.handle.settings.load().allow_targets.clone());
+    let settings = app.handle.settings.load_full();
     let labels = fields::labels(probes::kind_of(definition.probe.tag()));
     let is_shortened = definition.timeout > TIMEOUT_MAX;
     let (reply, outcome) = oneshot::channel();
     // A probe's future is not `Send`. The thread keeps the permit even if the client disconnects.
     let thread = std::thread::Builder::new().name("trial".into());
     let started = thread.spawn(move || {
-        let outcome = probe(&definition, guard);
+        let outcome = probe(&definition, &settings);
         drop(permit);
         let _ = reply.send(outcome);
     });
@@ -55,11 +65,13 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
     ))
 }
 
-fn probe(definition: &Definition, guard: Guard) -> Result<Outcome, Problem> {
+fn probe(definition: &Definition, settings: &Settings) -> Result<Outcome, Problem> {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = builder.enable_all().build().map_err(cannot_run)?;
     let outcome = runtime.block_on(async {
         let shared = Shared::new();
+        shared.set_daemons(&settings.daemons);
+        let guard = Guard::opening(settings.allow_targets.clone());
         let prepared = prepare(definition, Trust::Api(Arc::new(guard)), &shared)
             .map_err(|why| Problem::refused(vec![why.to_string()]))?;
         Ok(probe_once(&prepared, &shared, definition.timeout.min(TIMEOUT_MAX)).await)

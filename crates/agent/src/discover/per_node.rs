@@ -1,0 +1,114 @@
+//! The discovered targets that belong to one node: its containers, and the checks of their labels.
+//!
+//! Only that node writes and removes them. It may be switched off for weeks, so other nodes remove
+//! them only when an operator forgets it.
+
+use std::sync::Arc;
+
+use base::{Duration, Wall};
+use config::shared::DISCOVER;
+use discovery::config::Discovery;
+use health::{CheckResult, Definition, InconclusiveReason, Row, Source, View};
+
+use super::{SWEEP_AFTER, write};
+use crate::handle::{NodeHandle, found_by};
+
+/// Whether this node has the targets that it stored before, and can tell which of them are gone.
+pub(super) fn is_ready(handle: &NodeHandle) -> bool {
+    handle.is_ready()
+        && handle
+            .view
+            .load()
+            .cluster_view()
+            .is_none_or(|it| it.is_ready)
+}
+
+/// Whether a target belongs to another node. A standalone node owns all, whatever it was called before.
+pub(super) fn is_foreign(handle: &NodeHandle, view: &View, row: &Row) -> bool {
+    let is_other = |node: &str| *node != *handle.identity.name;
+    view.cluster_view().is_some()
+        && row
+            .locations()
+            .is_some_and(|it| it.node().is_some_and(is_other))
+}
+
+/// The source of a discovered target that belongs to a node.
+fn source_of(row: &Row) -> Option<&str> {
+    let (list, _) = row
+        .name()
+        .split_once('/')
+        .filter(|_| row.source == Source::Api)?;
+    row.locations()?.node()?;
+    (found_by(&row.definition()) == Some(list)).then_some(list)
+}
+
+/// This node's targets of one source.
+fn rows<'v>(handle: &NodeHandle, view: &'v View, source: &Discovery) -> Vec<&'v Row> {
+    let prefix = format!("{}/", source.name);
+    let rows = view
+        .rows(Some(&prefix))
+        .take_while(|row| row.name().starts_with(&prefix));
+    rows.filter(|row| !is_foreign(handle, view, row) && source_of(row).is_some())
+        .collect()
+}
+
+pub(super) fn definitions(handle: &NodeHandle, source: &Discovery) -> Vec<Arc<Definition>> {
+    let view = handle.view.load();
+    rows(handle, &view, source)
+        .into_iter()
+        .map(Row::definition)
+        .collect()
+}
+
+/// Whether the source has containers that are checked, and the daemon has described none of them since `since`.
+pub(super) fn lack_results(handle: &NodeHandle, source: &Discovery, since: Wall) -> bool {
+    const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable);
+    let view = handle.view.load();
+    let mut containers = rows(handle, &view, source);
+    containers.retain(|row| !row.is_paused() && probes::needs_node(&row.definition().probe));
+    let has_result = |row: &&Row| {
+        let last = handle.reading(row).last;
+        last.is_some_and(|it| it.at > since && it.result != UNABLE)
+    };
+    !containers.is_empty() && !containers.iter().any(has_result)
+}
+
+/// Removes this node's targets of sources that it no longer has.
+pub(super) async fn sweep(handle: Arc<NodeHandle>) {
+    loop {
+        tokio::time::sleep(SWEEP_AFTER).await;
+        if !is_ready(&handle) {
+            continue;
+        }
+        let lists = handle.applied.lists.load_full();
+        // A source that this node cannot use keeps its targets, whose alert then gives the reason.
+        let exists = |list: &str| {
+            lists.usable.iter().any(|it| *it.name == *list)
+                || handle.applied.get(DISCOVER, list).is_some()
+        };
+        let view = handle.view.load_full();
+        let is_removed = |row: &&Row| {
+            source_of(row).is_some_and(|it| !exists(it)) && !is_foreign(&handle, &view, row)
+        };
+        let names = view
+            .rows(None)
+            .filter(is_removed)
+            .map(Row::shared_name)
+            .collect();
+        drop(view);
+        write::remove(&handle, names).await;
+        tokio::time::sleep(Duration::from_mins(10)).await;
+    }
+}
+
+/// Removes the discovered targets of a node that is gone for good. Returns whether there were any.
+pub async fn remove_targets_of(handle: &Arc<NodeHandle>, node: &str) -> bool {
+    let view = handle.view.load_full();
+    let is_its = |row: &&Row| {
+        row.locations().is_some_and(|it| it.node() == Some(node)) && source_of(row).is_some()
+    };
+    let names = Vec::from_iter(view.rows(None).filter(is_its).map(Row::shared_name));
+    let has_targets = !names.is_empty();
+    write::remove(handle, names).await;
+    has_targets
+}

@@ -1,0 +1,280 @@
+//! Containers on real nodes, with a daemon that replays recorded responses. The campaign's suite
+//! `machine` repeats these scenarios with a real engine.
+
+use std::fs;
+use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
+use serde_json::json;
+use testkit::docker::{Container, Daemon, Mode};
+use testkit::webhook::Webhook;
+use testkit::{Wait, free_address};
+
+use crate::history::millis;
+use crate::support::assert_has;
+use crate::support::client::column;
+use crate::support::node::Node;
+use crate::support::process::{roundsman, roundsman_with};
+
+const LABEL: &str = "roundsman.check";
+const FAST: &str = "defaults: { interval: 200ms, fall: 2, rise: 1 }\n";
+
+fn recorded(name: &str) -> Container {
+    Container::recorded("docker", name).later(86_400)
+}
+
+fn config(hook: SocketAddr, grace: &str) -> String {
+    format!(
+        "{FAST}alerts: [{{ name: hook, webhook: 'http://{hook}/' }}]
+discover: [{{ name: docker, docker_sd: {{ refresh: 1s, grace: {grace} }} }}]\n"
+    )
+}
+
+fn start(name: &str, daemon: &Daemon, flags: &[&str], config: &str) -> Node {
+    let mut node = Node::prepare(&[], flags, config);
+    node.set_identity(&format!("name: {name}, docker: '{}'", daemon.socket()));
+    node.spawn();
+    node
+}
+
+fn wait_targets(node: &Node, expected: &[&str]) {
+    let states = || {
+        let targets = node.try_targets("").unwrap_or_default();
+        let pairs = column(&targets, "name")
+            .into_iter()
+            .zip(column(&targets, "state"));
+        Vec::from_iter(pairs.map(|(name, state)| format!("{name} {state}")))
+    };
+    let details = || format!("{:?}\n{}", states(), node.log());
+    Wait::secs(60).until(&format!("{expected:?}"), || states() == expected, details);
+}
+
+/// Waits until the daemon has been asked about a container `count` more times.
+fn wait_checks(node: &Node, daemon: &Daemon, name: &str, count: usize) {
+    let path = format!("/containers/{name}/json");
+    let checks = || {
+        daemon
+            .requests()
+            .iter()
+            .filter(|it| it.ends_with(&path))
+            .count()
+    };
+    let before = checks();
+    node.wait("it is checked", || checks() >= before + count);
+}
+
+#[test]
+fn two_variables_monitor_a_host_and_the_targets_outlast_a_new_host_name() {
+    let daemon = Daemon::start("docker");
+    daemon.set("web", recorded("running"));
+    let socket = format!("ROUNDSMAN_DOCKER={}", daemon.socket());
+    let mut node = Node::prepare(&["env", &socket, "ROUNDSMAN_DOCKER_SD=true"], &[], FAST);
+    node.boot();
+    node.create("own", r#"{"docker":"web","interval":"200ms","fall":1}"#);
+    wait_targets(&node, &["docker/web up", "own up"]);
+
+    node.stop();
+    daemon.set("web", recorded("oom"));
+    node.set_identity("name: 3f2a9c1b7d4e");
+    node.boot();
+    wait_targets(&node, &["docker/web down", "own down"]);
+    assert_eq!(
+        node.get("/v1/targets/own")["reason"],
+        "container_out_of_memory"
+    );
+    node.stop();
+
+    assert!(recorded("running").details.to_string().contains("hunter2"));
+    let found = std::process::Command::new("grep")
+        .args(["-r", "hunter2"])
+        .arg(node.directory.path())
+        .status();
+    assert_eq!(found.unwrap().code(), Some(1));
+    assert!(daemon.requests().iter().all(|it| it.starts_with("GET /")));
+}
+
+#[test]
+fn a_replacement_and_a_finished_job_page_nobody_and_a_broken_replacement_does() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    daemon.set("web", recorded("healthy"));
+    daemon.set("job", recorded("running"));
+    daemon.set("tool", recorded("hostnet"));
+    let node = start("a", &daemon, &[], &config(hook, "20s"));
+    wait_targets(&node, &["docker/job up", "docker/tool up", "docker/web up"]);
+    let since = node.get("/v1/targets/docker%2Fweb")["since"].clone();
+
+    daemon.set("job", recorded("finished"));
+    daemon.remove("tool");
+    daemon.remove("web");
+    wait_checks(&node, &daemon, "web", 5);
+    for state in ["created", "starting", "unhealthy", "healthy"] {
+        daemon.set("web", recorded(state).with_id("ab").aged(0));
+        wait_checks(&node, &daemon, "web", 5);
+    }
+    wait_targets(&node, &["docker/web up"]);
+    assert_eq!(node.get("/v1/targets/docker%2Fweb")["since"], since);
+    assert!(millis(&node, "docker%2Fweb", "up_ms") > 4_000);
+    assert_eq!(webhook.take(), [""; 0]);
+
+    daemon.set("web", recorded("created").with_id("cd").aged(19));
+    node.wait("it pages", || webhook.outages("docker/web") == (1, 0));
+    // A container that is only starting is no recovery.
+    daemon.set("web", recorded("starting").with_id("cd").aged(0));
+    wait_checks(&node, &daemon, "web", 5);
+    wait_targets(&node, &["docker/web down"]);
+    daemon.set("web", recorded("healthy").with_id("cd").aged(5));
+    node.wait("it recovers", || webhook.outages("docker/web") == (1, 1));
+}
+
+#[test]
+fn a_removed_container_with_our_label_pages_and_a_removed_source_takes_its_targets() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    daemon.set("web", recorded("running").labelled(LABEL, "true"));
+    let node = start("a", &daemon, &[], &config(hook, "1s"));
+    wait_targets(&node, &["docker/web up"]);
+    daemon.remove("web");
+    node.wait("it pages", || webhook.outages("docker/web") == (1, 0));
+    assert_has(&webhook.take().concat(), &["container not found"]);
+    node.reload(FAST);
+    wait_targets(&node, &[]);
+}
+
+#[test]
+fn a_silent_daemon_is_one_alert_that_names_it_and_removes_nothing() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    for name in ["db", "web"] {
+        daemon.set(name, recorded("running"));
+    }
+    let node = start("a", &daemon, &[], &config(hook, "1s"));
+    wait_targets(&node, &["docker/db up", "docker/web up"]);
+    daemon.set_mode(Mode::Proxy(503));
+    Wait::secs(90).until(
+        "it alerts",
+        || !webhook.messages().is_empty(),
+        || node.log(),
+    );
+    // A warning about the list would be due by now.
+    assert!(
+        !Wait::secs(45).holds(|| webhook.messages().len() > 1),
+        "{:?}",
+        webhook.take()
+    );
+    let title = webhook.messages()[0]["title"].to_string();
+    assert_has(&title, &["2 targets cannot be checked", &daemon.socket()]);
+    assert_eq!(node.targets().len(), 2);
+    daemon.set_mode(Mode::Serving);
+    wait_targets(&node, &["docker/db up", "docker/web up"]);
+    node.wait("the alert ends", || webhook.outages("docker/web") == (1, 1));
+}
+
+#[test]
+fn a_daemon_that_never_responded_is_a_warning() {
+    let daemon = Daemon::start("docker");
+    daemon.set_mode(Mode::Proxy(403));
+    let (webhook, hook) = Webhook::start();
+    let node = start("a", &daemon, &[], &config(hook, "1s"));
+    Wait::secs(120).until("it warns", || !webhook.messages().is_empty(), || node.log());
+    assert_has(
+        &webhook.take().concat(),
+        &[&daemon.socket(), "CONTAINERS=1"],
+    );
+}
+
+#[test]
+fn a_socket_without_permission_gives_the_remedy() {
+    let Some(unshare) = testkit::program("ROUNDSMAN_TEST_UNSHARE", "unshare") else {
+        return;
+    };
+    let daemon = Daemon::start("docker");
+    fs::set_permissions(daemon.socket(), fs::Permissions::from_mode(0o000)).unwrap();
+    let node = Node::prepare(&[], &[], "targets: [{ name: web, docker: web }]");
+    // In a user namespace, not even root may ignore the permissions.
+    let mut check = std::process::Command::new(unshare);
+    check.args([
+        "--user",
+        "--map-group",
+        &fs::metadata(daemon.socket()).unwrap().gid().to_string(),
+    ]);
+    check.args([
+        testkit::roundsman!(),
+        "check",
+        &node.config(),
+        "web",
+        "--docker",
+        &daemon.socket(),
+    ]);
+    let output = crate::support::process::run(&mut check).text();
+    assert_has(
+        &output,
+        &[
+            "no permission",
+            &daemon.socket(),
+            "give the node the group",
+            "group_add",
+        ],
+    );
+}
+
+#[test]
+fn each_member_checks_only_its_own_containers_even_when_another_dies() {
+    let daemons = [Daemon::start("docker"), Daemon::start("docker")];
+    daemons[0].set("web", recorded("running"));
+    daemons[1].set("web", recorded("crashed").labelled(LABEL, "true"));
+    daemons[1].set("db", recorded("running"));
+    let addresses = [(); 3].map(|()| free_address().to_string());
+    let join = addresses.join(",");
+    let flags = |at: usize| ["--cluster-listen", &addresses[at], "--join", &join];
+    let config =
+        format!("{FAST}discover: [{{ name: docker, docker_sd: {{ refresh: 1s, grace: 1s }} }}]");
+    let a = start("a", &daemons[0], &flags(0), &config);
+    let mut b = start("b", &daemons[1], &flags(1), &config);
+    let without_daemon = Node::start_with(&flags(2), &config);
+    wait_targets(
+        &without_daemon,
+        &["docker/db@b up", "docker/web@a up", "docker/web@b down"],
+    );
+
+    // A target belongs to the node that creates it, wherever it is edited.
+    b.create("own", r#"{"docker":"db","interval":"200ms"}"#);
+    a.wait_state("own", "up");
+    assert_eq!(
+        a.put("own", r#"{"docker":"db","interval":"300ms"}"#).status,
+        200
+    );
+    assert_eq!(
+        a.get("/v1/targets/own/explain")["definition"]["from"],
+        json!({ "node": "b" })
+    );
+
+    b.kill();
+    wait_targets(
+        &a,
+        &[
+            "docker/db@b unknown",
+            "docker/web@a up",
+            "docker/web@b unknown",
+            "own unknown",
+        ],
+    );
+    a.wait("b is dead", || a.members_in("dead") == ["b"]);
+    wait_checks(&a, &daemons[0], "web", 10);
+    assert!(!daemons[0].requests().iter().any(|it| it.contains("/db/")));
+    assert_eq!(a.post("/v1/members/b/forget"), Some(202));
+    wait_targets(&without_daemon, &["docker/web@a up", "own unknown"]);
+}
+
+#[test]
+fn settings_that_cannot_work_are_refused_at_the_start() {
+    let node = Node::prepare(&[], &[], "targets: [{ name: web, docker: web }]");
+    let (config, data) = (node.config(), node.path("data"));
+    let run = ["run", &config, "--data-dir", &data];
+    let address = free_address().to_string();
+    let member = roundsman(&[&run[..], &["--cluster-listen", &address]].concat());
+    member.assert_error(2, "target 'web': a container exists on one machine");
+    roundsman_with(&run, &[("ROUNDSMAN_DOCKER_SD", "1")]).assert_error(2, "requires a daemon");
+    roundsman_with(&run, &[("ROUNDSMAN_DOCKER", "ssh://nas")])
+        .assert_error(2, "invalid Docker daemon");
+}

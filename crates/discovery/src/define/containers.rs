@@ -1,0 +1,287 @@
+//! Decides which containers are targets, and builds their definitions.
+//!
+//! A container is known by its name, which survives its recreation. The stored targets are the only
+//! record of which containers have been seen, so a crashed container stays a target across restarts.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::{Duration, Time};
+use config_reader::{Decoder, Env, Key, Kind, Node, duration_text};
+use model::{Definition, Locations, Subnet};
+use probes::Probe;
+
+use super::{Defined, Relabeling, literal};
+use crate::config::Discovery;
+use crate::source::docker::{Container, DockerSd, Label, Networks, PROJECT, Reader, Stage};
+use crate::source::{ListedTarget, Listing, Source};
+
+/// How long a removed container with our label stays after it has gone down.
+const ALERT_FOR: Duration = Duration::from_mins(15);
+
+/// Since when each container with a target has been removed or finished.
+#[derive(Debug, Default)]
+pub struct Departures(BTreeMap<String, Time>);
+
+/// The stored targets of one container.
+#[derive(Default)]
+struct Stored<'a> {
+    own: Option<&'a Definition>,
+    checks: Vec<&'a Definition>,
+}
+
+/// Builds the definitions of one list.
+struct Builder<'a> {
+    discovery: &'a Discovery,
+    source: &'a DockerSd,
+    reader: &'a Reader,
+    networks: Networks<'a>,
+    rules: Relabeling<'a>,
+    decoder: Decoder<'a>,
+    defined: Defined,
+}
+
+impl Discovery {
+    /// Converts the containers of a `docker_sd` source. `stored` holds the source's targets on this node.
+    pub fn define_containers(
+        &self,
+        listing: &Listing,
+        stored: &[Arc<Definition>],
+        departures: &mut Departures,
+        now: Time,
+        env: Env<'_>,
+    ) -> Defined {
+        let subnets = net::subnets::of_this_machine();
+        self.define_in(&subnets, listing, (stored, departures), now, env)
+    }
+
+    pub(crate) fn define_in(
+        &self,
+        subnets: &[Subnet],
+        listing: &Listing,
+        (stored, departures): (&[Arc<Definition>], &mut Departures),
+        now: Time,
+        env: Env<'_>,
+    ) -> Defined {
+        let Source::Docker(source) = &self.source else {
+            return Defined::default();
+        };
+        let Some(reader) = &source.reader else {
+            return Defined::default();
+        };
+        let mut builder = Builder {
+            discovery: self,
+            source,
+            reader,
+            networks: Networks::new(&listing.containers, source.host.as_deref(), subnets),
+            rules: Relabeling::new(&self.template, &self.name),
+            decoder: Decoder::without_files(env),
+            defined: Defined {
+                is_complete: true,
+                ..Defined::default()
+            },
+        };
+        let mut stored = builder.by_container(stored);
+        for container in &listing.containers {
+            let label = Label::of(&container.summary);
+            let has_label = !matches!(label, Label::Absent);
+            if container.stage == Stage::Finished && !has_label {
+                continue;
+            }
+            let known = stored.remove(&*container.name).unwrap_or_default();
+            let is_ignored = container.stage == Stage::Stopped && !has_label && known.own.is_none();
+            if !is_ignored && !matches!(label, Label::OptOut) {
+                builder.add(container, &label, &known);
+            }
+        }
+
+        // The remaining targets have no container that should run.
+        departures.0.retain(|name, _| stored.contains_key(&**name));
+        for (name, known) in stored {
+            let since = *departures.0.entry(name.to_owned()).or_insert(now);
+            if known
+                .own
+                .is_some_and(|own| now.since(since) < builder.stay_of(own))
+            {
+                builder.keep(known.own, Duration::ZERO);
+                builder.keep(known.checks, source.grace);
+            }
+        }
+        builder.defined
+    }
+}
+
+impl<'a> Builder<'a> {
+    /// Groups targets by the container in their names, `SOURCE/CONTAINER[:PORT][@NODE]`.
+    fn by_container<'d>(&self, stored: &'d [Arc<Definition>]) -> BTreeMap<&'d str, Stored<'d>> {
+        let mut all: BTreeMap<&str, Stored<'_>> = BTreeMap::new();
+        for definition in stored {
+            let Some((_, name)) = definition.name.split_once('/') else {
+                continue;
+            };
+            let name = match name.split_once('@') {
+                Some((name, node)) if *node == *self.reader.node => name,
+                Some(_) => continue,
+                None => name,
+            };
+            match name.split_once(':') {
+                Some((container, _)) => all.entry(container).or_default().checks.push(definition),
+                None => all.entry(name).or_default().own = Some(definition),
+            }
+        }
+        all
+    }
+
+    /// How long a target outlasts its container.
+    fn stay_of(&self, own: &Definition) -> Duration {
+        match Probe::of(own) {
+            Probe::Docker(docker) if !docker.is_optional => own.verdict_time() + ALERT_FOR,
+            _ => self.source.grace,
+        }
+    }
+
+    fn add(&mut self, container: &Container, label: &Label, known: &Stored<'_>) {
+        // A target keeps its name, and with it its history, when its node joins or leaves a cluster.
+        let has_node = known
+            .own
+            .map_or(self.reader.is_member, |own| own.name.contains('@'));
+        let suffix = match has_node {
+            true => format!("@{}", self.reader.node),
+            false => String::new(),
+        };
+        let error = match self.add_with(container, label, known, &suffix) {
+            Ok(()) => return,
+            Err(error) => error,
+        };
+        let name = &container.name;
+        self.defined
+            .errors
+            .push(format!("container '{name}': {error}"));
+        // A mistake in a label must not end the monitoring of its container.
+        if known.own.is_some() {
+            self.keep(known.own, Duration::ZERO);
+            self.keep(known.checks.iter().copied(), Duration::ZERO);
+        } else if let Ok(Some(own)) = self.own_target(container, &Label::Invalid(error), &suffix) {
+            self.insert(own, Duration::ZERO);
+        }
+    }
+
+    /// Adds all targets of a container, or none.
+    fn add_with(
+        &mut self,
+        container: &Container,
+        label: &Label,
+        known: &Stored<'_>,
+        suffix: &str,
+    ) -> Result<(), String> {
+        if let Label::Invalid(error) = label {
+            return Err(error.clone());
+        }
+        let Some(own) = self.own_target(container, label, suffix)? else {
+            return Ok(());
+        };
+        match container.stage {
+            Stage::Starting(limit) => self.add_checks(container, label, (&own, suffix), limit)?,
+            Stage::Running => self.add_checks(container, label, (&own, suffix), Duration::ZERO)?,
+            // Only a running container has addresses and ports.
+            Stage::Failing | Stage::Finished | Stage::Stopped => {
+                self.keep(known.checks.iter().copied(), self.source.grace);
+            }
+        }
+        self.insert(own, Duration::ZERO);
+        Ok(())
+    }
+
+    fn add_checks(
+        &mut self,
+        container: &Container,
+        label: &Label,
+        (own, suffix): (&Definition, &str),
+        patience: Duration,
+    ) -> Result<(), String> {
+        let mut checks = Vec::new();
+        for check in label.checks(container, &self.networks)? {
+            let name = format!("{}:{}{suffix}", container.name, check.name);
+            let check = self
+                .discovery
+                .annotated(&mut self.decoder, name, check, &self.rules)?;
+            checks.extend(check);
+        }
+        for mut check in checks {
+            check.group.clone_from(&own.group);
+            // When the container is down, its own alert says why.
+            let alerting = check.alerting.get_or_insert_default();
+            let parents = alerting.depends_on.iter().chain([&own.name]).cloned();
+            alerting.depends_on = BTreeSet::from_iter(parents).into_iter().collect();
+            self.insert(check, patience);
+        }
+        Ok(())
+    }
+
+    /// The target that judges the container's state; `None` if the relabeling rules drop it.
+    fn own_target(
+        &mut self,
+        container: &Container,
+        label: &Label,
+        suffix: &str,
+    ) -> Result<Option<Definition>, String> {
+        let listed = label.listed(container, container.name.clone());
+        let Some(relabeled) = self.rules.apply(&listed)? else {
+            return Ok(None);
+        };
+        let found = ListedTarget {
+            address: format!("{}{suffix}", container.name),
+            labels: relabeled.labels,
+        };
+        let mut template = self.discovery.template.with_keys(label.keys());
+        let at = template.at;
+        if !template.keys.iter().any(|(key, _)| *key == "group") {
+            let project = container.summary.labels.get(PROJECT);
+            template
+                .keys
+                .extend(project.map(|it| ("group", literal(at, it))));
+        }
+        let grace = match self.source.grace {
+            Duration::ZERO => "off".to_owned(),
+            grace => duration_text(grace),
+        };
+        let settings = [
+            ("container", container.name.clone()),
+            ("daemon", self.source.daemon.to_string()),
+            ("grace", grace),
+            ("optional", matches!(label, Label::Absent).to_string()),
+        ];
+        let key = |text: &'static str| Key {
+            at,
+            text: text.into(),
+        };
+        let settings = settings.map(|(name, value)| (key(name), literal(at, &value)));
+        let kind = Kind::Map(settings.into());
+        let probe = (key("docker"), Node { at, kind });
+        let tree = template.tree_with(&self.discovery.name, &found, probe);
+        template.parse(&mut self.decoder, tree).map(Some)
+    }
+
+    fn keep<'d>(&mut self, stored: impl IntoIterator<Item = &'d Definition>, patience: Duration) {
+        for definition in stored {
+            self.insert(definition.clone(), patience);
+        }
+    }
+
+    /// Adds a target for this node, which goes down only after it has failed for `patience`.
+    fn insert(&mut self, mut definition: Definition, patience: Duration) {
+        let checks = patience
+            .as_millis()
+            .div_ceil(definition.interval.as_millis());
+        let checks = u16::try_from(checks).unwrap_or(u16::MAX);
+        if checks > definition.rule.fall {
+            definition.rule.fall = checks;
+            definition.rule.of = checks;
+        }
+        definition.from = Some(Locations::on_node(&self.reader.node));
+        definition.networks.clone_from(&self.discovery.networks);
+        self.defined
+            .targets
+            .insert(Arc::clone(&definition.name), definition);
+    }
+}

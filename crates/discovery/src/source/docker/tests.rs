@@ -1,0 +1,367 @@
+//! Discovery against the recorded responses of Docker Engine and Podman.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use base::{Duration, Time};
+use config_reader::Decoder;
+use config_reader::yaml::Reader;
+use model::Definition;
+use probes::target::defaults::Defaults;
+use probes::target::target_to_json;
+use serde_json::{Value, json};
+use testkit::docker::{Container, Daemon, ENGINES, Recording};
+use testkit::fixtures::block_on;
+
+use crate::config::{self, Discovery, is_restricted};
+use crate::{Departures, Fetcher, Machine};
+
+const LABEL: &str = "roundsman.check";
+const DAY: u64 = 86_400;
+
+fn source(keys: &str) -> Result<Discovery, String> {
+    let text = format!("[{{ name: docker, {keys} }}]");
+    let mut decoder = Decoder::new(&|_| None);
+    let mut reader = Reader::open(&text).unwrap().unwrap();
+    let node = reader.node(&mut decoder.errors).unwrap();
+    let source = config::read(&mut decoder, node, &Defaults::built_in(), &[]).pop();
+    source.ok_or_else(|| decoder.errors.into_sorted("").remove(0).message)
+}
+
+/// A node named `nas` that follows one daemon.
+struct Host {
+    engine: &'static str,
+    daemon: Daemon,
+    source: Discovery,
+    fetcher: Fetcher,
+    departures: Departures,
+    now: Time,
+    targets: BTreeMap<Arc<str>, Definition>,
+    errors: Vec<String>,
+}
+
+impl Host {
+    fn new(engine: &'static str, keys: &str) -> Self {
+        let source = source(keys).unwrap();
+        let mut host = Self {
+            engine,
+            daemon: Daemon::start(engine),
+            fetcher: source.fetcher(),
+            source,
+            departures: Departures::default(),
+            now: Time::ZERO,
+            targets: BTreeMap::new(),
+            errors: Vec::new(),
+        };
+        host.restart(false);
+        host
+    }
+
+    /// Forgets everything except the stored targets.
+    fn restart(&mut self, is_member: bool) {
+        let machine = Machine {
+            node: "nas".into(),
+            is_member,
+            daemons: self.daemon.socket().parse().unwrap(),
+        };
+        self.source = self.source.clone().on(&machine).unwrap();
+        self.fetcher = self.source.fetcher();
+        self.departures = Departures::default();
+    }
+
+    fn recorded(&self, name: &str) -> Container {
+        Container::recorded(self.engine, name).later(DAY)
+    }
+
+    /// Adds a running container with our label, and reads the list.
+    fn label(&mut self, text: &str) -> Vec<String> {
+        self.daemon
+            .set("web", self.recorded("running").labelled(LABEL, text));
+        self.after(5)
+    }
+
+    /// Reads the list after some time, and returns the names of the targets without their prefix.
+    fn after(&mut self, seconds: u64) -> Vec<String> {
+        self.now = self.now + Duration::from_secs(seconds);
+        let listing = block_on(self.fetcher.poll(self.now, false))
+            .listing
+            .unwrap();
+        let stored = Vec::from_iter(self.targets.values().cloned().map(Arc::new));
+        let known = (&stored[..], &mut self.departures);
+        let defined = self
+            .source
+            .define_in(&[], &listing, known, self.now, &|_| None);
+        self.targets = defined.targets;
+        self.errors = defined.errors;
+        self.targets
+            .keys()
+            .map(|it| it["docker/".len()..].to_owned())
+            .collect()
+    }
+
+    fn target(&self, name: &str) -> Value {
+        target_to_json(&self.targets[&*format!("docker/{name}")])
+    }
+
+    fn address_of(&self, recording: &str) -> String {
+        let summary = self.recorded(recording).summary;
+        let mut networks = summary["NetworkSettings"]["Networks"]
+            .as_object()
+            .unwrap()
+            .values();
+        networks.next().unwrap()["IPAddress"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+}
+
+#[test]
+fn the_recorded_hosts_yield_their_running_containers_grouped_by_project() {
+    for engine in ENGINES {
+        let mut host = Host::new(engine, "docker_sd: {}");
+        for summary in Recording::of(engine, "list").json().as_array().unwrap() {
+            let name = &summary["Names"][0].as_str().unwrap()[1..];
+            if !matches!(name, "looping" | "restarting") {
+                host.daemon.set(name, host.recorded(name));
+            }
+        }
+        let expected = "healthy hostnet labelled labelled:8080 paused running shop-db-1 shop-web-1 starting unhealthy";
+        assert_eq!(host.after(0).join(" "), expected, "{engine}");
+        assert_eq!(host.errors, [""; 0]);
+        let web = host.target("shop-web-1");
+        assert_eq!(
+            (&web["group"], &web["labels"]["service"]),
+            (&json!("shop"), &json!("web"))
+        );
+        assert_eq!(web["from"], json!({ "node": "nas" }));
+        assert_eq!(host.target("running")["group"], "docker");
+
+        let check = host.target("labelled:8080");
+        let url = format!("http://{}:8080/healthz", host.address_of("labelled"));
+        assert_eq!(check["http"]["url"], url);
+        assert_eq!(check["depends_on"], json!(["docker/labelled"]));
+        assert_eq!(check["from"], web["from"]);
+        assert!(is_restricted(&host.targets["docker/labelled:8080"]));
+        assert!(
+            host.daemon
+                .requests()
+                .iter()
+                .all(|it| it.starts_with("GET /"))
+        );
+    }
+}
+
+#[test]
+fn a_crashed_container_stays_across_restarts_and_an_old_one_needs_our_label() {
+    for engine in ENGINES {
+        let mut host = Host::new(engine, "docker_sd: ");
+        host.daemon.set("web", host.recorded("running"));
+        host.daemon.set("old", host.recorded("oom"));
+        host.daemon
+            .set("wanted", host.recorded("stopped").labelled(LABEL, "true"));
+        assert_eq!(host.after(0), ["wanted", "web"]);
+        host.daemon.set("web", host.recorded("crashed"));
+        // This one is never seen running.
+        host.daemon
+            .set("new", host.recorded("crashed").with_id("ab"));
+        assert_eq!(host.after(5), ["new", "wanted", "web"]);
+        host.restart(false);
+        host.after(5);
+        assert_eq!(host.after(DAY), ["new", "wanted", "web"]);
+    }
+}
+
+#[test]
+fn removed_and_finished_containers_leave_after_their_stated_times() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.daemon.set("job", host.recorded("healthy"));
+    host.daemon.set("plain", host.recorded("starting"));
+    assert_eq!(host.label("/"), ["job", "plain", "web", "web:80"]);
+    assert_eq!(host.target("plain")["docker"]["optional"], true);
+    assert_eq!(host.target("web")["docker"], json!({ "container": "web" }));
+    host.daemon.set("job", host.recorded("finished"));
+    host.daemon.remove("plain");
+    host.daemon.remove("web");
+    host.after(5);
+    assert_eq!(host.after(115), ["job", "plain", "web", "web:80"]);
+    assert_eq!(host.after(5), ["web", "web:80"]);
+    assert_eq!(host.after(805), ["web", "web:80"]);
+    assert_eq!(host.after(5), [""; 0]);
+}
+
+#[test]
+fn temporary_containers_of_compose_are_ignored_even_with_our_label() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    let labelled = |name| host.recorded(name).labelled(LABEL, "true");
+    let project = "com.docker.compose.project";
+    host.daemon.set(
+        "0123456789ab_shop-web-1",
+        labelled("created").labelled(project, "shop"),
+    );
+    host.daemon.set(
+        "shop-web-run-1",
+        labelled("running").labelled("com.docker.compose.oneoff", "True"),
+    );
+    assert_eq!(host.after(0), [""; 0]);
+}
+
+#[test]
+fn the_checks_of_a_replaced_container_wait_for_it_and_then_return_to_their_rule() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.label("/");
+    assert_eq!(host.target("web:80")["fall"], 3);
+    host.daemon
+        .set("web", host.recorded("created").labelled(LABEL, "/"));
+    host.after(5);
+    assert_eq!(host.target("web:80")["fall"], 12);
+
+    let new = host
+        .recorded("labelled")
+        .labelled(LABEL, "{ http: , port: 80 }");
+    host.daemon.set("web", new.clone().aged(1));
+    host.after(5);
+    let url = format!("http://{}:80/", host.address_of("labelled"));
+    assert_eq!(host.target("web:80")["http"]["url"], url);
+    assert_eq!(host.target("web:80")["fall"], 12);
+    host.daemon.set("web", new.aged(121));
+    host.after(5);
+    assert_eq!(host.target("web:80")["fall"], 3);
+}
+
+#[test]
+fn a_label_has_the_grammar_of_the_annotation() {
+    let mut host = Host::new("docker", "docker_sd: {}, interval: 20s");
+    assert_eq!(host.label("true"), ["web"]);
+    assert_eq!(host.label("tcp"), ["web", "web:80"]);
+    assert_eq!(host.label("icmp"), ["web", "web:icmp"]);
+    assert_eq!(
+        host.label("port: [443, 5432]"),
+        ["web", "web:443", "web:5432"]
+    );
+    assert_eq!(host.target("web:443")["http"]["tls"]["verify"], false);
+    assert_eq!(host.target("web:5432")["interval"], "20s");
+    assert_eq!(
+        host.label("{ interval: 1m, group: media, labels: { team: a } }"),
+        ["web"]
+    );
+    let web = host.target("web");
+    assert_eq!(
+        [&web["interval"], &web["group"], &web["labels"]["team"]],
+        ["1m", "media", "a"]
+    );
+    assert_eq!(host.errors, [""; 0]);
+    assert_eq!(host.label("false"), [""; 0]);
+}
+
+#[test]
+fn an_invalid_label_is_reported_and_its_container_is_still_monitored() {
+    for (text, error) in [
+        (
+            "http: { url: 'http://10.0.0.1/' }",
+            "the address comes from the container",
+        ),
+        ("http: { headers: { A: '${HOME}' } }", "variables"),
+        (
+            "http: { tls: { ca_file: /etc/passwd } }",
+            "'ca_file' is not allowed",
+        ),
+        ("http: { proxy: 'http://a' }", "'proxy' is not allowed"),
+        ("exec: [id]", "cannot check discovered targets"),
+        (
+            "docker: { container: other }",
+            "cannot check discovered targets",
+        ),
+        ("from: eu", "remove 'from'"),
+        ("labels: { configured_by: file }", "reserved"),
+        ("interval: soon", "'interval'"),
+        ("port: web", "'port' must be from 1 to 65535"),
+        ("udp", "exposes 0 UDP ports; set 'port'"),
+        ("yes please", "must be true, false, a path"),
+    ] {
+        let mut host = Host::new("docker", "docker_sd: {}");
+        assert_eq!(host.label(text), ["web"], "{text}");
+        assert!(host.errors[0].starts_with("container 'web': "));
+        assert!(host.errors[0].contains(error), "{text}: {:?}", host.errors);
+        host.label("/");
+        assert_eq!(host.label(text), ["web", "web:80"], "{text}");
+    }
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.daemon.set(
+        "web",
+        host.recorded("running")
+            .labelled("roundsman.enable", "false"),
+    );
+    host.after(0);
+    assert!(host.errors[0].contains("unknown label"));
+}
+
+#[test]
+fn checks_reach_shared_networks_the_host_network_and_published_ports() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    let mut behind = host
+        .recorded("hostnet")
+        .with_id("ab")
+        .labelled(LABEL, "port: 9");
+    let carrier = host.recorded("running");
+    behind.summary["HostConfig"]["NetworkMode"] =
+        format!("container:{}", carrier.summary["Id"].as_str().unwrap()).into();
+    host.daemon.set("behind", behind);
+    host.daemon.set("vpn", carrier);
+    host.daemon.set(
+        "home",
+        host.recorded("hostnet").labelled(LABEL, "port: 8123"),
+    );
+    host.after(0);
+    assert_eq!(
+        host.target("behind:9")["tcp"]["address"],
+        format!("{}:9", host.address_of("running"))
+    );
+    assert_eq!(
+        host.target("home:8123")["tcp"]["address"],
+        "172.17.0.1:8123"
+    );
+
+    let mut host = Host::new("docker", "docker_sd: { host: nas.example }");
+    host.label("tcp");
+    assert!(host.errors[0].contains("port 80 is not published"));
+    let mut published = host.recorded("running").labelled(LABEL, "tcp");
+    published.summary["Ports"][0]["PublicPort"] = 8081.into();
+    host.daemon.set("web", published);
+    host.after(5);
+    assert_eq!(host.target("web:80")["tcp"]["address"], "nas.example:8081");
+}
+
+#[test]
+fn a_members_new_targets_have_its_name_and_the_earlier_ones_keep_theirs() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.label("/");
+    host.restart(true);
+    host.daemon.set("db", host.recorded("labelled"));
+    assert_eq!(host.after(5), ["db:8080@nas", "db@nas", "web", "web:80"]);
+}
+
+#[test]
+fn relabeling_selects_containers_and_other_keys_are_refused() {
+    let rule = "{ source_labels: [__meta_docker_container_label_com_docker_compose_project], regex: shop, action: keep }";
+    let mut host = Host::new(
+        "docker",
+        &format!("docker_sd: {{}}, relabel_configs: [{rule}]"),
+    );
+    host.daemon.set("db", host.recorded("shop-db-1"));
+    assert_eq!(host.label("/"), ["db"]);
+    for keys in ["probe: tcp", "from: eu", "name_from: a"] {
+        let error = source(&format!("docker_sd: {{}}, {keys}")).unwrap_err();
+        assert!(error.contains("does not apply to 'docker_sd'"), "{error}");
+    }
+    assert!(
+        source("docker_sd: { daemon: /var/run/docker.sock }")
+            .unwrap_err()
+            .contains("node.docker")
+    );
+    assert!(
+        source("dns_sd: { names: a.example }, probe: tcp, from: { node: a }")
+            .unwrap_err()
+            .contains("use a zone")
+    );
+}

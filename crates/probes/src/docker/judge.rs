@@ -1,0 +1,138 @@
+//! Turns the descriptions of a container into check results. It has no clock and no socket.
+
+use base::{Duration, Wall};
+use config_reader::duration_text;
+use model::{CheckResult, InconclusiveReason, Reason, between};
+use net::ProbeError;
+
+use super::api::{Container, Health, Status};
+use super::restarts::Restarts;
+
+/// The exit status of a process that the kernel has killed.
+const KILLED: i64 = 137;
+
+/// Judges the containers that have one name, one after another.
+#[derive(Debug)]
+pub(super) struct Judge {
+    grace: Duration,
+    is_optional: bool,
+    restarts: Restarts,
+    /// The start of the last run that was seen healthy. Such a run has no grace period left.
+    healthy_run: Option<Wall>,
+    /// The ID of a container that is not healthy, and since when. A restart does not renew its grace
+    /// period, because tools such as autoheal restart an unhealthy container again and again.
+    unhealthy: Option<(String, Wall)>,
+}
+
+impl Judge {
+    pub(super) fn new(grace: Duration, is_optional: bool) -> Self {
+        Self {
+            grace,
+            is_optional,
+            restarts: Restarts::default(),
+            healthy_run: None,
+            unhealthy: None,
+        }
+    }
+
+    /// The result for a container, or for its absence. `down_with` is the reason of the current outage.
+    pub(super) fn judge(
+        &mut self,
+        container: Option<&Container>,
+        down_with: Reason,
+    ) -> Result<(), ProbeError> {
+        let Some(container) = container else {
+            return Err(match self.is_optional {
+                true => waiting("the container has been removed"),
+                false => failure(Reason::ContainerNotFound),
+            });
+        };
+        self.restarts.observe(container);
+        let is_new = between(container.created, container.now) < self.grace;
+        let was_looping = down_with == Reason::ContainerRestarting;
+        let status = container.state.status;
+        if status == Status::Restarting || self.restarts.is_looping(container, was_looping) {
+            return Err(match is_new {
+                true => waiting("the new container is restarting"),
+                false => restarting(container),
+            });
+        }
+        match status {
+            Status::Running => self.judge_health(container),
+            Status::Created if is_new => Err(waiting("the new container has not started yet")),
+            Status::Created => Err(failure(Reason::ContainerNotStarted)),
+            Status::Paused => Err(failure(Reason::ContainerPaused)),
+            _ if self.is_optional && container.has_ended_normally() => Ok(()),
+            Status::Exited | Status::Restarting => Err(exited(container)),
+        }
+    }
+
+    fn judge_health(&mut self, container: &Container) -> Result<(), ProbeError> {
+        let started = container.state.started_at;
+        let health = container.state.health.status;
+        if matches!(health, Health::None | Health::Healthy) {
+            self.healthy_run = Some(started);
+            self.unhealthy = None;
+            return Ok(());
+        }
+        let was_healthy = self.healthy_run == Some(started);
+        let first = if was_healthy { container.now } else { started };
+        self.unhealthy.take_if(|(id, _)| *id != container.id);
+        let (_, since) = self
+            .unhealthy
+            .get_or_insert_with(|| (container.id.clone(), first));
+        let limit = self.grace + container.health_delay();
+        if !was_healthy && between(*since, container.now) < limit {
+            return Err(waiting("the container is not healthy yet"));
+        }
+        if health == Health::Unhealthy {
+            return Err(failure(Reason::ContainerUnhealthy));
+        }
+        let detail = format!(
+            "its health check has not passed within {}",
+            duration_text(limit)
+        );
+        Err(ProbeError::new(Reason::ContainerUnhealthy, detail))
+    }
+}
+
+/// A result that leaves the target's state as it is.
+fn waiting(detail: &str) -> ProbeError {
+    ProbeError::local(InconclusiveReason::Starting, detail)
+}
+
+const fn failure(reason: Reason) -> ProbeError {
+    ProbeError {
+        result: CheckResult::Failed(reason),
+        detail: None,
+    }
+}
+
+fn exited(container: &Container) -> ProbeError {
+    let state = &container.state;
+    // The flag is also set if only a child process was killed, perhaps long ago.
+    if state.is_out_of_memory && state.exit_code != 0 {
+        let detail = format!("exited with status {}", state.exit_code);
+        return ProbeError::new(Reason::ContainerOutOfMemory, detail);
+    }
+    let status = u8::try_from(state.exit_code).unwrap_or(u8::MAX);
+    let reason = Reason::ContainerExited(status);
+    match state.exit_code {
+        KILLED => ProbeError::new(reason, "killed by SIGKILL"),
+        _ => failure(reason),
+    }
+}
+
+fn restarting(container: &Container) -> ProbeError {
+    let state = &container.state;
+    let count = container.restart_count;
+    let plural = if count == 1 { "" } else { "s" };
+    // A running container no longer has the result of its previous run.
+    let cause = match state.status {
+        Status::Running => String::new(),
+        _ if state.is_out_of_memory => ", last out of memory".to_owned(),
+        _ => format!(", last exit status {}", state.exit_code),
+    };
+    let detail = format!("{count} restart{plural}{cause}");
+    ProbeError::new(Reason::ContainerRestarting, detail)
+}

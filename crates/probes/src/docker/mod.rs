@@ -1,0 +1,197 @@
+//! The `docker` probe: the state of a container, as its Docker or Podman daemon reports it.
+//!
+//! A target only refers to a daemon. Its address comes from the checking node's own settings
+//! ([`Daemons`]), because whoever can reach the socket controls the machine.
+
+pub mod api;
+mod client;
+mod daemons;
+mod judge;
+mod restarts;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Mutex;
+
+use base::Duration;
+use base::wire::{DecodeError, Reader, Writer};
+use config_reader::{Check, Decoder, Kind, Node, Object, duration_text, put, put_if, quote};
+use model::InconclusiveReason;
+use model::codec::{get_span, put_flag, put_span};
+use net::{ConnectOptions, ProbeError, lock};
+
+pub use client::Client;
+pub(crate) use daemons::Clients;
+pub use daemons::{DEFAULT_DAEMON, DaemonAddress, Daemons, check_daemon_name};
+
+use crate::prepare::NO_CONNECTION;
+use crate::profile::Address;
+use crate::{Preparer, ProbeKind, Run};
+use judge::Judge;
+
+/// The default of `grace`.
+pub const GRACE: Duration = Duration::from_mins(2);
+/// The longest `grace`.
+const GRACE_MAX: Duration = Duration::from_hours(24);
+
+/// The settings of a `docker` probe.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Docker {
+    /// The container's name or ID, which may contain `${…}`.
+    pub container: Box<str>,
+    /// The name of a daemon in the checking node's [`Daemons`].
+    pub daemon: Box<str>,
+    /// How long a new container may take to become healthy.
+    pub grace: Duration,
+    /// Whether the container may be removed or end normally.
+    pub is_optional: bool,
+}
+
+impl Docker {
+    /// A probe of `container` with the default settings.
+    #[must_use]
+    pub fn named(container: &str) -> Self {
+        Self {
+            container: container.into(),
+            daemon: DEFAULT_DAEMON.into(),
+            grace: GRACE,
+            is_optional: false,
+        }
+    }
+}
+
+/// A `docker` probe that is ready to run.
+pub(crate) struct PreparedDocker {
+    container: Box<str>,
+    daemon: Box<str>,
+    judge: Mutex<Judge>,
+}
+
+impl ProbeKind for Docker {
+    const NAME: &'static str = "docker";
+    const TAGS: &'static [u64] = &[701];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: Option<&'static str> = Some("Docker container");
+    const RANK: u8 = 65;
+    const ADDRESS: Option<Address> = Some(Address::Container);
+    /// The duration says something about the daemon, but nothing about the container.
+    const IS_TIMED: bool = false;
+    const IS_LOCAL: bool = true;
+    const NEEDS_NODE: bool = true;
+
+    type Prepared = Box<PreparedDocker>;
+
+    /// A name, or a mapping.
+    fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
+        const CONTAINER: Check = Check::Text(|name| container_name(name).map(drop));
+        if matches!(node.kind, Kind::Scalar { .. }) {
+            return Some(Self::named(&decoder.text("docker", &node, CONTAINER)?));
+        }
+        let mut fields = decoder.fields("'docker'", node)?;
+        let container = fields.required_text(decoder, "container", CONTAINER);
+        let daemon = fields.read(decoder, "daemon", read_daemon);
+        let grace = fields.read(decoder, "grace", read_grace);
+        let is_optional = fields.read(decoder, "optional", Decoder::boolean);
+        fields.finish(decoder, &[]);
+        Some(Self {
+            container: container?,
+            daemon: daemon.unwrap_or_else(|| DEFAULT_DAEMON.into()),
+            grace: grace.unwrap_or(GRACE),
+            is_optional: is_optional.unwrap_or(false),
+        })
+    }
+
+    fn to_json(&self) -> Object {
+        let mut out = Object::new();
+        put(&mut out, "container", &*self.container);
+        put_if(&mut out, "daemon", &*self.daemon, DEFAULT_DAEMON);
+        match self.grace {
+            GRACE => {}
+            Duration::ZERO => put(&mut out, "grace", "off"),
+            grace => put(&mut out, "grace", duration_text(grace)),
+        }
+        put_if(&mut out, "optional", self.is_optional, false);
+        out
+    }
+
+    fn encode(&self, w: &mut Writer) {
+        w.field_bytes(1, self.container.as_bytes());
+        w.field_bytes(2, self.daemon.as_bytes());
+        put_span(w, 3, self.grace);
+        put_flag(w, 4, self.is_optional);
+    }
+
+    fn decode(mut r: Reader<'_>) -> Result<Self, DecodeError> {
+        let mut docker = Self::named("");
+        while let Some((tag, field)) = r.field()? {
+            match tag {
+                1 => docker.container = field.rest_text()?.into(),
+                2 => docker.daemon = field.rest_text()?.into(),
+                3 => docker.grace = get_span(field)?.min(GRACE_MAX),
+                4 => docker.is_optional = true,
+                _ => {}
+            }
+        }
+        Ok(docker)
+    }
+
+    fn address(&self) -> &str {
+        &self.container
+    }
+
+    fn reads_files(&self) -> bool {
+        false
+    }
+
+    fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
+        let written = preparer.expanded(&self.container)?;
+        let container = preparer.value(container_name(&written))?;
+        let prepared = PreparedDocker {
+            container: container.into(),
+            daemon: self.daemon.clone(),
+            judge: Mutex::new(Judge::new(self.grace, self.is_optional)),
+        };
+        Some((NO_CONNECTION, Box::new(prepared)))
+    }
+
+    async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
+        // The daemon's response is the evidence, so a failure needs no test of the uplink.
+        run.trace.record_cached();
+        let unable = |why: String| ProbeError::local(InconclusiveReason::Unable, why);
+        let client = run.shared.docker.get(&prepared.daemon).map_err(unable)?;
+        // The client has its own time limit, because a slow daemon is no failure of the container.
+        let inspection = client.inspect(&prepared.container, run.timeout);
+        let found = run.trace.untimed(inspection).await.map_err(unable)?;
+        lock(&prepared.judge).judge(found.as_ref(), run.down_with)
+    }
+}
+
+/// Reads the key `daemon` of a probe or a discovery source.
+pub fn read_daemon(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Box<str>> {
+    decoder.parsed(key, node, |name| {
+        check_daemon_name(name).map(|()| name.into())
+    })
+}
+
+/// Reads the key `grace` of a probe or a discovery source.
+pub fn read_grace(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Duration> {
+    let grace = decoder.duration_or_off(key, node)?;
+    let message = || format!("'{key}' must be at most 24h");
+    decoder.value(
+        node.at,
+        (grace <= GRACE_MAX).then_some(grace).ok_or_else(message),
+    )
+}
+
+/// Validates a name or an ID, so that it is one segment of a path. The API writes names with a leading slash.
+fn container_name(text: &str) -> Result<&str, String> {
+    let name = text.strip_prefix('/').unwrap_or(text);
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
+    let is_valid = name.len() <= 255
+        && name.starts_with(|c: char| c.is_ascii_alphanumeric())
+        && name.chars().all(is_allowed);
+    is_valid.then_some(name).ok_or_else(|| {
+        let text = quote(text);
+        format!("invalid container {text}; use a name or an ID that `docker ps` shows")
+    })
+}

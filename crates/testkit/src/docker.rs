@@ -1,0 +1,283 @@
+//! A mock Docker daemon that replays the responses in `recorded/`.
+//!
+//! They come from real engines; CONTRIBUTING.md says how to record them again. Each container has its
+//! own clock, which continues from the time of its recording.
+#![expect(clippy::unwrap_used, reason = "test support")]
+
+use std::collections::BTreeMap;
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+use std::os::unix::net::UnixListener;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant, SystemTime};
+use std::{fs, thread};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::fixtures::{read_request, response, serve};
+
+/// The folders of the recorded engines.
+pub const ENGINES: [&str; 2] = ["docker", "podman"];
+
+/// A recorded response.
+pub struct Recording {
+    /// The status code.
+    pub status: u16,
+    /// The value of its `Date` header.
+    pub date: SystemTime,
+    /// The value of its `Api-Version` header, or empty.
+    pub version: String,
+    /// The body.
+    pub body: String,
+}
+
+impl Recording {
+    /// Reads `recorded/ENGINE/NAME.http`.
+    pub fn of(engine: &str, name: &str) -> Self {
+        let path = format!(
+            "{}/recorded/{engine}/{name}.http",
+            env!("CARGO_MANIFEST_DIR")
+        );
+        let text = fs::read_to_string(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
+        let text = text.replace("\r\n", "\n");
+        let (head, body) = text.split_once("\n\n").unwrap();
+        let header = |name| crate::fixtures::header(head, name);
+        Self {
+            status: head.split(' ').nth(1).unwrap().parse().unwrap(),
+            date: httpdate::parse_http_date(header("Date")).unwrap(),
+            version: header("Api-Version").to_owned(),
+            body: body.to_owned(),
+        }
+    }
+
+    /// The body as JSON.
+    pub fn json(&self) -> Value {
+        serde_json::from_str(&self.body).unwrap()
+    }
+}
+
+/// A container of the mock daemon.
+#[derive(Clone)]
+pub struct Container {
+    /// Its item in the list.
+    pub summary: Value,
+    /// Its description.
+    pub details: Value,
+    /// The daemon's time at `set_at`.
+    date: SystemTime,
+    set_at: Instant,
+}
+
+impl Container {
+    /// The container that was recorded as `name`.
+    pub fn recorded(engine: &str, name: &str) -> Self {
+        let recording = Recording::of(engine, name);
+        let details = recording.json();
+        let list = Recording::of(engine, "list").json();
+        let mut listed = list.as_array().unwrap().iter();
+        Self {
+            summary: listed.find(|it| it["Id"] == details["Id"]).unwrap().clone(),
+            details,
+            date: recording.date,
+            set_at: Instant::now(),
+        }
+    }
+
+    /// The daemon's time, `seconds` ago.
+    pub fn ago(&self, seconds: u64) -> Value {
+        let time = self.date - Duration::from_secs(seconds);
+        humantime::format_rfc3339(time).to_string().into()
+    }
+
+    /// The same container, created and started `seconds` ago.
+    #[must_use]
+    pub fn aged(mut self, seconds: u64) -> Self {
+        self.details["Created"] = self.ago(seconds);
+        self.details["State"]["StartedAt"] = self.ago(seconds);
+        self
+    }
+
+    /// The same container `seconds` later.
+    #[must_use]
+    pub fn later(mut self, seconds: u64) -> Self {
+        self.date += Duration::from_secs(seconds);
+        self
+    }
+
+    /// The container with a label.
+    #[must_use]
+    pub fn labelled(mut self, name: &str, value: &str) -> Self {
+        self.summary["Labels"][name] = value.into();
+        self
+    }
+
+    /// The container with another ID, which starts with `digits`.
+    #[must_use]
+    pub fn with_id(mut self, digits: &str) -> Self {
+        let id = Value::from(format!("{digits:0<64}"));
+        self.summary["Id"] = id.clone();
+        self.details["Id"] = id;
+        self
+    }
+}
+
+/// How the daemon treats requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// It responds.
+    Serving,
+    /// It accepts connections, and never responds.
+    Frozen,
+    /// A proxy responds with this status and an HTML page.
+    Proxy(u16),
+}
+
+struct State {
+    engine: &'static str,
+    version: String,
+    mode: Mode,
+    containers: BTreeMap<String, Container>,
+    requests: Vec<String>,
+}
+
+/// A daemon on a Unix socket and on a TCP port.
+pub struct Daemon {
+    state: Arc<Mutex<State>>,
+    directory: TempDir,
+    port: SocketAddr,
+}
+
+impl Daemon {
+    /// A daemon of one of the [`ENGINES`], without containers.
+    pub fn start(engine: &'static str) -> Self {
+        let state = Arc::new(Mutex::new(State {
+            engine,
+            version: Recording::of(engine, "ping").version,
+            mode: Mode::Serving,
+            containers: BTreeMap::new(),
+            requests: Vec::new(),
+        }));
+        let directory = tempfile::tempdir().unwrap();
+        let listener = UnixListener::bind(directory.path().join("docker.sock")).unwrap();
+        let shared = Arc::clone(&state);
+        thread::spawn(move || {
+            for stream in listener.incoming().flatten() {
+                let state = Arc::clone(&shared);
+                thread::spawn(move || respond(&state, stream));
+            }
+        });
+        let shared = Arc::clone(&state);
+        let port = serve(move |stream| respond(&shared, stream));
+        Self {
+            state,
+            directory,
+            port,
+        }
+    }
+
+    /// The path of the socket.
+    pub fn socket(&self) -> String {
+        let path: PathBuf = self.directory.path().join("docker.sock");
+        path.display().to_string()
+    }
+
+    /// The address of the TCP port, as a URL.
+    pub fn url(&self) -> String {
+        format!("tcp://{}", self.port)
+    }
+
+    /// Adds or replaces the container `name`, whose clock starts now.
+    pub fn set(&self, name: &str, mut container: Container) {
+        container.summary["Names"] = json!([format!("/{name}")]);
+        container.details["Name"] = format!("/{name}").into();
+        container.set_at = Instant::now();
+        self.state
+            .lock()
+            .unwrap()
+            .containers
+            .insert(name.to_owned(), container);
+    }
+
+    /// Removes a container.
+    pub fn remove(&self, name: &str) {
+        self.state.lock().unwrap().containers.remove(name);
+    }
+
+    /// Changes how requests are treated.
+    pub fn set_mode(&self, mode: Mode) {
+        self.state.lock().unwrap().mode = mode;
+    }
+
+    /// Replaces the daemon by one that accepts only this API version.
+    pub fn set_version(&self, version: &str) {
+        version.clone_into(&mut self.state.lock().unwrap().version);
+    }
+
+    /// The method and path of each request so far.
+    pub fn requests(&self) -> Vec<String> {
+        self.state.lock().unwrap().requests.clone()
+    }
+}
+
+fn respond(state: &Mutex<State>, mut stream: impl Read + Write) {
+    let request = read_request(&mut stream);
+    let Some((line, _)) = request.split_once(" HTTP/") else {
+        return;
+    };
+    let mut state = state.lock().unwrap();
+    state.requests.push(line.to_owned());
+    let text = match state.mode {
+        Mode::Serving => state.response(line),
+        Mode::Proxy(status) => response(status, "", "<html>proxy</html>"),
+        Mode::Frozen => {
+            drop(state);
+            let _ = stream.read(&mut [0]);
+            return;
+        }
+    };
+    drop(state);
+    let _ = stream.write_all(text.as_bytes());
+}
+
+impl State {
+    fn response(&self, line: &str) -> String {
+        let replay = |engine, name| {
+            let recording = Recording::of(engine, name);
+            response(recording.status, "", &recording.body)
+        };
+        if line == "GET /_ping" {
+            return response(200, &format!("Api-Version: {}\r\n", self.version), "OK");
+        }
+        let Some(path) = line.strip_prefix(&format!("GET /v{}/containers/", self.version)) else {
+            return replay("docker", "old-version");
+        };
+        if path.starts_with("json") {
+            let is_listed =
+                |it: &&Container| path.contains("all=1") || it.summary["State"] == "running";
+            let listed = self.containers.values().filter(is_listed);
+            let listed = Value::from_iter(listed.map(|it| it.summary.clone()));
+            return response(200, "", &listed.to_string());
+        }
+        let name = path.strip_suffix("/json").unwrap();
+        // A name takes precedence over the start of an ID.
+        let has_id = |it: &&Container| it.details["Id"].as_str().unwrap().starts_with(name);
+        let found = match self.containers.get(name) {
+            Some(named) => vec![named],
+            None => self.containers.values().filter(has_id).collect(),
+        };
+        match found[..] {
+            [] => replay(self.engine, "missing"),
+            [container] => {
+                let date = httpdate::fmt_http_date(container.date + container.set_at.elapsed());
+                response(
+                    200,
+                    &format!("Date: {date}\r\n"),
+                    &container.details.to_string(),
+                )
+            }
+            _ => replay("docker", "ambiguous"),
+        }
+    }
+}

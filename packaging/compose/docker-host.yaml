@@ -1,0 +1,23 @@
+# Monitors all containers of this host. The web UI is on port 7717.
+#
+#   echo "DOCKER_GID=$(stat -c %g /var/run/docker.sock)" > .env
+#   docker compose -f docker-host.yaml up -d
+#   docker exec roundsman roundsman sign-in
+name: roundsman
+
+services:
+  roundsman:
+    image: roundsman
+    container_name: roundsman
+    restart: unless-stopped
+    network_mode: host # reaches the containers of every network
+    group_add: ["${DOCKER_GID:?set it to the output of stat -c %g /var/run/docker.sock}"]
+    environment:
+      ROUNDSMAN_DOCKER: /var/run/docker.sock
+      ROUNDSMAN_DOCKER_SD: "true"
+    volumes:
+      - /var/run/docker.sock:/var/run/docker.sock
+      - data:/data
+
+volumes:
+  data:
