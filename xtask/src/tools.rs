@@ -20,7 +20,7 @@ pub(crate) struct Tool {
 }
 
 /// The tools that tests need.
-pub(crate) const TOOLS: [Tool; 23] = [
+pub(crate) const TOOLS: [Tool; 28] = [
     Tool {
         name: "git",
         programs: &["git"],
@@ -158,6 +158,36 @@ pub(crate) const TOOLS: [Tool; 23] = [
         programs: &["pgbouncer"],
         package: "pgbouncer",
         variable: "ROUNDSMAN_TEST_PGBOUNCER",
+    },
+    Tool {
+        name: "mariadbd",
+        programs: &["mariadbd"],
+        package: "mariadb-server-core",
+        variable: "ROUNDSMAN_TEST_MARIADBD",
+    },
+    Tool {
+        name: "MariaDB's plugins",
+        programs: &["/usr/lib/mysql/plugin/auth_ed25519.so"],
+        package: "mariadb-server",
+        variable: "ROUNDSMAN_TEST_MARIADB_PLUGIN",
+    },
+    Tool {
+        name: "redis-server",
+        programs: &["redis-server"],
+        package: "redis-server",
+        variable: "ROUNDSMAN_TEST_REDIS",
+    },
+    Tool {
+        name: "mosquitto",
+        programs: &["mosquitto"],
+        package: "mosquitto",
+        variable: "ROUNDSMAN_TEST_MOSQUITTO",
+    },
+    Tool {
+        name: "snmpd",
+        programs: &["snmpd"],
+        package: "snmpd",
+        variable: "ROUNDSMAN_TEST_SNMPD",
     },
 ];
 

@@ -17,11 +17,11 @@ pub const PREFIX: &str = "unknown-";
 /// The forms of stand-ins, most common first. `#` is replaced with text that is unique to the
 /// variable, so that different variables do not produce duplicate names.
 #[rustfmt::skip]
-const FORMS: [&str; 30] = [
+const FORMS: [&str; 31] = [
     "#", "https://#.example/#", "1", "127.0.0.1:443", "10s", "200", "https://#.example",
     "#@#.example", "wss://#.example", "http://#.example:443", "127.0.0.1", "0 0 * * *", "UTC",
     "#.json", "A", "00", "$.x", "::1", "0.0.0.0", "32", "599", "s", ":443", "", "#.example",
-    "https", "wss", "http", "postgres://#@#.example", "require",
+    "https", "wss", "http", "postgres://#@#.example", "require", "mysql://#@#.example",
 ];
 /// The maximum number of enumerated values whose alternatives are tried, one parse for each.
 const ENUMERATED_MAX: usize = 32;

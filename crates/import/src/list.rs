@@ -173,15 +173,16 @@ mod tests {
     #[test]
     fn every_kind_of_address_gives_a_valid_target_and_text_stays_text() {
         let addresses = "https://a.example/${HOME} ws://b.example c.example:22 10.0.0.1 tls://d.example:993 \
-            dns://e.example grpcs://f.example:443 postgres://app@g.example/shop";
+            dns://e.example grpcs://f.example:443 postgres://app@g.example/shop \
+            mysql://app@h.example/shop mariadb://app@i.example";
         let rows = addresses
             .split(' ')
             .map(|it| format!(",{it},${{HOME}}: #1\n"));
         let text = format!("name,address,label:note\n{}", String::from_iter(rows));
         let imported = import(text.as_bytes()).unwrap();
-        assert_eq!(imported.counts.exact, 8, "{}", imported.config);
+        assert_eq!(imported.counts.exact, 10, "{}", imported.config);
         let config = config::parse("imported", &imported.config, &|_| None).unwrap();
-        assert_eq!(config.targets.len(), 8);
+        assert_eq!(config.targets.len(), 10);
     }
 
     #[test]

@@ -193,6 +193,21 @@ pub async fn connect_and_offer_upgrade(
     }
 }
 
+/// Starts TLS on a connection that has negotiated it. A repeated handshake calls `reopen` for another.
+pub async fn upgrade(
+    connector: &Connector<'_>,
+    secure: &TlsTarget,
+    socket: Socket,
+    reopen: impl AsyncFn() -> Result<Socket, ProbeError>,
+) -> Result<Socket, ProbeError> {
+    let plain = |socket| match socket {
+        Socket::Plain(stream, _) => stream,
+        Socket::Tls(_) => unreachable!("the connection was opened without TLS"),
+    };
+    let reopen = async || reopen().await.map(plain);
+    tls::connect(connector, secure, plain(socket), reopen).await
+}
+
 /// Connects to `endpoint` without a proxy.
 pub(crate) async fn connect_directly(
     connector: &Connector<'_>,

@@ -18,6 +18,7 @@ mod tickets;
 pub mod trust;
 
 use std::future::poll_fn;
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
@@ -26,7 +27,7 @@ use config_reader::duration_text;
 use model::{Phase, Reason};
 use rustls::HandshakeKind;
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
@@ -164,11 +165,19 @@ async fn rustls_handshake(
     let tickets = target.setup.tickets.at(address.unwrap_or(unknown));
     // The clone shares everything except the session store.
     let mut config = target.setup.config.clone();
-    config.resumption = Resumption::store(Arc::clone(&tickets) as _);
+    let is_deferred = target.setup.verifier.is_deferred;
+    config.resumption = match is_deferred {
+        // The session of a rejected certificate would outlast its replacement.
+        true => Resumption::disabled(),
+        false => Resumption::store(Arc::clone(&tickets) as _),
+    };
     let handshake = TlsConnector::from(Arc::new(config)).connect(target.name.clone(), stream);
     let stream = handshake
         .await
         .map_err(|error| error::classify(connector, &error))?;
+    if is_deferred {
+        return verify_deferred(connector, target, Box::new(TlsStream::Rustls(stream)));
+    }
     let (_, session) = stream.get_ref();
     let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
         let validity = tickets.resumed(&target.name);
@@ -191,6 +200,28 @@ async fn rustls_handshake(
     )
 }
 
+/// Verifies the chain of a completed handshake. A rejected connection is left in the trace.
+fn verify_deferred(
+    connector: &Connector<'_>,
+    target: &TlsTarget,
+    stream: Box<TlsStream>,
+) -> Result<Box<TlsStream>, Failure> {
+    let chain = stream.peer_certificates();
+    let verifier = &target.setup.verifier;
+    let verified = match chain.split_first() {
+        Some((leaf, rest)) => verifier.verify(leaf, rest, &target.name, UnixTime::now()),
+        None => Err(rustls::Error::NoCertificatesPresented),
+    };
+    let accepted = verified
+        .map_err(|error| error::classify(connector, &io::Error::other(error)))
+        .and_then(|validity| check_requirements(connector, target, &stream, validity));
+    if let Err(failure) = accepted {
+        connector.trace.rejected.set(Some(stream));
+        return Err(failure);
+    }
+    Ok(stream)
+}
+
 /// Applies the target's requirements to a completed handshake, before any data is sent.
 fn accept(
     connector: &Connector<'_>,
@@ -198,10 +229,19 @@ fn accept(
     stream: Box<TlsStream>,
     validity: Option<Validity>,
 ) -> Result<Box<TlsStream>, Failure> {
+    check_requirements(connector, target, &stream, validity).map(|()| stream)
+}
+
+fn check_requirements(
+    connector: &Connector<'_>,
+    target: &TlsTarget,
+    stream: &TlsStream,
+    validity: Option<Validity>,
+) -> Result<(), Failure> {
     connector.trace.certified(validity);
     check_expiry(target, validity).map_err(Failure::Fatal)?;
     let Some(min) = target.min_version else {
-        return Ok(stream);
+        return Ok(());
     };
     let version = stream.version();
     let detail = if version < min {
@@ -213,7 +253,7 @@ fn accept(
             stream.cipher()
         )
     } else {
-        return Ok(stream);
+        return Ok(());
     };
     Err(Failure::Fatal(ProbeError::new(
         Reason::TlsHandshake,

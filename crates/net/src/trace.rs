@@ -15,9 +15,9 @@ use model::{
 };
 use rustix::io::Errno;
 
-use crate::connect::source_towards;
+use crate::connect::{Socket, source_towards};
 use crate::remarks::Remarks;
-use crate::tls::Validity;
+use crate::tls::{TlsStream, Validity};
 
 /// Why a check did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,6 +168,7 @@ pub struct Trace {
     fallback: Cell<Option<Arc<TlsFallback>>>,
     /// Whether connections skip rustls, because the server renegotiates.
     pub(crate) needs_openssl: Cell<bool>,
+    pub(crate) rejected: Cell<Option<Box<TlsStream>>>,
     /// Whether the peer is this machine.
     own: Cell<bool>,
     pub(crate) transit: RefCell<Transit>,
@@ -201,6 +202,7 @@ impl Trace {
             domain_expiry: Cell::new(None),
             fallback: Cell::new(None),
             needs_openssl: Cell::new(false),
+            rejected: Cell::new(None),
             own: Cell::new(false),
             transit: RefCell::default(),
             notes: RefCell::default(),
@@ -392,6 +394,12 @@ impl Trace {
         let fallback = self.fallback.take();
         self.fallback.set(fallback.clone());
         fallback
+    }
+
+    /// The connection that failed the target's TLS requirements, with
+    /// [`crate::TlsOptions::keeps_rejected`]. Its peer is not trusted, so send it no secret.
+    pub fn take_rejected(&self) -> Option<Socket> {
+        self.rejected.take().map(Socket::Tls)
     }
 
     /// Records the HTTP status.

@@ -16,6 +16,7 @@ mod pattern;
 mod prepare;
 pub mod profile;
 mod run;
+mod sql;
 pub mod target;
 #[cfg(test)]
 mod tests;
@@ -29,6 +30,7 @@ pub mod grpc;
 pub mod http;
 pub mod http_steps;
 pub mod icmp;
+pub mod mysql;
 pub mod postgres;
 mod push;
 pub mod tcp;
@@ -60,5 +62,6 @@ kind::probe_kinds! {
     Push(model::Push),
     WebSocket(websocket::WebSocket),
     Postgres(postgres::Postgres),
+    MySql(mysql::MySql),
     Domain(domain::Domain),
 }

@@ -21,6 +21,7 @@ use crate::{check, dist, fuzz, kubernetes, packaged, python, simulations, specs}
 const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
 const UPGRADE_REPORTS: &str = "binary_id(=roundsman::node) & test(/^reports::older::/)";
+const MYSQL: &str = "package(=roundsman-probes) & test(/^mysql::/)";
 const FAULTS: &str = "binary_id(=rebalanser-cli::faults) - test(/^upgrade::/)";
 /// Ignored tests that have a row of their own, or that only take screenshots.
 const ELSEWHERE: &str = "(binary_id(=roundsman::faults) & test(/^(upgrade|soak)::/)) \
@@ -42,7 +43,7 @@ fn table() -> Vec<(&'static str, Row)> {
     let ignored = |filter| Row::One(Job::Tests(tests(Build::Development, true, filter)));
     let task = |task| Row::One(Job::Task(task));
     let simulations = simulations::filter();
-    let others = format!("not ({ELSEWHERE} | ({UPGRADE_REPORTS}) | {simulations})");
+    let others = format!("not ({ELSEWHERE} | ({UPGRADE_REPORTS}) | ({MYSQL}) | {simulations})");
     let others = Row::PerModule(tests(Build::Development, true, &others));
     vec![
         ("simulation", simulated(false)),
@@ -54,6 +55,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("labs", task(labs)),
         ("churn", task(churn)),
         ("rabbitmq", task(rabbitmq)),
+        ("mysql", task(mysql)),
         ("long-simulation", simulated(true)),
         ("kubernetes", task(kubernetes)),
         ("fuzz", task(fuzz)),
@@ -332,6 +334,18 @@ fn rabbitmq() -> Result<Outcome> {
     let mut tests = cargo(&["test"]);
     tests.args(example).args(["--", "--include-ignored"]);
     linted.and(run_tests(tests))
+}
+
+/// CI tests the `mysql` probe against MariaDB. Debian has no package of MySQL.
+fn mysql() -> Result<Outcome> {
+    if !is_installed("micromamba") {
+        return Ok(Outcome::NotRun("needs micromamba".to_owned()));
+    }
+    let programs = tools::conda_environment("mysql", &["mysql-server"])?;
+    let mut command = development("run");
+    command.args(["-E", MYSQL, "--run-ignored", "only"]);
+    command.env("ROUNDSMAN_TEST_MYSQLD", programs.join("mysqld"));
+    run_tests(command)
 }
 
 fn python() -> Result<Outcome> {

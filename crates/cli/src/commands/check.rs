@@ -319,6 +319,7 @@ mod tests {
         assert!(refused("grpc://1.1.1.1").contains("grpc://HOST:PORT"));
         assert!(refused("dns://1.1.1.1").ends_with("expected dns://SERVER/NAME or dns://NAME"));
         assert!(refused("tcp://host").contains("tcp://HOST:PORT"));
+        assert!(refused("mysql://host").contains("mysql://USER[:PASSWORD]@HOST"));
         assert!(refused("ftp://host").contains("use http://"));
         assert!(!refused("ftp://me:hunter2@host").contains("hunter2"));
     }

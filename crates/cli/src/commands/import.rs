@@ -34,7 +34,7 @@ pub(crate) struct Import {
     #[arg(long)]
     env: bool,
 
-    /// Import Uptime Kuma's unsupported servers, such as MySQL, as checks of their TCP port
+    /// Import Uptime Kuma's unsupported servers, such as MongoDB, as checks of their TCP port
     #[arg(long)]
     port_checks: bool,
 }

@@ -8,6 +8,7 @@
 //! reachable. There, `roundsman`, `target/release/roundsman` and `cargo run … --` all run the
 //! binary under test, and other cargo commands do nothing.
 
+mod recipes;
 mod reference;
 mod schema;
 

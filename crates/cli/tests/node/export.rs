@@ -29,6 +29,7 @@ targets:
   - {{ name: plugin, exec: [/bin/true, zq-argument] }}
   - {{ name: talk, tcp: {{ address: "{at}", dialogue: [{{ send_hex: "00 01 02 03 04" }}] }}, paused: true }}
   - {{ name: db, postgres: "postgres://app:zq-db@{at}/shop", paused: true }}
+  - {{ name: my, mysql: "mysql://app:zq-my@{at}/shop", paused: true }}
 "#
     );
     node.write_api_config(

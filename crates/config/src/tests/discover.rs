@@ -272,6 +272,33 @@ fn credentials_reach_the_probe_but_no_name_label_or_error() {
 }
 
 #[test]
+fn a_discovered_address_or_url_becomes_a_mysql_target() {
+    for (address, probe, expected) in [
+        (
+            "db.example:3307",
+            "{ mysql: { user: u } }",
+            "db.example:3307",
+        ),
+        (
+            "db.example:9104",
+            "{ mysql: { user: u, port: 3306 } }",
+            "db.example:3306",
+        ),
+        (
+            "mariadb://db.example/shop",
+            "{ mysql: { user: u } }",
+            "mariadb://db.example/shop",
+        ),
+    ] {
+        let source = only_source(&format!("probe: {probe}")).unwrap();
+        let (defined, errors) = source.define(&[found(address, &[])].into(), &|_| None);
+        let probes = Vec::from_iter(defined.values().map(|it| Probe::of(it)));
+        let shown = Vec::from_iter(probes.iter().map(|it| (it.kind(), it.address())));
+        assert_eq!(shown, [("mysql", expected)], "{errors:?}");
+    }
+}
+
+#[test]
 fn probes_that_an_allow_list_cannot_restrict_are_refused() {
     let proxied = "allow_targets: [10.0.0.0/8], probe: { http: { proxy: 'http://p:1' } }";
     assert!(

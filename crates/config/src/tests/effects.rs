@@ -39,6 +39,7 @@ const RULES: &[(&str, &str)] = &[
     ("not_matches", "{ http: { url: 'http://a', expect: { body: { matches: ok, not_matches: <error~ok> } } } }"),
     ("json greater less", "{ http: { url: 'http://a', expect: { body: { json: [{ path: $.n, greater: <9~10> }, { path: $.n, less: 10 }] } } } }"),
     ("query value", "{ postgres: { url: 'postgres://u@a', <query: SELECT a, ~>expect: { value: false } } }"),
+    ("mysql query value", "{ mysql: { url: 'mysql://u@a', <query: SELECT a, ~>expect: { value: false } } }"),
     ("starttls", "{ tls: { address: 'a:<587~465>', starttls: smtp } }"),
     ("starttls", "{ tls: 'a:<465~587>' }"),
     ("each", "{ tcp: 'a:1', from: { each: [<eu~all>] } }"),

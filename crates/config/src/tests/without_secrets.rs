@@ -22,6 +22,7 @@ targets: [{ name: a, http: { url: "${URL}", expect: { status: ["${S}", "2${X}", 
 targets: [{ name: a, websocket: { url: "${URL}", cert_valid_for: 1d } }]
 targets: [{ name: a, dns: { name: "${NAME}", type: "${TYPE}", server: "${S}", transport: "${T}", tls: {}, expect: { absent: "${A}", records: [x] } } }]
 targets: [{ name: a, postgres: "${URL}?sslmode=require" }, { name: b, postgres: "postgres://${U}:${P}@${H}:${PORT}/db" }, { name: c, postgres: "postgres://me@db/x?sslmode=${MODE}" }]
+targets: [{ name: a, mysql: "${URL}?sslmode=require" }, { name: b, mysql: "mysql://${U}:${P}@${H}:${PORT}/db" }, { name: c, mysql: "mysql://me@db/x?sslmode=${MODE}" }]
 targets: [{ name: a, http: { url: "${URL}", auth: { oauth2: { token_url: "${IDP}/token", client_id: "${ID}", client_secret_file: /no/s, tls: { ca_file: /no/ca } } } } }]
 targets: [{ name: a, http_steps: [{ name: one, url: "${BASE}/login", capture: { id: { json: $.id } } }, { name: two, url: "${BASE}/((id))" }] }]
 api: { read: tokens, tokens: [{ name: a, role: "${ROLE}", token_file: /no/a }, { name: b, role: read, token_file: /no/b }, { name: c, role: admin, token: "${T}" }] }

@@ -11,6 +11,7 @@ mod json;
 mod keyword;
 mod maintenance;
 mod monitor;
+mod mysql;
 mod notifications;
 mod pages;
 mod probes;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{column, dns, http, ignore, is_listed, probes, seconds, skip};
+use super::{column, dns, http, ignore, is_listed, mysql, probes, seconds, skip};
 use crate::builder::{Entry, Message, Node, Warning};
 use crate::input::Input;
 
@@ -18,7 +18,7 @@ const IRRELEVANT: &str = "user_id weight created_date description dns_last_resul
 const WEB: &str = "http keyword json-query websocket-upgrade";
 
 /// Columns, and the supported types that use them. Kuma's form fills them for other types too.
-const TYPE_COLUMNS: [(&str, &str); 17] = [
+const TYPE_COLUMNS: [(&str, &str); 19] = [
     (
         "url headers auth_method basic_auth_user basic_auth_pass bearer_token tls_ca tls_cert \
          tls_key auth_domain auth_workstation oauth_client_id oauth_client_secret oauth_token_url \
@@ -50,17 +50,19 @@ const TYPE_COLUMNS: [(&str, &str); 17] = [
         "packet_size ping_count ping_numeric ping_per_request_timeout",
         "ping",
     ),
-    ("dns_resolve_type dns_resolve_server conditions", "dns"),
+    ("dns_resolve_type dns_resolve_server", "dns"),
+    ("conditions", "dns mysql"),
     ("push_token", "push"),
-    ("database_connection_string", "postgres redis"),
-    ("database_query", "postgres"),
+    ("database_connection_string", "postgres mysql redis"),
+    ("database_query", "postgres mysql"),
+    ("radius_password", "mysql"),
 ];
 
 /// The columns that only unsupported types use.
 const OTHER_COLUMNS: &str = "docker_host docker_container mqtt_topic mqtt_success_message \
     mqtt_username mqtt_password mqtt_check_type mqtt_websocket_path grpc_url grpc_protobuf \
     grpc_body grpc_metadata grpc_method grpc_service_name grpc_enable_tls radius_username \
-    radius_password radius_calling_station_id radius_called_station_id radius_secret game \
+    radius_calling_station_id radius_called_station_id radius_secret game \
     gamedig_given_port_only gamedig_token kafka_producer_topic kafka_producer_brokers \
     kafka_producer_sasl_options kafka_producer_message kafka_producer_ssl \
     kafka_producer_allow_auto_topic_creation remote_browser screenshot_delay snmp_oid \
@@ -135,6 +137,7 @@ impl<'a> Monitor<'a> {
             "ping" => probes::ping(self),
             "smtp" => probes::smtp(self),
             "postgres" => probes::postgres(self),
+            "mysql" => mysql::mysql(self),
             "redis" => probes::redis(self),
             "dns" => dns::dns(self),
             "push" => probes::push(self),

@@ -166,6 +166,12 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
         false => probe.put("url", Node::text(format!("{url}?{}", others.join("&")))),
     }
     probe.put("sslmode", Node::plain(sslmode));
+    probe.put_text("query", database_query(monitor));
+    monitor.entry.keys.put("postgres", probe.map());
+    None
+}
+
+pub(super) fn database_query(monitor: &mut Monitor<'_>) -> Option<String> {
     let query = monitor.get("database_query").text();
     let query = query.filter(|query| !query.trim().is_empty());
     if query
@@ -176,9 +182,7 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
             .entry
             .warn("the check fails if the result of the query exceeds 256 KiB");
     }
-    probe.put_text("query", query);
-    monitor.entry.keys.put("postgres", probe.map());
-    None
+    query
 }
 
 pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {

@@ -12,7 +12,6 @@ pub(super) fn address_of(monitor: &Monitor<'_>) -> Option<String> {
     let connection = || text("database_connection_string");
     let only = |column: &str| only_item(monitor.get(column).peek());
     match &*monitor.kind {
-        "mysql" => of_url(&connection()?, 3306),
         "mongodb" => of_url(&connection()?, 27017),
         "oracledb" => of_url(&connection()?, 1521),
         "sqlserver" => of_sql_server(&connection()?),

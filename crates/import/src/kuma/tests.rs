@@ -262,6 +262,10 @@ fn monitors_keep_their_settings_without_a_warning() {
             "{ url: postgres://u:p@a/d, sslmode: verify-full }",
         ),
         (
+            json!({"type": "mysql", "database_connection_string": "mysql://u:p@a/d"}),
+            "mysql: { url: mysql://u:p@a/d, sslmode: disable }",
+        ),
+        (
             json!({"type": "redis", "database_connection_string": "redis://:p%40@a"}),
             r#"send: "*2\r\n$4\r\nAUTH\r\n$2\r\np@\r\n""#,
         ),
@@ -272,6 +276,54 @@ fn monitors_keep_their_settings_without_a_warning() {
     }
     let unused = import_monitor(json!({"auth_method": null, "basic_auth_user": "u"}));
     assert!(!unused.config.contains("auth"), "{}", unused.config);
+}
+
+#[test]
+fn mysql_monitors_keep_their_password_tls_query_and_conditions() {
+    let import = |url: &str, conditions: &[(&str, &str)]| {
+        let conditions = conditions.iter().map(|(operator, join)| {
+            json!({"type": "expression", "andOr": join, "variable": "result", "operator": operator, "value": "a.b"})
+        });
+        import_monitor(json!({
+            "type": "mysql", "database_connection_string": url, "radius_password": "n${E}w",
+            "database_query": "SELECT a", "conditions": Vec::from_iter(conditions),
+        }))
+    };
+    let found = import("mysql2://u:old@a:1/d?charset=utf8", &[("equals", "and")]);
+    let expected = json!({
+        "url": "mysql://***@a:1/d", "password": "***", "sslmode": "disable", "query": "SELECT a",
+        "expect": {"value": "a.b", "rows": 1},
+    });
+    assert_eq!(targets(&found)[0]["mysql"], expected);
+    found.assert_contains("mysql://u@a:1/d");
+    found.assert_contains("n$${E}w");
+    assert_eq!(found.left_out, [""; 0]);
+
+    let found = import(
+        "mysql://u@a",
+        &[("starts_with", "and"), ("ends_with", "or")],
+    );
+    assert_eq!(
+        targets(&found)[0]["mysql"]["expect"]["matches"],
+        r"^a\.b|a\.b\z"
+    );
+    for conditions in [&[("not_equals", "and")][..], &[("contains", "and"); 2]] {
+        let found = import("mysql://u@a", conditions);
+        assert_eq!(targets(&found)[0]["mysql"]["expect"], json!({"rows": 1}));
+        found.assert_contains("any value is accepted");
+    }
+    for (ssl, sslmode, is_paused) in [
+        (r#"{"rejectUnauthorized":false}"#, "require", false),
+        (r#"{"rejectUnauthorized":true}"#, "verify-full", false),
+        (r#"{"ca":"PEM"}"#, "verify-full", true),
+        ("Amazon RDS", "verify-full", true),
+        ("false", "disable", false),
+    ] {
+        let found = import(&format!("mysql://u@a/d?ssl={ssl}"), &[]);
+        let target = &targets(&found)[0];
+        assert_eq!(target["mysql"]["sslmode"], sslmode, "{ssl}");
+        assert_eq!(target["paused"] == true, is_paused, "{ssl}");
+    }
 }
 
 #[test]

@@ -129,6 +129,8 @@ pub(crate) struct Verifier {
     pub(crate) names: NameRule,
     pub(crate) algorithms: WebPkiSupportedAlgorithms,
     pub(crate) ends: ExpiryCache,
+    /// Whether rustls verifies only the handshake's signature. Its caller must then call [`Self::verify`].
+    pub(crate) is_deferred: bool,
 }
 
 impl Verifier {
@@ -344,8 +346,10 @@ impl ServerCertVerifier for Verifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let end = self.verify(leaf, rest, name, now)?;
-        self.ends.put(leaf, end);
+        if !self.is_deferred {
+            let end = self.verify(leaf, rest, name, now)?;
+            self.ends.put(leaf, end);
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -461,6 +465,7 @@ mod tests {
         let verify = |leaf: usize, root: usize| {
             let roots = Roots::new(vec![all[root].clone()], true);
             let verifier = Verifier {
+                is_deferred: false,
                 roots: Some(Arc::new(ArcSwap::from_pointee(roots))),
                 names: NameRule::Web,
                 algorithms: signature::algorithms(),

@@ -73,6 +73,10 @@ pub struct TlsOptions {
     pub alpn: Alpn,
     /// The newest version to offer.
     pub max_version: Option<TlsVersion>,
+    /// Whether the handshake is completed even if the certificate is rejected, for servers that
+    /// penalize aborted handshakes. Connecting still fails, and leaves the connection in
+    /// [`crate::Trace::take_rejected`]. Such a server also sees the client certificate.
+    pub keeps_rejected: bool,
 }
 
 impl TlsOptions {
@@ -85,6 +89,7 @@ impl TlsOptions {
             names: NameRule::Web,
             alpn,
             max_version: None,
+            keeps_rejected: false,
         }
     }
 }
@@ -128,6 +133,7 @@ impl TlsConfig {
             names: options.names,
             algorithms: signature::algorithms(),
             ends: ExpiryCache::default(),
+            is_deferred: options.keeps_rejected,
         });
         #[expect(
             clippy::disallowed_methods,

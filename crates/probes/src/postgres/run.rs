@@ -1,11 +1,9 @@
 //! The PostgreSQL check: logs in, runs the query, and cancels it if it exceeds the timeout.
 
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::error::Error as _;
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -14,36 +12,38 @@ use net::{Connector, Endpoint, Host, ProbeError, Socket, Trace};
 use tokio::time::timeout;
 use tokio_postgres::{CancelToken, Client, Config, Connection, Error, SimpleQueryMessage};
 
-use super::expect::Expect;
-use super::stream::{Negotiated, Stream, closed, open};
-use crate::http::secret_file::{FRESH_FOR, SecretFile};
+use super::Postgres;
+use super::stream::{Negotiated, Stream, open};
+use crate::Run;
+use crate::sql::{self, Rows, closed};
 use crate::tcp::run::escaped;
-use crate::{Pattern, Run};
 
 /// The time limit for cancelling a query, and again for ending the session.
 const CLEANUP_MAX: Duration = Duration::from_secs(2);
 
-pub(crate) struct PreparedPostgres {
-    pub(super) session: Config,
-    pub(super) password_file: Option<Arc<SecretFile>>,
-    pub(super) requires_tls: bool,
-    pub(super) query: Box<str>,
-    pub(super) expect: Expect<Pattern>,
-}
+type PreparedPostgres = sql::Prepared<Postgres>;
 
 pub(super) async fn run(run: &Run<'_>, probe: &PreparedPostgres) -> Result<(), ProbeError> {
-    let mut login = Cow::Borrowed(&probe.session);
-    if let Some(file) = &probe.password_file {
-        file.refresh(run, FRESH_FOR).await;
-        file.report(run);
-        let password = file.value();
-        login.to_mut().password(&*password);
-        run.trace.remarks().secrets.push(password);
+    let mut login = probe.session.clone();
+    if let Some(password) = probe.password(run).await {
+        login.password(&*password);
     }
     let mut socket = open(run, &run.options.endpoint, probe.requires_tls).await?;
     let response = session(run, &mut socket, &login, probe).await;
     socket.close(run.options.close);
-    probe.expect.check(run, &response?).await
+    probe.expect.check::<Postgres>(run, &rows(&response?)).await
+}
+
+fn rows(response: &[SimpleQueryMessage]) -> Rows {
+    let mut rows = Rows::default();
+    for message in response {
+        match message {
+            SimpleQueryMessage::RowDescription(_) => rows = Rows::default(),
+            SimpleQueryMessage::Row(row) => rows.push(row.try_get(0).ok().flatten()),
+            _ => {}
+        }
+    }
+    rows
 }
 
 async fn session(

@@ -12,13 +12,13 @@ postgres:
   user: text | private | The user, unless the URL has one
   database: text | private | The database. Defaults to the user's name.
   query: text | private | One or more statements. Defaults to SELECT 1.
-  expect: postgres_expect | The conditions that the result must satisfy
+  expect: query_expect | The conditions that the result must satisfy
   sslmode: disable/prefer/require/verify-ca/verify-full | private | Whether TLS is used and verified. Defaults to prefer.
   tls: boolean or tls_options | public | Makes TLS mandatory
 postgres_servers:
   url: text | postgres://USER:PASSWORD@HOST:PORT/DATABASE
   address: text | HOST or HOST:PORT. The default port is 5432.
-postgres_expect:
+query_expect:
   value: text | private | The text of the first column of the first row
   matches: text | public | A regex that the first column of the first row must match
   rows: 0..20000 | private | The exact number of rows

@@ -14,10 +14,9 @@ use ring::digest::{self, SHA256, SHA384, SHA512};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
+use crate::sql::{RESPONSE_MAX, closed, no_tls, too_large};
 use crate::tcp::run::received;
 
-/// The most bytes that are read in one session.
-const RESPONSE_MAX: usize = 256 << 10;
 /// The SSLRequest message: a length and a code.
 pub(crate) const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 
@@ -45,10 +44,7 @@ fn accepts_tls(response: &[u8], requires_tls: bool) -> Result<bool, ProbeError> 
     let (reason, detail) = match response {
         b"S" => return Ok(true),
         b"N" if !requires_tls => return Ok(false),
-        b"N" => (
-            Reason::TlsHandshake,
-            "the server does not support TLS".to_owned(),
-        ),
+        b"N" => return Err(no_tls()),
         b"" => return Err(closed()),
         // A server that cannot start a process responds with an error.
         [b'E', message @ ..] => (
@@ -58,10 +54,6 @@ fn accepts_tls(response: &[u8], requires_tls: bool) -> Result<bool, ProbeError> 
         _ => return Err(not_postgres(response)),
     };
     Err(ProbeError::new(reason, detail))
-}
-
-pub(super) fn closed() -> ProbeError {
-    ProbeError::new(Reason::ClosedEarly, "the server closed the connection")
 }
 
 fn not_postgres(bytes: &[u8]) -> ProbeError {
@@ -122,10 +114,7 @@ impl AsyncRead for Stream<'_> {
             [] => closed(),
             // The library would take other text for the length of a message, and wait for it.
             [tag, ..] if is_first && !b"RENv".contains(tag) => not_postgres(bytes),
-            _ if this.read > RESPONSE_MAX => ProbeError::new(
-                Reason::TooLarge,
-                "the response exceeds 256 KiB; add a LIMIT to the query",
-            ),
+            _ if this.read > RESPONSE_MAX => too_large(),
             _ => return Poll::Ready(Ok(())),
         };
         // A reader must not return data together with an error.

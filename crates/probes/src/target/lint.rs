@@ -16,9 +16,12 @@ use crate::http::auth::Auth;
 use crate::http::keep::is_repeatable;
 use crate::http::{BodyRule, Compare, HeaderCondition, Http};
 use crate::icmp::Icmp;
+use crate::mysql::MySql;
+use crate::postgres::Postgres;
 use crate::tcp::Tcp;
 
 const CONTRADICTION: &str = "no response can satisfy all conditions; change 'expect' of";
+const NO_QUERY: &str = "the default query returns one row with the value 1; set 'query' of";
 /// The most conditions that are compared with each other.
 const COMPARED_MAX: usize = 64;
 /// A fixed time gives the same result on every node.
@@ -51,10 +54,8 @@ pub(super) fn check(
         Probe::Icmp(icmp) => lint.icmp(icmp),
         Probe::Tcp(tcp) => lint.tcp(tcp),
         Probe::Tls(tls) => lint.tcp(&tls.0),
-        Probe::Postgres(postgres) => lint.rule(
-            postgres.contradicts_default_query(),
-            "the default query returns one row with the value 1; set 'query' of",
-        ),
+        Probe::Postgres(it) => lint.rule(it.0.contradicts_default_query::<Postgres>(), NO_QUERY),
+        Probe::MySql(it) => lint.rule(it.0.contradicts_default_query::<MySql>(), NO_QUERY),
         Probe::Udp(udp) => lint.dialogue(&udp.dialogue),
         Probe::Dns(dns) => lint.dns(dns),
         Probe::Exec(exec) => {
@@ -551,7 +552,8 @@ impl Lint<'_> {
             Probe::Tls(tls) => (true, tls.0.cert_valid_for),
             Probe::Grpc(grpc) => (grpc.tls.is_some(), grpc.cert_valid_for),
             Probe::Dns(dns) => (dns.transport == crate::dns::Transport::Tls, None),
-            Probe::Postgres(postgres) => postgres.certificate(),
+            Probe::Postgres(it) => it.0.certificate(),
+            Probe::MySql(it) => it.0.certificate(),
             Probe::Udp(_) | Probe::Icmp(_) | Probe::Push(_) | Probe::Exec(_) | Probe::Domain(_) => {
                 (false, None)
             }

@@ -289,6 +289,8 @@ fn examples() -> Vec<Value> {
         json!({ "udp": { "address": "db.example:53", "dialogue": dialogue } }),
         json!({ "postgres": "postgres://ann:hunter2@db.example/shop" }),
         json!({ "postgres": { "address": "db.example", "user": "ann", "password": "hunter2" } }),
+        json!({ "mysql": "mariadb://ann:hunter2@db.example/shop" }),
+        json!({ "mysql": { "address": "db.example", "user": "ann", "password": "hunter2" } }),
         json!({ "push": { "every": "1h", "token": "hunter2" } }),
         json!({ "push": { "cron": "0 3 * * *", "zone": "Europe/Berlin" } }),
         json!({ "tls": "a.example:443" }),
@@ -382,7 +384,21 @@ async fn a_placeholder_is_never_stored_and_never_gets_another_secret() {
 async fn a_stored_secret_does_not_follow_a_new_destination() {
     let (handle, user) = admin().await;
     let examples = examples();
-    let [_, basic, oauth2, steps, _, tcp, _, _, postgres, ..] = &examples[..] else {
+    let [
+        _,
+        basic,
+        oauth2,
+        steps,
+        _,
+        tcp,
+        _,
+        _,
+        postgres,
+        _,
+        mysql,
+        ..,
+    ] = &examples[..]
+    else {
         panic!("too few examples");
     };
     let resolver = "http:\r\n  resolver: 192.0.2.1:53\r\n";
@@ -411,6 +427,7 @@ async fn a_stored_secret_does_not_follow_a_new_destination() {
         ),
         (tcp, "address", "db.example", "b.example", false),
         (postgres, "address", "db.example", "b.example", false),
+        (mysql, "address", "db.example", "b.example", false),
         (basic, "address", "a.example/", "a.example:443/health", true),
         (
             &pattern,

@@ -9,6 +9,7 @@ use config::shared::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
 use config_reader::yaml;
 use health::redact::HIDDEN;
+use probes::profile::{Address, Profile};
 use serde_json::{Value, json};
 
 #[derive(Default)]
@@ -177,13 +178,13 @@ fn is_placeholder(value: &Value) -> bool {
 /// The possible defaults for a value that is displayed as `shown`, best last.
 fn defaults(section: &str, path: &[String], shown: &str) -> Vec<String> {
     let url = format!("https://{UNSET}/unset");
-    let mut all = vec![
-        "00".to_owned(),
-        format!("/{UNSET}"),
-        format!("postgres://unset@{UNSET}"),
-        url.clone(),
-        UNSET.to_owned(),
-    ];
+    let mut all = vec!["00".to_owned(), format!("/{UNSET}")];
+    // A database's URL needs its own scheme and a user.
+    let databases = Profile::all().into_iter();
+    let databases = databases.filter(|kind| kind.address == Some(Address::UrlOrSocket));
+    let schemes = databases.filter_map(|kind| kind.schemes.first());
+    all.extend(schemes.map(|scheme| format!("{}://unset@{UNSET}", scheme.name)));
+    all.extend([url.clone(), UNSET.to_owned()]);
     let is_header = path.iter().any(|it| it == "headers");
     if section != "targets" {
         // Notifications must not reach another path of the real server, such as a public topic.

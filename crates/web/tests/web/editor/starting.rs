@@ -63,6 +63,12 @@ async fn an_address_alone_gives_the_kind_and_an_unused_name() {
         ),
         (
             "",
+            "mysql://ann@my.localhost/db",
+            "my.localhost",
+            json!({ "mysql": "mysql://ann@my.localhost/db" }),
+        ),
+        (
+            "",
             "grpcs://d.localhost",
             "d.localhost",
             json!({ "grpc": { "address": "d.localhost", "tls": true } }),

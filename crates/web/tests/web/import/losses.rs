@@ -106,7 +106,7 @@ async fn unsupported_servers_become_port_checks_on_request() {
     let more = "ALTER TABLE monitor ADD database_connection_string;
         DELETE FROM monitor WHERE id = 3;
         INSERT INTO monitor (id, name, type, database_connection_string) VALUES
-            (4, 'my', 'mysql', 'mysql://app:hunter2@192.0.2.4/shop'),
+            (4, 'my', 'mongodb', 'mongodb://app:hunter2@192.0.2.4/shop'),
             (5, 'ms', 'sqlserver', 'Server=192.0.2.5,1500;Password=hunter2');
         INSERT INTO monitor_notification VALUES (4, 1)";
     let preview = upload(&user, &database(more)).await;
@@ -114,7 +114,7 @@ async fn unsupported_servers_become_port_checks_on_request() {
     let saved = answer(&user, &preview, &[("port_checks", "on")]).await;
     let shown = [
         "4 of 4 monitors",
-        "192.0.2.4:3306",
+        "192.0.2.4:27017",
         "192.0.2.5:1500",
         "only its port",
     ];

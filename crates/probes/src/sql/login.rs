@@ -5,14 +5,10 @@ use config_reader::{choice_name, one_of};
 use model::redact::HIDDEN;
 use net::{Endpoint, Host, NameRule, Tls, parse_address};
 use percent_encoding::percent_decode_str;
-use tokio_postgres::Config;
-use tokio_postgres::config::{self, ChannelBinding, SslNegotiation};
 use url::Url;
 
-use super::Postgres;
+use super::{Dialect, Settings};
 use crate::pattern::Expand;
-
-const DEFAULT_PORT: u16 = 5432;
 
 /// The values of `sslmode`, in the order of their stored numbers.
 pub(super) const SSL_MODES: [(&str, SslMode); 5] = [
@@ -21,22 +17,6 @@ pub(super) const SSL_MODES: [(&str, SslMode); 5] = [
     ("require", SslMode::Require),
     ("verify-ca", SslMode::VerifyCa),
     ("verify-full", SslMode::VerifyFull),
-];
-
-const CHANNEL_BINDINGS: [(&str, ChannelBinding); 3] = [
-    ("disable", ChannelBinding::Disable),
-    ("prefer", ChannelBinding::Prefer),
-    ("require", ChannelBinding::Require),
-];
-
-const PARAMETERS: [&str; 7] = [
-    "user",
-    "password",
-    "dbname",
-    "sslmode",
-    "channel_binding",
-    "application_name",
-    "options",
 ];
 
 /// libpq's `sslmode`.
@@ -50,39 +30,47 @@ pub(super) enum SslMode {
 }
 
 /// Where and how to log in.
-pub(super) struct Login {
+pub(super) struct Login<D: Dialect> {
     pub(super) endpoint: Endpoint,
     pub(super) sslmode: SslMode,
     pub(super) tls: Option<Tls>,
-    /// It has a password only if the URL has one.
-    pub(super) session: Config,
+    /// The password in the URL.
+    pub(super) password: Option<String>,
+    pub(super) session: D::Session,
 }
 
-impl Login {
+impl<D: Dialect> Login<D> {
     /// Errors never quote a value, because a misplaced password may be part of any of them.
-    pub(super) fn of(probe: &Postgres, expand: Expand<'_>) -> Result<Self, String> {
+    pub(super) fn of(probe: &Settings, expand: Expand<'_>) -> Result<Self, String> {
         let server = expand(&probe.server)?;
         let (endpoint, mut given) = match probe.is_url {
-            true => parse_url(&server)?,
-            false => (endpoint(&server)?, Parameters::default()),
+            true => parse_url::<D>(&server)?,
+            false => (endpoint::<D>(&server)?, Parameters::default()),
         };
         for (name, written) in [("user", &probe.user), ("dbname", &probe.database)] {
             if let Some(written) = written {
-                given.add(name, expand(written)?)?;
+                given.add::<D>(name, expand(written)?)?;
             }
         }
         if let Some(mode) = probe.sslmode {
-            given.add("sslmode", choice_name(&SSL_MODES, mode).to_owned())?;
+            given.add::<D>("sslmode", choice_name(&SSL_MODES, mode).to_owned())?;
         }
         if probe.password.is_some() && given.get("password").is_some() {
             return Err(duplicate("password"));
         }
         let (sslmode, tls) = encryption(probe, given.choice("sslmode", &SSL_MODES)?)?;
+        let user = given.get("user").ok_or_else(|| {
+            format!(
+                "a user is required; use {}://USER@HOST or set 'user'",
+                D::NAME
+            )
+        })?;
         Ok(Self {
             endpoint,
             sslmode,
             tls,
-            session: given.session()?,
+            password: given.get("password").map(str::to_owned),
+            session: D::session(user, &given)?,
         })
     }
 
@@ -97,7 +85,7 @@ impl Login {
     }
 }
 
-fn encryption(probe: &Postgres, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), String> {
+fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), String> {
     let needs_tls = probe.tls.is_some() || probe.cert_valid_for.is_some();
     let mode = mode.unwrap_or(match needs_tls {
         true => SslMode::Require,
@@ -122,13 +110,13 @@ fn encryption(probe: &Postgres, mode: Option<SslMode>) -> Result<(SslMode, Optio
     Ok((mode, (mode != SslMode::Disable).then_some(tls)))
 }
 
-fn endpoint(address: &str) -> Result<Endpoint, String> {
+fn endpoint<D: Dialect>(address: &str) -> Result<Endpoint, String> {
     let bare = address.parse().ok().map(|ip| Endpoint {
         host: Host::Ip(ip),
-        port: DEFAULT_PORT,
+        port: D::PORT,
     });
     bare.or_else(|| parse_address(address))
-        .or_else(|| parse_address(&format!("{address}:{DEFAULT_PORT}")))
+        .or_else(|| parse_address(&format!("{address}:{}", D::PORT)))
         .filter(|_| !address.contains(','))
         .ok_or_else(|| {
             "expected one host with an optional port; host lists and Unix sockets are not supported"
@@ -137,9 +125,14 @@ fn endpoint(address: &str) -> Result<Endpoint, String> {
 }
 
 /// Parses a connection URL. Unlike a form, it does not use `+` for a space.
-pub(super) fn parse_url(text: &str) -> Result<(Endpoint, Parameters), String> {
-    let Some(("postgres" | "postgresql", rest)) = text.split_once("://") else {
-        return Err("the URL must start with postgres:// or postgresql://".to_owned());
+pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters), String> {
+    let is_known = |scheme: &str| D::SCHEMES.iter().any(|it| it.name == scheme);
+    let Some((_, rest)) = text
+        .split_once("://")
+        .filter(|(scheme, _)| is_known(scheme))
+    else {
+        let starts = Vec::from_iter(D::SCHEMES.iter().map(|it| format!("{}://", it.name)));
+        return Err(format!("the URL must start with {}", starts.join(" or ")));
     };
     let tail = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
     if tail.contains('@') || rest.contains(|c: char| c == '#' || c.is_control()) {
@@ -148,7 +141,7 @@ pub(super) fn parse_url(text: &str) -> Result<(Endpoint, Parameters), String> {
     }
     let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
     let host = url.host_str().ok_or("the URL has no host")?;
-    let endpoint = endpoint(&format!("{host}:{}", url.port().unwrap_or(DEFAULT_PORT)))?;
+    let endpoint = endpoint::<D>(&format!("{host}:{}", url.port().unwrap_or(D::PORT)))?;
     let parts = [
         ("user", url.username()),
         ("password", url.password().unwrap_or_default()),
@@ -163,7 +156,7 @@ pub(super) fn parse_url(text: &str) -> Result<(Endpoint, Parameters), String> {
         }
         let value = percent_decode_str(value).decode_utf8();
         let value = value.map_err(|_| "the URL is not percent-encoded UTF-8")?;
-        given.add(name, value.into_owned())?;
+        given.add::<D>(name, value.into_owned())?;
     }
     Ok((endpoint, given))
 }
@@ -175,19 +168,19 @@ fn duplicate(name: &str) -> String {
 
 /// Connection parameters under libpq's names.
 #[derive(Default)]
-pub(super) struct Parameters(Vec<(&'static str, String)>);
+pub(crate) struct Parameters(Vec<(&'static str, String)>);
 
 impl Parameters {
-    fn add(&mut self, name: &str, value: String) -> Result<(), String> {
+    fn add<D: Dialect>(&mut self, name: &str, value: String) -> Result<(), String> {
         if value.is_empty() {
             return Ok(());
         }
-        let Some(name) = PARAMETERS.into_iter().find(|known| *known == name) else {
+        let Some(name) = D::PARAMETERS.iter().copied().find(|known| *known == name) else {
             let is_name = name.bytes().all(|b| b.is_ascii_lowercase() || b == b'_');
             let name = if is_name { name } else { HIDDEN };
             return Err(format!(
                 "unsupported URL parameter '{name}'; use {}, or the keys 'tls' and 'timeout'",
-                one_of(&PARAMETERS)
+                one_of(D::PARAMETERS)
             ));
         };
         if value.contains('\0') {
@@ -200,12 +193,16 @@ impl Parameters {
         Ok(())
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         let found = self.0.iter().find(|(key, _)| *key == name);
         found.map(|(_, value)| value.as_str())
     }
 
-    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+    pub(crate) fn choice<T: Copy>(
+        &self,
+        name: &str,
+        choices: &[(&str, T)],
+    ) -> Result<Option<T>, String> {
         let Some(text) = self.get(name) else {
             return Ok(None);
         };
@@ -213,29 +210,5 @@ impl Parameters {
         let names: Vec<&str> = choices.iter().map(|&(known, _)| known).collect();
         let error = || format!("'{name}' must be {}", one_of(&names));
         Ok(Some(found.ok_or_else(error)?.1))
-    }
-
-    fn session(&self) -> Result<Config, String> {
-        let user = self.get("user");
-        let user = user.ok_or("a user is required; use postgres://USER@HOST or set 'user'")?;
-        let binding = self.choice("channel_binding", &CHANNEL_BINDINGS)?;
-        let mut session = Config::new();
-        session
-            .user(user)
-            .application_name(self.get("application_name").unwrap_or("roundsman"))
-            .channel_binding(binding.unwrap_or(ChannelBinding::Prefer))
-            // The library then sends no TLS request and takes the stream as it is.
-            .ssl_mode(config::SslMode::Require)
-            .ssl_negotiation(SslNegotiation::Direct);
-        if let Some(password) = self.get("password") {
-            session.password(password);
-        }
-        if let Some(database) = self.get("dbname") {
-            session.dbname(database);
-        }
-        if let Some(options) = self.get("options") {
-            session.options(options);
-        }
-        Ok(session)
     }
 }

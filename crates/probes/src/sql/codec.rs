@@ -1,14 +1,14 @@
-//! The stored form of the `postgres` probe.
+//! The stored form of a database probe.
 
 use base::wire::{DecodeError, Reader, Writer};
 use model::codec::{get_span, put_flag, put_span};
 use model::{get_source, put_source};
 use net::{FAMILIES, choice_number, get_choice, get_family, get_tls, put_tls};
 
-use super::Postgres;
+use super::Settings;
 use super::login::SSL_MODES;
 
-pub(super) fn encode(w: &mut Writer, probe: &Postgres) {
+pub(crate) fn encode(w: &mut Writer, probe: &Settings) {
     let expect = &probe.expect;
     for (tag, text) in [
         (1, Some(&probe.server)),
@@ -46,8 +46,8 @@ pub(super) fn encode(w: &mut Writer, probe: &Postgres) {
     }
 }
 
-pub(super) fn decode(mut r: Reader<'_>) -> Result<Postgres, DecodeError> {
-    let mut probe = Postgres::with_url("");
+pub(crate) fn decode(mut r: Reader<'_>) -> Result<Settings, DecodeError> {
+    let mut probe = Settings::with_url("");
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => probe.server = field.rest_text()?.into(),

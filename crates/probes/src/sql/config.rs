@@ -1,4 +1,4 @@
-//! The config keys of the `postgres` probe.
+//! The config keys of a database probe.
 
 use config_reader::expand::expand;
 use config_reader::values::secret_source;
@@ -11,10 +11,12 @@ use net::{FAMILIES, Tls, options, parse_tls};
 
 use super::expect::Expect;
 use super::login::{Login, SSL_MODES, parse_url};
-use super::{DEFAULT_QUERY, Postgres};
+use super::{DEFAULT_QUERY, Dialect, Settings};
 use crate::tcp::put_optional_tls;
 
-const URL: Check = Check::Text(|url| parse_url(url).map(drop));
+const fn url_check<D: Dialect>() -> Check {
+    Check::Text(|url| parse_url::<D>(url).map(drop))
+}
 
 const QUERY: Check = Check::Text(|query| {
     if query.trim().is_empty() || query.contains('\0') {
@@ -24,29 +26,31 @@ const QUERY: Check = Check::Text(|query| {
 });
 
 /// A URL, or a mapping.
-pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgres> {
+pub(crate) fn parse<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Settings> {
     let at = node.at;
     let probe = match node.kind {
-        Kind::Scalar { .. } => Postgres::with_url(&decoder.text("postgres", &node, URL)?),
-        _ => mapping(decoder, node)?,
+        Kind::Scalar { .. } => {
+            Settings::with_url(&decoder.text(D::NAME, &node, url_check::<D>())?)
+        }
+        _ => mapping::<D>(decoder, node)?,
     };
     let env = decoder.env();
     // Each key has reported its own missing variables. Only a URL can supply several settings.
     let expanded = |text: &str| Ok(expand(text, env).unwrap_or_else(|_| "unknown".to_owned()));
     if !probe.is_url || expand(&probe.server, env).is_ok() {
-        decoder.value(at, Login::of(&probe, &expanded))?;
+        decoder.value(at, Login::<D>::of(&probe, &expanded))?;
     }
     Some(probe)
 }
 
-fn mapping(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgres> {
-    let mut fields = decoder.fields("'postgres'", node)?;
+fn mapping<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Settings> {
+    let mut fields = decoder.fields(format!("'{}'", D::NAME), node)?;
     let is_url = fields.has("url");
     if is_url == fields.has("address") {
-        let message = "'postgres' requires exactly one of 'url' and 'address'";
+        let message = format!("'{}' requires exactly one of 'url' and 'address'", D::NAME);
         decoder.error(fields.at, message);
     }
-    let url = fields.text(decoder, "url", URL);
+    let url = fields.text(decoder, "url", url_check::<D>());
     let address = fields.text(decoder, "address", Check::ANY_PORT);
     let user = fields.text(decoder, "user", Check::ANY);
     let password = secret_source(decoder, &mut fields, "password", "password_file");
@@ -60,7 +64,7 @@ fn mapping(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Postgres> {
         .and_then(|n| Expect::parse(decoder, n));
     let family = options::family(decoder, &mut fields);
     fields.finish(decoder, &[]);
-    Some(Postgres {
+    Some(Settings {
         server: url.or(address)?,
         is_url,
         user,
@@ -85,7 +89,7 @@ fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     }
 }
 
-pub(super) fn to_json(probe: &Postgres) -> Object {
+pub(crate) fn to_json(probe: &Settings) -> Object {
     let mut out = Object::new();
     let key = if probe.is_url { "url" } else { "address" };
     put(&mut out, key, &*redact::url(&probe.server));

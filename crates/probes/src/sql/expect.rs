@@ -3,17 +3,35 @@
 use config_reader::{Check, Decoder, Node, Object, put, put_some};
 use model::Reason;
 use net::ProbeError;
-use tokio_postgres::SimpleQueryMessage;
 
+use super::Dialect;
 use crate::tcp::run::escaped;
 use crate::{Pattern, Preparer, Run};
 
 /// More rows than this do not fit in a response.
 const ROWS_MAX: u64 = 20_000;
 
+/// What the conditions need of the last statement that has a result.
+#[derive(Default)]
+pub(crate) struct Rows {
+    count: u64,
+    /// The first column of the first row. `None` is NULL.
+    first: Option<String>,
+}
+
+impl Rows {
+    /// Adds a row with this first column.
+    pub(crate) fn push(&mut self, value: Option<&str>) {
+        if self.count == 0 {
+            self.first = value.map(str::to_owned);
+        }
+        self.count += 1;
+    }
+}
+
 /// The `expect` key. `P` is the type of the pattern: text, or [`Pattern`] once it is prepared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Expect<P = Box<str>> {
+pub(crate) struct Expect<P = Box<str>> {
     pub(super) value: Option<Box<str>>,
     pub(super) matches: Option<P>,
     pub(super) rows: Option<u64>,
@@ -72,21 +90,12 @@ impl Expect {
 }
 
 impl Expect<Pattern> {
-    /// Checks the result of the last statement that has one.
-    pub(super) async fn check(
+    pub(crate) async fn check<D: Dialect>(
         &self,
         run: &Run<'_>,
-        response: &[SimpleQueryMessage],
+        result: &Rows,
     ) -> Result<(), ProbeError> {
-        let mut count = 0_u64;
-        let mut first = None;
-        for message in response {
-            match message {
-                SimpleQueryMessage::RowDescription(_) => (count, first) = (0, None),
-                SimpleQueryMessage::Row(row) => (count, first) = (count + 1, first.or(Some(row))),
-                _ => {}
-            }
-        }
+        let count = result.count;
         let mismatch = |found: &str, expected: String| {
             let detail = format!("the query returned {found}, expected {expected}");
             Err(ProbeError::new(Reason::Unexpected, detail))
@@ -98,14 +107,14 @@ impl Expect<Pattern> {
         if let Some(least) = self.min_rows.filter(|&least| count < least) {
             return mismatch(&rows, format!("at least {least}"));
         }
-        let value = first.and_then(|row| row.try_get(0).ok().flatten());
-        let found = match (first, value) {
-            (None, _) => rows,
+        let value = result.first.as_deref();
+        let found = match (count, value) {
+            (0, _) => rows,
             (_, None) => "NULL".to_owned(),
             (_, Some(value)) => format!("\"{}\"", escaped(value, 80)),
         };
         if let Some(expected) = &self.value
-            && !value.is_some_and(|value| equals(value, expected))
+            && !value.is_some_and(|value| equals::<D>(value, expected))
         {
             return mismatch(&found, format!("\"{}\"", escaped(expected, 80)));
         }
@@ -119,7 +128,6 @@ impl Expect<Pattern> {
     }
 }
 
-/// PostgreSQL abbreviates booleans.
-fn equals(value: &str, expected: &str) -> bool {
-    value == expected || matches!((value, expected), ("t", "true") | ("f", "false"))
+pub(super) fn equals<D: Dialect>(value: &str, expected: &str) -> bool {
+    value == expected || [(D::TRUE, "true"), (D::FALSE, "false")].contains(&(value, expected))
 }
