@@ -12,6 +12,8 @@ pub(crate) enum Name {
     /// Real clusters with up to 1,000,000 targets through a start, a reload, a mass outage, a join
     /// and a crash (about an hour)
     Cluster,
+    /// CPU time of a node with the 500 containers of a mock Docker daemon
+    Containers,
     /// Check results processed per second by the pure core, with 1,000 to 1,000,000 targets
     Core,
     /// Time to assign and reassign a million targets
@@ -42,6 +44,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     let binary = match name {
         Name::Fleet => return fleet(rest),
         Name::Cluster => "cluster",
+        Name::Containers => "containers",
         Name::Core => "core",
         Name::Ownership => "ownership",
         Name::Store => "store",
@@ -57,7 +60,12 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
     build.args(["--bin", binary]);
     let runs_programs = matches!(
         name,
-        Name::Cluster | Name::Probes | Name::Exporter | Name::Groups | Name::Uptime
+        Name::Cluster
+            | Name::Containers
+            | Name::Probes
+            | Name::Exporter
+            | Name::Groups
+            | Name::Uptime
     );
     let mut command = std::process::Command::new(root().join("target/release").join(binary));
     if runs_programs {

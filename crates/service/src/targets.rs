@@ -1,6 +1,7 @@
 //! Describes a target for the API.
 
 pub mod alerts;
+pub mod containers;
 pub mod detail;
 pub mod failure;
 pub mod filter;

@@ -40,7 +40,7 @@ fn write_database(path: &str, server: SocketAddr) {
         INSERT INTO monitor VALUES
             (1, 'Shop', 'http', 'http://{server}/', 20, NULL),
             (2, 'Nightly backup', 'push', NULL, 3600, 'k7Token'),
-            (3, 'Container', 'docker', NULL, 60, NULL),
+            (3, 'Container', 'radius', NULL, 60, NULL),
             (4, 'Local admin', 'http', 'http://127.0.0.2:9/', 60, NULL);
         CREATE TABLE notification (id, name, config);
         INSERT INTO notification VALUES (1, 'Team', '{{"type":"slack","slackwebhookURL":"http://{server}/hook"}}');

@@ -1,5 +1,6 @@
 //! Tests the real binary's web UI in Chromium, directly and through nginx.
 
+mod containers;
 mod first_week;
 mod import;
 mod list;

@@ -143,3 +143,11 @@ fn index_links_to_every_page() {
     let paths = paths.filter(|path| *path != "README.md");
     assert_documents("docs/README.md", &linked.collect(), &paths.collect());
 }
+
+/// The campaign runs the file, and users copy the text.
+#[test]
+fn the_docker_guide_shows_the_compose_file_that_is_tested() {
+    let file = page("packaging/compose/docker-host.yaml");
+    let settings = &file[file.find("name:").expect("a project name")..];
+    assert!(page("docs/guides/docker.md").contains(settings));
+}

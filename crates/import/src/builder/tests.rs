@@ -48,7 +48,7 @@ fn warnings_that_differ_only_in_values_have_one_cause() {
     let monitor =
         |name: &str, kind: &str| json!({ "name": name, "type": kind, "url": "http://a/" });
     let mut monitors = json!([
-        monitor("a", "docker"),
+        monitor("a", "radius"),
         monitor("b", "mqtt"),
         monitor("c", "http"),
         monitor("d", "http"),
@@ -60,14 +60,14 @@ fn warnings_that_differ_only_in_values_have_one_cause() {
         json!({ "monitor": monitors, "notification": [], "maintenance": [], "v": 1, "w": 1 });
     let found = imported(Source::Kuma, &input);
     let expected = [
-        "each of these is skipped because its type (…) is not supported < a (docker) | b (mqtt)",
+        "each of these is skipped because its type (…) is not supported < a (radius) | b (mqtt)",
         "not imported: '…' < 'v' | 'w'",
         "'…' is not imported; set an equivalent by hand if you need it < c ('x'; 'y') | d ('x')",
         "e: the timeout is shortened from 90s to the interval < ",
     ];
     assert_eq!(causes(&found), expected);
     assert_eq!((found.counts.with_warnings, found.counts.left_out), (3, 2));
-    found.assert_contains("#   a (docker), b (mqtt)\n");
+    found.assert_contains("#   a (radius), b (mqtt)\n");
     found.assert_contains("  # the timeout is shortened from 90s to the interval\n  - name: e\n");
 }
 
@@ -103,7 +103,7 @@ fn a_marker_in_the_input_does_not_raise_the_harm_of_its_warning() {
         let found = causes_of_monitors(&[
             ("a", json!({ marker: 1 })),
             (marker, push),
-            ("b", json!({ "type": "docker" })),
+            ("b", json!({ "type": "radius" })),
         ]);
         assert_eq!(found.len(), 3, "{found:#?}");
         assert!(found[0].starts_with("b is skipped"), "{found:#?}");
@@ -113,14 +113,14 @@ fn a_marker_in_the_input_does_not_raise_the_harm_of_its_warning() {
 #[test]
 fn punctuation_in_a_value_does_not_split_a_cause() {
     let found = causes_of_monitors(&[
-        ("a", json!({ "type": "docker" })),
+        ("a", json!({ "type": "radius" })),
         ("b", json!({ "type": "my (own) type" })),
         ("c", json!({ "x": 1 })),
         ("d", json!({ "it's": 1 })),
     ]);
     let expected = [
         "each of these is skipped because its type (…) is not supported \
-         < a (docker) | b (my (own) type)",
+         < a (radius) | b (my (own) type)",
         "'…' is not imported; set an equivalent by hand if you need it < c ('x') | d ('it's')",
     ];
     assert_eq!(found, expected);

@@ -11,11 +11,12 @@ use serde_json::{Map, Value};
 
 /// The tables that are loaded.
 const LOADED: &str = "monitor notification monitor_notification tag monitor_tag proxy maintenance \
-    monitor_maintenance status_page status_page_cname group monitor_group incident setting";
+    monitor_maintenance status_page status_page_cname group monitor_group incident setting \
+    docker_host";
 
 /// History, caches, accounts, and settings of monitor types that are reported as unsupported.
 const IRRELEVANT: &str = "heartbeat stat_minutely stat_hourly stat_daily monitor_tls_info \
-    notification_sent_history domain_expiry user docker_host remote_browser knex_migrations \
+    notification_sent_history domain_expiry user remote_browser knex_migrations \
     knex_migrations_lock maintenance_status_page maintenance_timeslot";
 
 /// The key under which the names of all other tables with rows are listed.

@@ -5,6 +5,7 @@
 
 mod database;
 mod dns;
+mod docker;
 mod domain;
 mod http;
 mod json;
@@ -190,6 +191,7 @@ impl<'a> Monitors<'a> {
                 self.all[at].tag(name, value);
             }
         }
+        docker::ignore_hosts(tables);
         // A proxy without monitors has no effect, and each monitor has reported on its own.
         for proxy in tables.get("proxy").items() {
             ignore(proxy, http::PROXY_COLUMNS);

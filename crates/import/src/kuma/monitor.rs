@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{column, dns, http, ignore, is_listed, mysql, probes, seconds, skip};
+use super::{column, dns, docker, http, ignore, is_listed, mysql, probes, seconds, skip};
 use crate::builder::{Entry, Message, Node, Warning};
 use crate::input::Input;
 
@@ -18,7 +18,7 @@ const IRRELEVANT: &str = "user_id weight created_date description dns_last_resul
 const WEB: &str = "http keyword json-query websocket-upgrade";
 
 /// Columns, and the supported types that use them. Kuma's form fills them for other types too.
-const TYPE_COLUMNS: [(&str, &str); 19] = [
+const TYPE_COLUMNS: [(&str, &str); 20] = [
     (
         "url headers auth_method basic_auth_user basic_auth_pass bearer_token tls_ca tls_cert \
          tls_key auth_domain auth_workstation oauth_client_id oauth_client_secret oauth_token_url \
@@ -53,13 +53,14 @@ const TYPE_COLUMNS: [(&str, &str); 19] = [
     ("dns_resolve_type dns_resolve_server", "dns"),
     ("conditions", "dns mysql"),
     ("push_token", "push"),
+    ("docker_host docker_container", "docker"),
     ("database_connection_string", "postgres mysql redis"),
     ("database_query", "postgres mysql"),
     ("radius_password", "mysql"),
 ];
 
 /// The columns that only unsupported types use.
-const OTHER_COLUMNS: &str = "docker_host docker_container mqtt_topic mqtt_success_message \
+const OTHER_COLUMNS: &str = "mqtt_topic mqtt_success_message \
     mqtt_username mqtt_password mqtt_check_type mqtt_websocket_path grpc_url grpc_protobuf \
     grpc_body grpc_metadata grpc_method grpc_service_name grpc_enable_tls radius_username \
     radius_calling_station_id radius_called_station_id radius_secret game \
@@ -138,6 +139,7 @@ impl<'a> Monitor<'a> {
             "smtp" => probes::smtp(self),
             "postgres" => probes::postgres(self),
             "mysql" => mysql::mysql(self),
+            "docker" => docker::docker(self, tables),
             "redis" => probes::redis(self),
             "dns" => dns::dns(self),
             "push" => probes::push(self),

@@ -83,7 +83,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
             {"id": 3, "name": "DB", "type": "port", "hostname": "db.example", "port": 5432,
              "url": "https://", "active": 0},
             {"id": 6, "name": "my job", "type": "push", "interval": 3600, "pushToken": "abc"},
-            {"id": 5, "name": "Box", "type": "docker"},
+            {"id": 5, "name": "Box", "type": "radius"},
         ],
     }));
     for part in [
@@ -116,7 +116,7 @@ fn a_backup_keeps_its_monitors_tags_proxies_and_notifications() {
         found.assert_contains(part);
     }
     found.assert_reports("with its token to /v1/push/my%20job");
-    found.assert_reports("Box is skipped because its type (docker) is not supported");
+    found.assert_reports("Box is skipped because its type (radius) is not supported");
     found.assert_reports("no maintenance");
     assert_eq!(found.left_out.len(), 4, "{:?}", found.left_out);
 }
@@ -568,4 +568,51 @@ fn each_maintenance_strategy_is_converted_or_reported() {
         found.assert_contains(part);
         assert!(!found.config.contains("invalid"), "{}", found.config);
     }
+}
+
+#[test]
+fn docker_monitors_keep_their_hosts_apart_and_say_how_to_name_them() {
+    let monitor = |name: &str, host: u32| json!({ "name": name, "type": "docker", "docker_container": "web", "docker_host": host });
+    let host = |id: u32, name: &str, daemon: &str| json!({ "id": id, "user_id": 1, "name": name, "docker_daemon": daemon, "docker_type": "tcp" });
+    let found = import_json(&json!({
+        "monitor": [monitor("a", 1), monitor("b", 2), monitor("c", 3)],
+        "docker_host": [
+            host(1, "Local", "/var/run/docker.sock"),
+            host(2, "My NAS", "tcp://nas.example:2375"),
+            host(3, "Cloud", "https://cloud.example:2376"),
+            host(4, "Unused", "/run/other.sock"),
+        ],
+        "notification": [],
+        "maintenance": [],
+    }));
+    let config = config::parse("imported", &found.config, &|_| None).unwrap();
+    let probes = config
+        .targets
+        .iter()
+        .map(|it| target_to_json(it)["docker"].take());
+    let expected = json!([
+        { "container": "web" },
+        { "container": "web", "daemon": "my-nas-2" },
+        { "container": "web", "daemon": "cloud-3" },
+    ]);
+    assert_eq!(Value::from_iter(probes), expected);
+    assert!(config.node.docker.is_empty());
+    for part in [
+        "docker=/var/run/docker.sock",
+        "my-nas-2=tcp://nas.example:2375",
+        "needs TLS",
+    ] {
+        found.assert_reports(part);
+    }
+    assert!(
+        !found.config.contains("is not imported"),
+        "{}",
+        found.config
+    );
+
+    let backup = |hosts: [u32; 2]| {
+        import_json(&json!({ "monitorList": [monitor("a", hosts[0]), monitor("b", hosts[1])] }))
+    };
+    assert!(!backup([1, 1]).config.contains("daemon:"));
+    backup([1, 2]).assert_contains("daemon: host-2");
 }

@@ -25,7 +25,7 @@ fn database(more: &str) -> Vec<u8> {
         INSERT INTO monitor VALUES
             (1, 'Shop ${HOME}', 'http', 'https://192.0.2.1/', 60, 'basic', 'bob', 'hunter2$$', NULL),
             (2, 'Backup', 'push', NULL, 3600, NULL, NULL, NULL, 'push-secret'),
-            (3, 'Box', 'docker', NULL, 60, NULL, NULL, NULL, NULL);
+            (3, 'Box', 'radius', NULL, 60, NULL, NULL, NULL, NULL);
         CREATE TABLE notification (id, name, config);
         INSERT INTO notification VALUES (1, 'Team', '{"type":"slack","slackwebhookURL":"https://192.0.2.2/hook-secret"}');
         CREATE TABLE monitor_notification (monitor_id, notification_id);

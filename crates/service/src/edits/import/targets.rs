@@ -35,7 +35,8 @@ impl Run {
     pub(super) fn read_target(&mut self, at: usize, name: &str, settings: &Value) {
         // API clients must not read the node's environment, so no variable is defined.
         match probes::target::parse_target_node(name, node_of(settings), &|_| None) {
-            Ok(definition) => {
+            Ok(mut definition) => {
+                targets::assign_node(&self.handle, &mut definition);
                 let address = probes::safe_address(&definition.probe);
                 if !address.is_empty() {
                     self.outcomes.result.items[at].description += &format!(" {address}");

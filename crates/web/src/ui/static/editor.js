@@ -8,6 +8,7 @@
   const automatic = kind.options[0];
   let timer = 0;
   let asked = 0;
+  let listed = 0;
 
   // A disabled field keeps its value, in case the user returns to its kind.
   const update = () => {
@@ -19,13 +20,34 @@
     if (current === "http_steps") document.getElementById("more").open = true;
   };
 
+  const ask = async (fields) => {
+    const body = new URLSearchParams(fields);
+    for (const hidden of form.querySelectorAll("[name=form_token]")) body.set(hidden.name, hidden.value);
+    // The form has a control named "action", which hides the property.
+    return (await fetch(form.getAttribute("action"), { method: "POST", body })).json();
+  };
+
+  const listContainers = async () => {
+    const mine = ++listed;
+    const hint = document.getElementById("container-hint");
+    address.removeAttribute("list");
+    if (!hint.dataset.for.split(" ").includes(kind.value)) return;
+    try {
+      const { daemon, from_node } = form.elements;
+      const found = await ask({ action: "containers", daemon: daemon.value, from_node: from_node?.value ?? "" });
+      if (mine !== listed) return;
+      document.getElementById("containers").replaceChildren(...found.options.map(([name, state]) => new Option(state, name)));
+      address.setAttribute("list", "containers");
+      hint.textContent = found.hint;
+    } catch {
+      // The name can still be typed.
+    }
+  };
+
   const infer = async () => {
     const mine = ++asked;
-    const body = new URLSearchParams({ action: "infer", kind: kind.value, address: address.value });
-    for (const hidden of form.querySelectorAll("[name=form_token]")) body.set(hidden.name, hidden.value);
     try {
-      // The form has a control named "action", which hides the property.
-      const inferred = await (await fetch(form.getAttribute("action"), { method: "POST", body })).json();
+      const inferred = await ask({ action: "infer", kind: kind.value, address: address.value });
       if (mine !== asked || !inferred.name) return;
       const option = address.value.trim() && [...kind.options].find((it) => it.value === inferred.kind);
       automatic.dataset.kind = option ? option.value : "http";
@@ -44,6 +66,9 @@
   kind.addEventListener("change", () => {
     update();
     infer();
+  });
+  form.addEventListener("change", (event) => {
+    if (event.target.matches("#kind, #daemon, #from_node")) listContainers();
   });
 
   // After such a change, a rule may no longer apply, so its box shows the target's own choice.
@@ -70,5 +95,6 @@
   window.addEventListener("pageshow", () => {
     update();
     if (address.value || kind.value) infer();
+    listContainers();
   });
 }

@@ -25,6 +25,7 @@ use probes::target::target_with_secrets;
 use serde_json::json;
 use service::Parameters;
 use service::edits::{targets, titles};
+use service::targets::containers::{self, Choice};
 
 use crate::extract::{Query, TargetName};
 use crate::problem::Problem;
@@ -124,6 +125,9 @@ async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Re
         let name = inferred_name(viewer, &form);
         return Json(json!({ "kind": kind, "name": name })).into_response();
     }
+    if form.get("action") == "containers" {
+        return container_choices(viewer, &form).await;
+    }
     let mut result = html! {};
     let current = edited
         .map(|name| unchanged(viewer, name, &form))
@@ -138,6 +142,32 @@ async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Re
         Err(problem) => edited = reject(viewer, edited, &mut form, &problem),
     }
     page::show(viewer, edited, &form, &result)
+}
+
+/// The suggestions for the address of a container, and the hint below it.
+async fn container_choices(viewer: &Viewer, form: &Form) -> Response {
+    let handle = &viewer.app.handle;
+    let listed = containers::choices(handle, form.get("from_node"), form.get("daemon")).await;
+    let hint = match &listed {
+        Ok(all) if all.is_empty() => "The daemon has no containers.".to_owned(),
+        Ok(_) => format!(
+            "Choose a container of {} in the field above.",
+            handle.identity.name
+        ),
+        Err(why) => format!("The containers cannot be listed: {why}."),
+    };
+    let option = |it: Choice| {
+        json!([
+            it.name,
+            if it.is_running {
+                "running"
+            } else {
+                "not running"
+            }
+        ])
+    };
+    let options = Vec::from_iter(listed.unwrap_or_default().into_iter().map(option));
+    Json(json!({ "options": options, "hint": hint })).into_response()
 }
 
 /// Records why nothing was saved. Returns the target that the form replaces from now on.

@@ -131,7 +131,7 @@ async fn an_empty_or_oversized_file_is_an_error_with_its_cause() {
     let unsupported = database("DELETE FROM monitor WHERE id < 3");
     upload(&user, &unsupported)
         .await
-        .assert_is(422, "(docker) is not supported");
+        .assert_is(422, "(radius) is not supported");
     // None of these would become an item, so only a count before the conversion finds too many.
     for key in ["endpoints", "monitorList"] {
         let file = json!({ key: vec![json!({}); 20_001] }).to_string();

@@ -92,7 +92,7 @@ fn derived_grace(keys: &Value) -> Option<Value> {
 pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
     let mut form = Form::default();
     form.set(KIND.name, kind);
-    for key in ["url", "address", "name"] {
+    for key in ["url", "address", "name", "container"] {
         let fits = |value: &Value| line(value).filter(|text| address::key(kind, text) == key);
         if let Some(address) = take(&mut rest, &[kind, key], fits) {
             form.set(ADDRESS.name, address);

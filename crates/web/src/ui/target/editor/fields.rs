@@ -1,6 +1,6 @@
 //! The fields of the target form: their texts, their config keys and their order.
 
-use probes::profile::Profile;
+use probes::profile::{Address, Profile};
 
 use super::input::{Input, Item, Shape};
 use crate::ui::common::document::Control::{Choice, Duration, Flag, List, Pairs, Text};
@@ -23,6 +23,8 @@ pub(super) type Filter = fn(&Profile) -> bool;
 
 pub(super) const ADDRESSED: Filter = |kind| kind.address.is_some();
 pub(super) const CHECKED: Filter = |kind| kind.is_checked;
+pub(super) const CONTAINER: Filter = |kind| kind.address == Some(Address::Container);
+const ZONED: Filter = |kind| kind.is_checked && !kind.needs_node;
 const TIMED: Filter = |kind| kind.is_timed;
 const SECURED: Filter = |kind| kind.has_certificate;
 const DOMAIN: Filter = |kind| kind.name == "domain";
@@ -59,6 +61,7 @@ pub(super) fn labels(kind: &str) -> Labels {
     let mut labels = Labels::from_iter(inputs);
     labels.name(ADDRESS, &["url"]);
     labels.name(ADDRESS, &["address"]);
+    labels.name(ADDRESS, &["container"]);
     labels
 }
 
@@ -125,6 +128,8 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("db_name", "Database", "From the URL", "", TEXT, postgres.database, mysql.database),
         input!("db_query", "Query", "SELECT 1", "", TEXT, postgres.query, mysql.query),
         input!("db_value", "Expected first value", "Any value", "", TEXT, postgres.expect.value, mysql.expect.value),
+        input!("daemon", "Daemon", "docker", "A name in node.docker.", TEXT, docker.daemon),
+        input!("docker_grace", "Time to become healthy", "2m", "For a new container.", DURATION, docker.grace),
         input!("every", "Expected every", "", "Such as 5m or 1d.", DURATION, push.every),
         input!("cron", "Or on a cron schedule", "", "For 03:00 every night: 0 3 * * *", TEXT, push.cron),
         input!("zone", "Time zone of the schedule", "UTC", "", TEXT, push.zone),
@@ -169,9 +174,10 @@ pub(super) static SECTIONS: [Section; 8] = [
         input!("depends_on", "Depends on", "No other target", "No notifications while one of these is down.", LIST, depends_on),
     ] },
     Section { title: "Zones", inputs: &[
-        input!("from", "Check from one of these zones", "Any zone", "", LIST, from; CHECKED),
-        input!("from_each", "Or from each of these zones", "", "Zone names, or the word all.", LIST, from.each; CHECKED),
-        input!("down_if", "With each zone, down if", "", "", DOWN_IF, from.down_if; CHECKED),
-        input!("confirm", "Other nodes that confirm", "2", "", TEXT, confirm; CHECKED),
+        input!("from", "Check from one of these zones", "Any zone", "", LIST, from; ZONED),
+        input!("from_each", "Or from each of these zones", "", "Zone names, or the word all.", LIST, from.each; ZONED),
+        input!("down_if", "With each zone, down if", "", "", DOWN_IF, from.down_if; ZONED),
+        input!("from_node", "Only on node", "", "A container belongs to the node on which you add it, unless you name another.", TEXT, from.node; CHECKED),
+        input!("confirm", "Other nodes that confirm", "2", "", TEXT, confirm; ZONED),
     ] },
 ];

@@ -13,7 +13,7 @@ use probes::profile::Profile;
 use service::state::overview::Freshness;
 
 use super::fields::{
-    self, ADDRESS, ADDRESSED, CHECKED, Filter, KIND, NAME, SECTIONS, SETTINGS, Section,
+    self, ADDRESS, ADDRESSED, CHECKED, CONTAINER, Filter, KIND, NAME, SECTIONS, SETTINGS, Section,
 };
 use super::input::Input;
 use super::{address, draft, ticks};
@@ -68,6 +68,9 @@ pub(super) fn show(
         @if is_listed { p.hint { "This target is public because the " a href="/page" { "Status page" } " lists it." } }
         @if edited.is_none() { p.hint { "To add many targets at once, " a #paste href="/new-targets" { "paste a list" } "." } }
         div data-for=(kinds_where(ADDRESSED)) { (form.input(ADDRESS)) }
+        // The script fills the list, so that a slow daemon does not delay the form.
+        datalist #containers {}
+        p.hint #container-hint role="status" data-for=(kinds_where(CONTAINER)) { "Enter the name of the container." }
         div.fields {
             (kind(form))
             @match edited {
@@ -227,6 +230,19 @@ fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
                 .filter(|it| !it.contains(','))
                 .collect()
         }
+        "daemon" => {
+            let settings = viewer.app.handle.settings.load();
+            settings
+                .daemons
+                .iter()
+                .map(|(name, _)| name.to_string())
+                .collect()
+        }
+        "from_node" => view
+            .members()
+            .iter()
+            .map(|it| it.name.to_string())
+            .collect(),
         "depends_on" => rows
             .map(|row| row.title().to_owned())
             .filter(|it| !it.contains(','))
