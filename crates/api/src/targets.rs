@@ -75,6 +75,9 @@ pub struct Target {
     /// The zones that check the target. Absent if any node may.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from: Option<Locations>,
+    /// The only node that checks the target, if from names one. The field from is then absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_node: Option<String>,
     /// The target from each zone, sorted by zone. Present only with from.each. The target's latency is
     /// then that of the slowest zone with fresh data, and its owner is the node that combines the zones.
     #[serde(skip_serializing_if = "Option::is_none")]

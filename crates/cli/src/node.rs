@@ -145,6 +145,11 @@ pub(crate) enum RunError {
              node.docker to its socket, such as /var/run/docker.sock"
     )]
     MissingDaemon,
+    /// `--docker-sd` needs the name of another source (exit status 2).
+    #[error(
+        "--docker-sd adds the source '{0}', but 'discover' has another with that name; rename it"
+    )]
+    SourceNameTaken(Arc<str>),
     /// Cluster settings are given without a cluster address (exit status 2).
     #[error(
         "joining a cluster requires cluster.listen (or --cluster-listen): set it to this \
@@ -413,6 +418,11 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     config.node.discovers_containers = options.docker_sd;
     if options.docker_sd && config.node.docker.is_empty() {
         return Err(RunError::MissingDaemon);
+    }
+    let mut sources = config.discover.iter().flat_map(|all| all.iter());
+    let is_daemon = |name: &str| options.docker_sd && config.node.docker.get(name).is_ok();
+    if let Some(source) = sources.find(|it| !it.is_per_node() && is_daemon(&it.name)) {
+        return Err(RunError::SourceNameTaken(Arc::clone(&source.name)));
     }
     check(&config)?;
     check_complete(&config)?;

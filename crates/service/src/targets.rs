@@ -98,7 +98,12 @@ pub fn with_reading(
         shadowed: row.shadowed(),
         quiet: alerts::quiet(handle, row),
         pause: pauses::of_target(&handle.view.load(), row),
-        from: definition.from.as_ref().map(zones::locations),
+        from: definition
+            .from
+            .as_ref()
+            .filter(|it| it.node().is_none())
+            .map(zones::locations),
+        from_node: definition.node().map(str::to_owned),
         zones: zones::all(handle, row, now, audience),
     }
 }

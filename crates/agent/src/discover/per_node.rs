@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 use config::shared::DISCOVER;
 use discovery::config::Discovery;
-use health::{CheckResult, Definition, InconclusiveReason, Row, Source, View};
+use health::{CheckResult, Definition, InconclusiveReason, Locations, Row, Source, View};
 
 use super::{SWEEP_AFTER, write};
 use crate::handle::{NodeHandle, found_by};
@@ -77,10 +77,10 @@ pub(super) fn lack_results(handle: &NodeHandle, source: &Discovery, since: Wall)
 pub(super) async fn sweep(handle: Arc<NodeHandle>) {
     loop {
         tokio::time::sleep(SWEEP_AFTER).await;
-        if !is_ready(&handle) {
+        let lists = handle.applied.lists.load_full();
+        if !is_ready(&handle) || !lists.is_applied {
             continue;
         }
-        let lists = handle.applied.lists.load_full();
         // A source that this node cannot use keeps its targets, whose alert then gives the reason.
         let exists = |list: &str| {
             lists.usable.iter().any(|it| *it.name == *list)
@@ -97,7 +97,39 @@ pub(super) async fn sweep(handle: Arc<NodeHandle>) {
             .collect();
         drop(view);
         write::remove(&handle, names).await;
+        follow_own_name(&handle).await;
         tokio::time::sleep(Duration::from_mins(10)).await;
+    }
+}
+
+/// Gives the containers that were added through the API the current name of a standalone node, so that
+/// they are still its own when it joins a cluster.
+async fn follow_own_name(handle: &NodeHandle) {
+    let view = handle.view.load_full();
+    let own = Locations::on_node(&handle.identity.name);
+    let is_outdated = |row: &&Row| {
+        row.source == Source::Api
+            && row
+                .locations()
+                .is_some_and(|it| it.node().is_some() && it != own)
+    };
+    let rows = view
+        .rows(None)
+        .take_while(|_| view.cluster_view().is_none());
+    for name in Vec::from_iter(rows.filter(is_outdated).map(Row::shared_name)) {
+        let current = handle.view.load().get(&name).map(Row::definition);
+        if let Some(current) = current.filter(|it| probes::needs_node(&it.probe)) {
+            let from = Some(own.clone());
+            // The next sweep repeats what fails.
+            drop(
+                handle
+                    .put(Definition {
+                        from,
+                        ..Definition::clone(&current)
+                    })
+                    .await,
+            );
+        }
     }
 }
 

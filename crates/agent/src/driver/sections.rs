@@ -295,6 +295,7 @@ impl Sections {
             );
         }
         all.add(&handle.items.load());
+        all.lists.is_applied = true;
         if settings.discovers_containers {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
             all.add_daemons(&machine, &defaults);

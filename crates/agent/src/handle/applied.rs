@@ -52,6 +52,8 @@ pub(crate) struct Lists {
     pub(crate) usable: Vec<Discovery>,
     /// The names of all sources; `None` if there may be others, whose targets must stay.
     pub(crate) all: Option<Vec<Arc<str>>>,
+    /// False until the config has been applied for the first time.
+    pub(crate) is_applied: bool,
 }
 
 /// The name of the list that discovered this target.

@@ -91,6 +91,7 @@ fn failure(error: RunError) -> Failure {
         | RunError::Open(_)
         | RunError::Target(_)
         | RunError::MissingDaemon
+        | RunError::SourceNameTaken(_)
         | RunError::MissingJoinName
         | RunError::MissingListen => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),

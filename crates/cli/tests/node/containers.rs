@@ -5,7 +5,6 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
-use serde_json::json;
 use testkit::docker::{Container, Daemon, Mode};
 use testkit::webhook::Webhook;
 use testkit::{Wait, free_address};
@@ -82,6 +81,9 @@ fn two_variables_monitor_a_host_and_the_targets_outlast_a_new_host_name() {
         node.get("/v1/targets/own")["reason"],
         "container_out_of_memory"
     );
+    node.wait("it follows the name", || {
+        node.get("/v1/targets/own")["from_node"] == "3f2a9c1b7d4e"
+    });
     node.stop();
 
     assert!(recorded("running").details.to_string().contains("hunter2"));
@@ -212,7 +214,7 @@ fn a_socket_without_permission_gives_the_remedy() {
         &[
             "no permission",
             &daemon.socket(),
-            "give the node the group",
+            "user to group",
             "group_add",
         ],
     );
@@ -244,10 +246,7 @@ fn each_member_checks_only_its_own_containers_even_when_another_dies() {
         a.put("own", r#"{"docker":"db","interval":"300ms"}"#).status,
         200
     );
-    assert_eq!(
-        a.get("/v1/targets/own/explain")["definition"]["from"],
-        json!({ "node": "b" })
-    );
+    assert_eq!(a.get("/v1/targets/own")["from_node"], "b");
 
     b.kill();
     wait_targets(

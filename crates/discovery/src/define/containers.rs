@@ -13,7 +13,9 @@ use probes::Probe;
 
 use super::{Defined, Relabeling, literal};
 use crate::config::Discovery;
-use crate::source::docker::{Container, DockerSd, Label, Networks, PROJECT, Reader, Stage};
+use crate::source::docker::{
+    Container, DockerSd, Label, NetworkConfig, Networks, PROJECT, Reader, Stage,
+};
 use crate::source::{ListedTarget, Listing, Source};
 
 /// How long a removed container with our label stays after it has gone down.
@@ -135,7 +137,9 @@ impl<'a> Builder<'a> {
     /// How long a target outlasts its container.
     fn stay_of(&self, own: &Definition) -> Duration {
         match Probe::of(own) {
-            Probe::Docker(docker) if !docker.is_optional => own.verdict_time() + ALERT_FOR,
+            Probe::Docker(docker) if !docker.is_optional => {
+                docker.grace + own.verdict_time() + ALERT_FOR
+            }
             _ => self.source.grace,
         }
     }
@@ -157,10 +161,16 @@ impl<'a> Builder<'a> {
         self.defined
             .errors
             .push(format!("container '{name}': {error}"));
-        // A mistake in a label must not end the monitoring of its container.
-        if known.own.is_some() {
-            self.keep(known.own, Duration::ZERO);
-            self.keep(known.checks.iter().copied(), Duration::ZERO);
+        // A mistake in a label must not end the monitoring of its container. The previous label's
+        // settings stay, but not a check whose address another container may have by now.
+        let is_optional =
+            |it: &&Definition| matches!(Probe::of(it), Probe::Docker(docker) if docker.is_optional);
+        if let Some(own) = known.own.filter(|it| !is_optional(it)) {
+            self.insert(own.clone(), Duration::ZERO);
+            let is_valid =
+                |it: &&Definition| self.networks.leads_to(Probe::of(it).address(), container);
+            let checks = Vec::from_iter(known.checks.iter().copied().filter(is_valid));
+            self.keep(checks, Duration::ZERO);
         } else if let Ok(Some(own)) = self.own_target(container, &Label::Invalid(error), &suffix) {
             self.insert(own, Duration::ZERO);
         }
@@ -180,13 +190,11 @@ impl<'a> Builder<'a> {
         let Some(own) = self.own_target(container, label, suffix)? else {
             return Ok(());
         };
-        match container.stage {
-            Stage::Starting(limit) => self.add_checks(container, label, (&own, suffix), limit)?,
-            Stage::Running => self.add_checks(container, label, (&own, suffix), Duration::ZERO)?,
+        match &container.network {
+            Some(config) => self.add_checks(container, config, label, (&own, suffix))?,
             // Only a running container has addresses and ports.
-            Stage::Failing | Stage::Finished | Stage::Stopped => {
-                self.keep(known.checks.iter().copied(), self.source.grace);
-            }
+            None if matches!(label, Label::Absent) => {}
+            None => self.keep(known.checks.iter().copied(), self.source.grace),
         }
         self.insert(own, Duration::ZERO);
         Ok(())
@@ -195,12 +203,16 @@ impl<'a> Builder<'a> {
     fn add_checks(
         &mut self,
         container: &Container,
+        config: &NetworkConfig,
         label: &Label,
         (own, suffix): (&Definition, &str),
-        patience: Duration,
     ) -> Result<(), String> {
+        let grace = match container.stage {
+            Stage::Starting(limit) => limit,
+            Stage::Running | Stage::Failing | Stage::Finished | Stage::Stopped => Duration::ZERO,
+        };
         let mut checks = Vec::new();
-        for check in label.checks(container, &self.networks)? {
+        for check in label.checks(container, config, &self.networks)? {
             let name = format!("{}:{}{suffix}", container.name, check.name);
             let check = self
                 .discovery
@@ -213,7 +225,7 @@ impl<'a> Builder<'a> {
             let alerting = check.alerting.get_or_insert_default();
             let parents = alerting.depends_on.iter().chain([&own.name]).cloned();
             alerting.depends_on = BTreeSet::from_iter(parents).into_iter().collect();
-            self.insert(check, patience);
+            self.insert(check, grace);
         }
         Ok(())
     }
@@ -262,17 +274,15 @@ impl<'a> Builder<'a> {
         template.parse(&mut self.decoder, tree).map(Some)
     }
 
-    fn keep<'d>(&mut self, stored: impl IntoIterator<Item = &'d Definition>, patience: Duration) {
+    fn keep<'d>(&mut self, stored: impl IntoIterator<Item = &'d Definition>, grace: Duration) {
         for definition in stored {
-            self.insert(definition.clone(), patience);
+            self.insert(definition.clone(), grace);
         }
     }
 
-    /// Adds a target for this node, which goes down only after it has failed for `patience`.
-    fn insert(&mut self, mut definition: Definition, patience: Duration) {
-        let checks = patience
-            .as_millis()
-            .div_ceil(definition.interval.as_millis());
+    /// Adds a target for this node, which goes down only after it has failed for `grace`.
+    fn insert(&mut self, mut definition: Definition, grace: Duration) {
+        let checks = grace.as_millis().div_ceil(definition.interval.as_millis());
         let checks = u16::try_from(checks).unwrap_or(u16::MAX);
         if checks > definition.rule.fall {
             definition.rule.fall = checks;

@@ -5,19 +5,24 @@ mod label;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use base::Duration;
 use config_reader::{Decoder, Fields, quote};
-use probes::docker::api::{Status, Summary};
+use probes::docker::api::{self, Status, Summary};
 use probes::docker::{self, Client, DaemonAddress, Daemons};
 
 use super::{Listing, Poll, SourceKind, Update};
 pub(crate) use label::{Label, Networks};
 
-/// The time limit of one request. A busy daemon needs seconds to list hundreds of containers.
+/// The time limit of a list. A busy daemon needs seconds to list hundreds of containers.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for the description of one container.
+const INSPECTION_TIMEOUT: Duration = Duration::from_secs(3);
+/// After this many failed descriptions, the other containers wait for the next list.
+const FAILURES_MAX: usize = 3;
 /// Compose sets these labels.
 pub(crate) const PROJECT: &str = "com.docker.compose.project";
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
@@ -61,6 +66,16 @@ pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) summary: Summary,
     pub(crate) stage: Stage,
+    /// Known only for a running container with our label.
+    pub(crate) network: Option<NetworkConfig>,
+}
+
+/// What only the description of a container says reliably about its network.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NetworkConfig {
+    mode: String,
+    /// The numbers and protocols of the exposed ports.
+    exposed: Vec<(u16, String)>,
 }
 
 /// What a container's state means for discovery.
@@ -82,10 +97,10 @@ pub(crate) enum Stage {
 #[derive(Default)]
 pub(crate) struct State {
     client: Option<Client>,
-    /// The IDs of the containers that had exited before the first list, and have not run since.
-    old: Option<BTreeSet<String>>,
-    /// The status and stage of each ID in the last list, so that few containers need a request of their own.
-    known: BTreeMap<String, (Status, Stage)>,
+    /// When the first list was requested. Containers that had stopped by then are ignored.
+    began: Option<Instant>,
+    /// The described containers of the last list by ID, so that few need a request of their own.
+    known: BTreeMap<String, Container>,
 }
 
 impl SourceKind for DockerSd {
@@ -149,72 +164,94 @@ impl DockerSd {
         let client = state
             .client
             .get_or_insert_with(|| Client::new(reader.address.clone()));
+        let requested = Instant::now();
         let listed = client.list(TIMEOUT).await?;
-        let exited = listed.iter().filter(|it| it.state == Status::Exited);
-        let exited = BTreeSet::from_iter(exited.map(|it| it.id.clone()));
-        let old = state.old.get_or_insert_with(|| exited.clone());
-        old.retain(|id| exited.contains(id));
+        let began = *state.began.get_or_insert(requested);
 
+        let mut known = std::mem::take(&mut state.known);
         let mut containers = Vec::new();
-        for summary in listed {
-            let Some(name) = summary.name().filter(|name| !is_transient(name, &summary)) else {
-                continue;
+        let mut failures = 0;
+        for mut container in listed.into_iter().filter_map(Container::listed) {
+            let summary = &container.summary;
+            let is_current = |it: &Container| {
+                (it.summary.state, &it.summary.description) == (summary.state, &summary.description)
+                    && !matches!(it.stage, Stage::Starting(_))
             };
-            let stage = match state.known.get(&summary.id) {
-                Some((_, Stage::Starting(_))) | None => None,
-                Some((status, stage)) => (*status == summary.state).then_some(*stage),
-            };
-            let stage = match stage {
-                Some(stage) => stage,
-                None => {
-                    self.stage(client, &summary, old.contains(&summary.id))
-                        .await?
+            let mut is_described = false;
+            if let Some(known) = known.remove(&summary.id).filter(is_current) {
+                container.stage = known.stage;
+                container.network = known.network;
+                is_described = true;
+            } else if container.needs_description() && failures < FAILURES_MAX {
+                // One broken container must not stop the discovery of the others.
+                match client.inspect(&summary.id, INSPECTION_TIMEOUT).await {
+                    Ok(Some(details)) => {
+                        container.complete(&details, self.grace, began.elapsed());
+                        is_described = true;
+                    }
+                    Ok(None) => {}
+                    Err(_) => failures += 1,
                 }
-            };
-            state
-                .known
-                .insert(summary.id.clone(), (summary.state, stage));
-            let name = name.to_owned();
-            containers.push(Container {
-                name,
-                summary,
-                stage,
-            });
+            }
+            if is_described {
+                state
+                    .known
+                    .insert(container.summary.id.clone(), container.clone());
+            }
+            containers.push(container);
         }
-        let ids = BTreeSet::from_iter(containers.iter().map(|it| &it.summary.id));
-        state.known.retain(|id, _| ids.contains(id));
         Ok(containers)
     }
+}
 
-    async fn stage(
-        &self,
-        client: &Client,
-        summary: &Summary,
-        is_old: bool,
-    ) -> Result<Stage, String> {
-        let is_id = summary.id.bytes().all(|it| it.is_ascii_hexdigit());
-        let usual = match summary.state {
-            Status::Running if label::is_set(summary) => Stage::Running,
-            Status::Exited => Stage::Stopped,
-            Status::Running | Status::Paused => return Ok(Stage::Running),
-            Status::Restarting => return Ok(Stage::Failing),
-            Status::Created => return Ok(Stage::Stopped),
+impl Container {
+    /// Returns `None` for a container that is never a target.
+    fn listed(summary: Summary) -> Option<Self> {
+        let name = summary
+            .name()
+            .filter(|name| !is_transient(name, &summary))?;
+        let stage = match summary.state {
+            Status::Running | Status::Paused => Stage::Running,
+            Status::Restarting => Stage::Failing,
+            Status::Created | Status::Exited => Stage::Stopped,
         };
-        if !is_id {
-            return Ok(usual);
-        }
-        let Some(container) = client.inspect(&summary.id, TIMEOUT).await? else {
-            return Ok(usual);
-        };
-        let limit = self.grace + container.health_delay();
-        Ok(match usual {
-            Stage::Running if container.age() < limit && !container.is_healthy() => {
-                Stage::Starting(limit)
-            }
-            Stage::Stopped if container.has_ended_normally() => Stage::Finished,
-            Stage::Stopped if container.has_crashed() && !is_old => Stage::Failing,
-            _ => usual,
+        Some(Self {
+            name: name.to_owned(),
+            summary,
+            stage,
+            network: None,
         })
+    }
+
+    fn needs_description(&self) -> bool {
+        let summary = &self.summary;
+        let is_id = summary.id.bytes().all(|it| it.is_ascii_hexdigit());
+        is_id
+            && (summary.state == Status::Exited
+                || summary.state == Status::Running && label::is_set(summary))
+    }
+
+    /// Adds what the list lacks. The source has run for `followed`.
+    fn complete(&mut self, details: &api::Container, grace: Duration, followed: Duration) {
+        if self.stage == Stage::Stopped {
+            if details.has_ended_normally() {
+                self.stage = Stage::Finished;
+            } else if details.has_crashed_within(followed) {
+                self.stage = Stage::Failing;
+            }
+            return;
+        }
+        let limit = grace + details.health_delay();
+        if details.age() < limit && !details.is_healthy() {
+            self.stage = Stage::Starting(limit);
+        }
+        let exposed = details
+            .exposed_ports()
+            .map(|(port, protocol)| (port, protocol.to_owned()));
+        self.network = Some(NetworkConfig {
+            mode: details.network_mode().to_owned(),
+            exposed: exposed.collect(),
+        });
     }
 }
 

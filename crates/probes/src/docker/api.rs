@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Wall};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
 /// An item of `GET /containers/json`.
@@ -19,15 +20,15 @@ pub struct Summary {
     pub names: Vec<String>,
     /// The phase of its life.
     pub state: Status,
+    /// Text such as `Up 5 minutes`, which also changes when the container runs again between two lists.
+    #[serde(default, rename = "Status")]
+    pub description: String,
     /// Its labels, including those of its image.
     #[serde(default, deserialize_with = "or_default")]
     pub labels: BTreeMap<String, String>,
-    /// The exposed and published ports, while it runs.
+    /// The published ports while it runs, and with Docker also the exposed ones.
     #[serde(default, deserialize_with = "or_default")]
     pub ports: Vec<Port>,
-    /// Its network mode.
-    #[serde(default, deserialize_with = "or_default")]
-    pub host_config: HostConfig,
     /// Its addresses.
     #[serde(default, deserialize_with = "or_default")]
     pub network_settings: NetworkSettings,
@@ -74,15 +75,15 @@ pub struct Port {
     pub protocol: String,
 }
 
-/// The settings of a container that depend on its host.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct HostConfig {
-    /// `host`, `container:ID` or the name of a network.
-    pub network_mode: String,
-    /// It is absent from a list.
+struct HostConfig {
+    network_mode: String,
     #[serde(deserialize_with = "or_default")]
     restart_policy: RestartPolicy,
+    /// Podman also lists the ports that are only exposed, without a binding.
+    #[serde(deserialize_with = "or_default")]
+    port_bindings: BTreeMap<String, Option<Vec<IgnoredAny>>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -137,19 +138,37 @@ pub struct Container {
 }
 
 impl Container {
-    /// Whether it has exited with status 0, and has no restart policy that says that it should keep running.
+    /// Whether it has exited with status 0, and is no service. Many servers exit with 0 when they are
+    /// stopped, so a restart policy or a published port counts as a sign of one.
     #[must_use]
     pub fn has_ended_normally(&self) -> bool {
         let policy = &*self.host_config.restart_policy.name;
-        self.state.status == Status::Exited
-            && self.state.exit_code == 0
-            && !matches!(policy, "always" | "unless-stopped")
+        let mut bindings = self.host_config.port_bindings.values().flatten();
+        let is_service =
+            matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty());
+        self.state.status == Status::Exited && self.state.exit_code == 0 && !is_service
     }
 
-    /// Whether its current run has ended with a failure.
+    /// Whether it has exited with a failure in the last `period`.
     #[must_use]
-    pub fn has_crashed(&self) -> bool {
-        self.state.status == Status::Exited && self.state.exit_code != 0
+    pub fn has_crashed_within(&self, period: Duration) -> bool {
+        self.state.status == Status::Exited
+            && self.state.exit_code != 0
+            && model::between(self.state.finished_at, self.now) < period
+    }
+
+    /// `host`, `container:ID` or the name of a network. Podman's list omits or misstates it.
+    #[must_use]
+    pub fn network_mode(&self) -> &str {
+        &self.host_config.network_mode
+    }
+
+    /// The numbers and protocols of the exposed ports.
+    pub fn exposed_ports(&self) -> impl Iterator<Item = (u16, &str)> {
+        self.config.exposed_ports.keys().filter_map(|port| {
+            let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
+            Some((number.parse().ok()?, protocol))
+        })
     }
 
     /// Whether it runs and its health check has passed.
@@ -221,6 +240,8 @@ pub(super) enum Health {
 struct Config {
     #[serde(deserialize_with = "or_default")]
     healthcheck: HealthCheck,
+    #[serde(deserialize_with = "or_default")]
+    exposed_ports: BTreeMap<String, IgnoredAny>,
 }
 
 /// In nanoseconds; 0 stands for the default.

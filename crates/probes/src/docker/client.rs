@@ -73,7 +73,7 @@ impl Client {
         request: impl Future<Output = Result<T, String>>,
     ) -> Result<T, String> {
         let result = tokio::time::timeout(timeout, request).await;
-        result.unwrap_or_else(|_| Err(self.silence()))
+        result.unwrap_or_else(|_| Err(self.no_response()))
     }
 
     async fn list_with(&self, filter: &str) -> Result<Vec<Summary>, String> {
@@ -111,16 +111,16 @@ impl Client {
         let address = &self.address;
         match response.head.status {
             StatusCode::OK => serde_json::from_slice(&response.body).map_err(|_| {
-                format!("the server at {address} does not respond like a Docker daemon; check its address")
+                format!("the server at {address} is not a Docker daemon; check its address")
             }),
             StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED => Err(format!(
                 "the Docker daemon at {address} denies access; let its proxy allow GET requests for \
-                 /containers, usually with CONTAINERS=1"
+                 containers, usually with CONTAINERS=1"
             )),
             // A proxy reports that the daemon behind it is gone.
-            StatusCode::BAD_GATEWAY | StatusCode::SERVICE_UNAVAILABLE | StatusCode::GATEWAY_TIMEOUT => {
-                Err(self.silence())
-            }
+            StatusCode::BAD_GATEWAY
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::GATEWAY_TIMEOUT => Err(self.no_response()),
             status => Err(format!(
                 "the Docker daemon at {address} responds with status {}; see its log",
                 status.as_u16()
@@ -157,7 +157,7 @@ impl Client {
             DaemonAddress::Tcp(endpoint) => endpoint.to_string(),
         };
         let response = http_client::get(stream, &host, path).await;
-        let (head, mut body) = response.map_err(|_| self.silence())?;
+        let (head, mut body) = response.map_err(|_| self.no_response())?;
         let address = &self.address;
         let body = body.read_to_end(max).await;
         let body =
@@ -182,13 +182,13 @@ impl Client {
 
     fn explain(&self, error: &io::Error) -> String {
         let DaemonAddress::Socket(path) = &self.address else {
-            return self.silence();
+            return self.no_response();
         };
         let address = &self.address;
         let file = std::fs::metadata(path);
         match (error.kind(), file) {
             (io::ErrorKind::PermissionDenied, Ok(file)) => format!(
-                "no permission for the Docker socket {address}; give the node the group {}, with \
+                "no permission for the Docker socket {address}; add the node's user to group {}, with \
                  group_add in Compose or SupplementaryGroups in systemd",
                 file.gid()
             ),
@@ -203,12 +203,12 @@ impl Client {
             (io::ErrorKind::NotFound, _) => format!(
                 "the Docker socket {address} does not exist; start the daemon, or mount its socket"
             ),
-            _ => self.silence(),
+            _ => self.no_response(),
         }
     }
 
     /// One text for every kind of silence, because a daemon that stops goes through several.
-    fn silence(&self) -> String {
+    fn no_response(&self) -> String {
         format!("the Docker daemon at {} does not respond", self.address)
     }
 }

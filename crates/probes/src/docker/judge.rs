@@ -1,5 +1,7 @@
 //! Turns the descriptions of a container into check results. It has no clock and no socket.
 
+use std::time::Instant;
+
 use base::{Duration, Wall};
 use config_reader::duration_text;
 use model::{CheckResult, InconclusiveReason, Reason, between};
@@ -19,9 +21,11 @@ pub(super) struct Judge {
     restarts: Restarts,
     /// The start of the last run that was seen healthy. Such a run has no grace period left.
     healthy_run: Option<Wall>,
-    /// The ID of a container that is not healthy, and since when. A restart does not renew its grace
-    /// period, because tools such as autoheal restart an unhealthy container again and again.
-    unhealthy: Option<(String, Wall)>,
+    /// Since when no container has been healthy. A restart or a replacement does not renew the grace
+    /// period, because tools such as autoheal and systemd repeat them endlessly.
+    unhealthy_since: Option<Wall>,
+    /// When a container was last seen running.
+    seen_running: Option<Instant>,
 }
 
 impl Judge {
@@ -31,7 +35,8 @@ impl Judge {
             is_optional,
             restarts: Restarts::default(),
             healthy_run: None,
-            unhealthy: None,
+            unhealthy_since: None,
+            seen_running: None,
         }
     }
 
@@ -40,15 +45,23 @@ impl Judge {
         &mut self,
         container: Option<&Container>,
         down_with: Reason,
+        now: Instant,
     ) -> Result<(), ProbeError> {
         let Some(container) = container else {
-            return Err(match self.is_optional {
+            // Tools such as Watchtower remove several containers before they create the first new one.
+            let may_return = self
+                .seen_running
+                .is_some_and(|at| now.duration_since(at) < self.grace);
+            return Err(match self.is_optional || may_return {
                 true => waiting("the container has been removed"),
                 false => failure(Reason::ContainerNotFound),
             });
         };
+        if container.state.status == Status::Running {
+            self.seen_running = Some(now);
+        }
         self.restarts.observe(container);
-        let is_new = between(container.created, container.now) < self.grace;
+        let is_new = between(self.restarts.created(), container.now) < self.grace;
         let was_looping = down_with == Reason::ContainerRestarting;
         let status = container.state.status;
         if status == Status::Restarting || self.restarts.is_looping(container, was_looping) {
@@ -72,15 +85,12 @@ impl Judge {
         let health = container.state.health.status;
         if matches!(health, Health::None | Health::Healthy) {
             self.healthy_run = Some(started);
-            self.unhealthy = None;
+            self.unhealthy_since = None;
             return Ok(());
         }
         let was_healthy = self.healthy_run == Some(started);
         let first = if was_healthy { container.now } else { started };
-        self.unhealthy.take_if(|(id, _)| *id != container.id);
-        let (_, since) = self
-            .unhealthy
-            .get_or_insert_with(|| (container.id.clone(), first));
+        let since = self.unhealthy_since.get_or_insert(first);
         let limit = self.grace + container.health_delay();
         if !was_healthy && between(*since, container.now) < limit {
             return Err(waiting("the container is not healthy yet"));
@@ -126,13 +136,16 @@ fn exited(container: &Container) -> ProbeError {
 fn restarting(container: &Container) -> ProbeError {
     let state = &container.state;
     let count = container.restart_count;
-    let plural = if count == 1 { "" } else { "s" };
     // A running container no longer has the result of its previous run.
     let cause = match state.status {
         Status::Running => String::new(),
-        _ if state.is_out_of_memory => ", last out of memory".to_owned(),
+        _ if state.is_out_of_memory => ", last exit: out of memory".to_owned(),
         _ => format!(", last exit status {}", state.exit_code),
     };
-    let detail = format!("{count} restart{plural}{cause}");
+    let detail = match count {
+        0 => "it keeps being recreated".to_owned(),
+        1 => format!("1 restart{cause}"),
+        _ => format!("{count} restarts{cause}"),
+    };
     ProbeError::new(Reason::ContainerRestarting, detail)
 }

@@ -12,6 +12,7 @@ mod restarts;
 mod tests;
 
 use std::sync::Mutex;
+use std::time::Instant;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
@@ -162,7 +163,7 @@ impl ProbeKind for Docker {
         // The client has its own time limit, because a slow daemon is no failure of the container.
         let inspection = client.inspect(&prepared.container, run.timeout);
         let found = run.trace.untimed(inspection).await.map_err(unable)?;
-        lock(&prepared.judge).judge(found.as_ref(), run.down_with)
+        lock(&prepared.judge).judge(found.as_ref(), run.down_with, Instant::now())
     }
 }
 

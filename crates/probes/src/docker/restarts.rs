@@ -15,6 +15,8 @@ const RESTARTS: usize = 3;
 const WINDOW: Duration = Duration::from_mins(10);
 /// The shortest run that ends a loop. The daemon's clock is known only to a second.
 const STABLE_MIN: Duration = Duration::from_secs(5);
+/// A replaced container counts as restarted if it ran for less than this. Deployments are further apart.
+const REPLACED_RUN_MAX: Duration = Duration::from_mins(1);
 
 /// A run that ended with a restart.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +27,7 @@ struct Run {
 
 /// What the previous check saw.
 #[derive(Debug)]
-struct Sighting {
+struct Observation {
     id: String,
     count: u32,
     /// The earliest time at which the current or next run can have begun.
@@ -36,26 +38,63 @@ struct Sighting {
 /// The last restarts of one container.
 #[derive(Debug, Default)]
 pub(super) struct Restarts {
-    last: Option<Sighting>,
+    last: Option<Observation>,
     /// At most [`RESTARTS`] runs, oldest first.
     runs: VecDeque<Run>,
+    /// When the container was created, or the first of several that replaced each other in a loop.
+    created: Wall,
 }
 
 impl Restarts {
     /// Records the restarts since the previous check.
     pub(super) fn observe(&mut self, container: &Container) {
         let state = &container.state;
-        let last = self.last.replace(Sighting {
+        let last = self.last.replace(Observation {
             id: container.id.clone(),
             count: container.restart_count,
-            began: state.started_at.max(state.finished_at),
+            began: state
+                .started_at
+                .max(state.finished_at)
+                .max(container.created),
             at: container.now,
         });
-        let Some(last) =
-            last.filter(|it| it.id == container.id && it.count <= container.restart_count)
-        else {
-            return self.runs.clear();
-        };
+        match last {
+            Some(last) if last.id != container.id => self.observe_replacement(container, &last),
+            Some(last) if last.count <= container.restart_count => {
+                self.observe_restarts(container, &last)
+            }
+            Some(_) | None => self.reset(container),
+        }
+    }
+
+    /// When the grace period of a new container began.
+    pub(super) const fn created(&self) -> Wall {
+        self.created
+    }
+
+    fn reset(&mut self, container: &Container) {
+        self.runs.clear();
+        self.created = container.created;
+    }
+
+    fn push(&mut self, run: Run) {
+        if self.runs.len() == RESTARTS {
+            self.runs.pop_front();
+        }
+        self.runs.push_back(run);
+    }
+
+    /// A systemd unit restarts a container by creating another.
+    fn observe_replacement(&mut self, container: &Container, last: &Observation) {
+        let ended = container.created;
+        match between(last.began, ended) {
+            lasted if lasted < REPLACED_RUN_MAX => self.push(Run { ended, lasted }),
+            _ => self.reset(container),
+        }
+    }
+
+    fn observe_restarts(&mut self, container: &Container, last: &Observation) {
+        let state = &container.state;
         let count = container.restart_count - last.count;
         // Restarts between two checks are assumed to be evenly spaced.
         let spacing = between(last.at, state.finished_at) / count.max(1);
@@ -66,10 +105,7 @@ impl Restarts {
                 true => between(last.began, ended),
                 false => spacing,
             };
-            if self.runs.len() == RESTARTS {
-                self.runs.pop_front();
-            }
-            self.runs.push_back(Run { ended, lasted });
+            self.push(Run { ended, lasted });
         }
     }
 
@@ -80,7 +116,7 @@ impl Restarts {
             (Some(first), Some(last)) if self.runs.len() == RESTARTS => {
                 between(first.ended, last.ended) <= WINDOW
             }
-            _ => was_looping && container.restart_count > 0,
+            _ => was_looping && (container.restart_count > 0 || !self.runs.is_empty()),
         };
         // The first of three runs ended the stable time, so its length says nothing about the loop.
         let recent = self.runs.iter().rev().take(RESTARTS - 1);

@@ -123,7 +123,11 @@ fn every_recorded_state_has_its_result_over_a_socket_and_a_proxy() {
             format!("unix://{}", daemon.socket()),
             daemon.url(),
         ] {
-            for (name, result) in expected {
+            for (name, mut result) in expected {
+                // Podman 4.3 does not report the lack of memory.
+                if (engine, name) == ("podman", "oom") {
+                    result = "container_exited_137";
+                }
                 daemon.set(name, Container::recorded(engine, name).later(DAY));
                 assert_eq!(
                     Target::new(&address, name).check(),
@@ -210,28 +214,57 @@ fn a_node_that_restarts_during_a_loop_sees_no_recovery() {
 #[test]
 fn a_new_container_has_its_grace_period_and_its_health_checks_delay() {
     for engine in ENGINES {
-        let (daemon, target) = web(engine);
-        let new = |name, id, age| Container::recorded(engine, name).with_id(id).aged(age);
-        assert_eq!(target.sees(&daemon, new("created", "1", 100)), "waiting");
-        assert_eq!(
-            target.sees(&daemon, new("created", "1", 130)),
-            "container_not_started"
+        for (name, age, result) in [
+            ("created", 100, "waiting"),
+            ("created", 130, "container_not_started"),
+            ("unhealthy", 100, "waiting"),
+            ("unhealthy", 200, "container_unhealthy"),
+            // Its start period is an hour.
+            ("starting", 3_600, "waiting"),
+            ("starting", 4_000, "container_unhealthy"),
+            ("crashed", 1, "container_exited_3"),
+        ] {
+            let (daemon, target) = web(engine);
+            let new = Container::recorded(engine, name).aged(age);
+            assert_eq!(
+                target.sees(&daemon, new),
+                result,
+                "{engine}, {name}, {age} s"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_container_that_keeps_being_recreated_is_a_loop_and_deployments_are_not() {
+    let results = |period: u64| {
+        let (daemon, target) = web("docker");
+        let new = |at: u64| {
+            Container::recorded("docker", "running")
+                .with_id(&format!("{at}a"))
+                .later(at)
+                .aged(2)
+        };
+        Vec::from_iter((0..10).map(|number| target.sees(&daemon, new(number * period))))
+    };
+    assert_eq!(results(20)[6..], ["container_restarting"; 4]);
+    assert_eq!(results(90), ["passed"; 10]);
+}
+
+#[test]
+fn a_container_that_has_just_run_may_be_absent_for_its_grace_period() {
+    for (grace, result) in [("1h", "waiting"), ("off", "container_not_found")] {
+        let daemon = Daemon::start("docker");
+        let target = Target::new(
+            &daemon.socket(),
+            &format!("{{ container: web, grace: {grace} }}"),
         );
-        assert_eq!(target.sees(&daemon, new("unhealthy", "2", 100)), "waiting");
         assert_eq!(
-            target.sees(&daemon, new("unhealthy", "3", 200)),
-            "container_unhealthy"
+            target.sees(&daemon, Container::recorded("docker", "running")),
+            "passed"
         );
-        // Its start period is an hour.
-        assert_eq!(target.sees(&daemon, new("starting", "4", 3_600)), "waiting");
-        assert_eq!(
-            target.sees(&daemon, new("starting", "5", 4_000)),
-            "container_unhealthy"
-        );
-        assert_eq!(
-            target.sees(&daemon, new("crashed", "6", 1)),
-            "container_exited_3"
-        );
+        daemon.remove("web");
+        assert_eq!(target.check(), result);
     }
 }
 
@@ -255,14 +288,21 @@ fn a_container_that_was_healthy_has_no_grace_left_and_restarts_do_not_renew_it()
 fn an_optional_container_may_end_normally_or_vanish_but_not_crash() {
     for engine in ENGINES {
         let daemon = Daemon::start(engine);
-        let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
-        let recorded = |name| Container::recorded(engine, name).later(DAY);
+        let target = Target::new(
+            &daemon.socket(),
+            "{ container: web, optional: true, grace: off }",
+        );
+        let recorded = |name| Container::recorded(engine, name).with_id("1").later(DAY);
         assert_eq!(target.check(), "waiting");
         assert_eq!(target.sees(&daemon, recorded("finished")), "passed");
         assert_eq!(
             target.sees(&daemon, recorded("crashed")),
             "container_exited_3"
         );
+        let mut server = recorded("finished");
+        server.details["HostConfig"]["PortBindings"] =
+            json!({ "80/tcp": [{ "HostPort": "8080" }] });
+        assert_eq!(target.sees(&daemon, server), "container_exited_0");
         let mut service = recorded("stopped");
         service.details["State"]["ExitCode"] = 0.into();
         assert_eq!(target.sees(&daemon, service), "container_exited_0");
@@ -317,11 +357,7 @@ fn trouble_with_the_daemon_is_inconclusive_and_names_it_with_the_remedy() {
     daemon.set_mode(Mode::Proxy(404));
     assert!(target.check().contains("responds with status 404"));
     daemon.set_mode(Mode::Proxy(200));
-    assert!(
-        target
-            .check()
-            .contains("does not respond like a Docker daemon")
-    );
+    assert!(target.check().contains("is not a Docker daemon"));
     daemon.set_mode(Mode::Frozen);
     target.timeout = Duration::from_millis(200);
     assert_eq!(target.check(), silent);

@@ -7,7 +7,7 @@ use config_reader::{Node, quote};
 use model::{Distance, Subnet};
 use probes::docker::api::{Network, Port, Summary};
 
-use super::{Container, PROJECT, SERVICE};
+use super::{Container, NetworkConfig, PROJECT, SERVICE};
 use crate::annotation::{Annotation, Place, TARGETS_MAX, has_url};
 use crate::define::Annotated;
 use crate::relabel::Labels;
@@ -101,6 +101,7 @@ impl Label {
     pub(crate) fn checks(
         &self,
         container: &Container,
+        config: &NetworkConfig,
         networks: &Networks<'_>,
     ) -> Result<Vec<Annotated>, String> {
         let label = match self {
@@ -108,7 +109,7 @@ impl Label {
             _ => return Ok(Vec::new()),
         };
         if let Some(kind @ "icmp") = label.kind.as_deref() {
-            let address = networks.address(&container.summary)?.to_string();
+            let address = networks.address(container, config)?.to_string();
             let listed = self.listed(container, address);
             return Ok(vec![label.target(
                 kind.to_owned(),
@@ -127,12 +128,12 @@ impl Label {
             let kind = label.kind.as_deref().unwrap_or(usual);
             let listed = self.listed(
                 container,
-                networks.socket(&container.summary, port, protocol)?,
+                networks.socket(container, config, port, protocol)?,
             );
             let defaults = label.internal_defaults(kind, port == 443);
             Ok(label.target(port.to_string(), listed, kind, defaults))
         };
-        ports(label, &container.summary, protocol)?
+        ports(label, config, protocol)?
             .into_iter()
             .map(check)
             .collect()
@@ -140,7 +141,7 @@ impl Label {
 }
 
 /// The ports to check. An image often exposes ports that nothing listens on, so several are not guessed.
-fn ports(label: &Annotation, summary: &Summary, protocol: &str) -> Result<Vec<u16>, String> {
+fn ports(label: &Annotation, config: &NetworkConfig, protocol: &str) -> Result<Vec<u16>, String> {
     if label.ports.len() > TARGETS_MAX {
         return Err(format!("too many ports (limit: {TARGETS_MAX})"));
     }
@@ -151,14 +152,12 @@ fn ports(label: &Annotation, summary: &Summary, protocol: &str) -> Result<Vec<u1
         };
         return label.ports.iter().map(number).collect();
     }
-    let exposed = summary.ports.iter().filter(|it| it.protocol == protocol);
-    let mut exposed = Vec::from_iter(exposed.map(|it| it.private_port));
-    exposed.sort_unstable();
-    exposed.dedup();
+    let exposed = config.exposed.iter().filter(|(_, own)| own == protocol);
+    let exposed = Vec::from_iter(exposed.map(|(port, _)| *port));
     let is_web = label.kind.as_deref().is_some_and(has_url);
-    let web = exposed
+    let web = [80, 443]
         .iter()
-        .find(|port| is_web && matches!(port, 80 | 443));
+        .find(|port| is_web && exposed.contains(port));
     match (web, &exposed[..]) {
         (Some(port), _) | (None, [port]) => Ok(vec![*port]),
         (None, all) => Err(format!(
@@ -187,30 +186,48 @@ impl<'a> Networks<'a> {
         }
     }
 
-    /// The container whose network this one uses, which is usually itself.
-    fn carrier(&self, summary: &'a Summary) -> &'a Summary {
-        let other = summary.host_config.network_mode.strip_prefix("container:");
-        other
-            .and_then(|id| self.by_id.get(id).copied())
-            .unwrap_or(summary)
+    /// Whether `address` is that of a check which still leads to `container`.
+    pub(crate) fn leads_to(&self, address: &str, container: &Container) -> bool {
+        let own = container
+            .network
+            .as_ref()
+            .and_then(|it| self.address(container, it).ok());
+        let own = own.map(|it| it.to_string());
+        let mut parts = address
+            .split(['/', '[', ']'])
+            .flat_map(|it| [it, it.rsplit_once(':').map_or(it, |it| it.0)]);
+        self.host.is_some() || parts.any(|it| Some(it) == own.as_deref())
     }
 
-    fn socket(&self, summary: &'a Summary, port: u16, protocol: &str) -> Result<String, String> {
+    /// The container whose network this one uses, which is usually itself.
+    fn network_owner<'c>(
+        &'c self,
+        container: &'c Container,
+        config: &NetworkConfig,
+    ) -> &'c Summary {
+        let other = config.mode.strip_prefix("container:");
+        other
+            .and_then(|id| self.by_id.get(id).copied())
+            .unwrap_or(&container.summary)
+    }
+
+    fn socket(
+        &self,
+        container: &Container,
+        config: &NetworkConfig,
+        port: u16,
+        protocol: &str,
+    ) -> Result<String, String> {
         let Some(host) = self.host else {
-            return Ok(SocketAddr::new(self.address(summary)?, port).to_string());
+            return Ok(SocketAddr::new(self.address(container, config)?, port).to_string());
         };
-        let carrier = self.carrier(summary);
-        if carrier.host_config.network_mode == "host" {
+        if config.mode == "host" {
             return Ok(format!("{host}:{port}"));
         }
         let is_published =
             |it: &&Port| it.private_port == port && it.protocol == protocol && it.public_port != 0;
-        let published = carrier
-            .ports
-            .iter()
-            .filter(is_published)
-            .map(|it| it.public_port)
-            .min();
+        let ports = self.network_owner(container, config).ports.iter();
+        let published = ports.filter(is_published).map(|it| it.public_port).min();
         let published = published.ok_or_else(|| {
             format!("port {port} is not published; publish it, or remove 'host' from 'docker_sd'")
         })?;
@@ -218,31 +235,32 @@ impl<'a> Networks<'a> {
     }
 
     /// Prefers a network that this node is attached to, because Docker isolates networks from each other.
-    fn address(&self, summary: &'a Summary) -> Result<IpAddr, String> {
-        let carrier = self.carrier(summary);
-        // Labels may not lead to loopback, so the host is addressed as its containers address it.
-        let addresses: Vec<IpAddr> = if carrier.host_config.network_mode == "host" {
-            let gateways = self.by_id.values().flat_map(|it| networks_of(it));
-            let gateways = gateways.filter_map(|it| it.gateway.parse().ok());
-            let own = self
-                .subnets
-                .iter()
-                .map(|it| it.address)
-                .filter(IpAddr::is_ipv4);
-            let is_own = |address: &IpAddr| Distance::of(*address, self.subnets) == Distance::Local;
-            let gateways = Vec::from_iter(gateways);
-            let bridge = gateways.iter().copied().filter(is_own).min();
-            Vec::from_iter(bridge.or(gateways.into_iter().min()).or(own.min()))
+    fn address(&self, container: &Container, config: &NetworkConfig) -> Result<IpAddr, String> {
+        let address = if config.mode == "host" {
+            self.address_of_host()
         } else {
             let address = |it: &Network| it.address.parse().or(it.address_v6.parse()).ok();
-            networks_of(carrier).filter_map(address).collect()
+            let all = networks_of(self.network_owner(container, config)).filter_map(address);
+            all.min_by_key(|address| !self.subnets.iter().any(|it| it.contains(*address)))
         };
-        let is_attached = |address: &&IpAddr| self.subnets.iter().any(|it| it.contains(**address));
-        let address = addresses.iter().find(is_attached).or(addresses.first());
-        address.copied().ok_or_else(|| {
+        address.ok_or_else(|| {
             "the container has no IP address; publish the port and set 'host' in 'docker_sd'"
                 .to_owned()
         })
+    }
+
+    /// Labels may not lead to loopback, so this is the gateway of a bridge, or else an address of this
+    /// machine. The gateway of any other network may be a router.
+    fn address_of_host(&self) -> Option<IpAddr> {
+        let is_own = |text: &str| {
+            text.parse()
+                .is_ok_and(|it| Distance::of(it, self.subnets) == Distance::Local)
+        };
+        let networks = self.by_id.values().flat_map(|it| networks_of(it));
+        let bridges = networks.filter(|it| is_own(&it.gateway) || is_own(&it.address));
+        let gateway = bridges.filter_map(|it| it.gateway.parse().ok()).min();
+        let own = self.subnets.iter().map(|it| it.address);
+        gateway.or(own.filter(IpAddr::is_ipv4).min())
     }
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
-use model::Definition;
+use model::{Definition, Distance, Subnet};
 use probes::target::defaults::Defaults;
 use probes::target::target_to_json;
 use serde_json::{Value, json};
@@ -26,6 +26,16 @@ fn source(keys: &str) -> Result<Discovery, String> {
     let node = reader.node(&mut decoder.errors).unwrap();
     let source = config::read(&mut decoder, node, &Defaults::built_in(), &[]).pop();
     source.ok_or_else(|| decoder.errors.into_sorted("").remove(0).message)
+}
+
+/// The address of the host in Docker's default network.
+fn bridge() -> Subnet {
+    Subnet {
+        address: [172, 17, 0, 1].into(),
+        length: 32,
+        distance: Distance::Local,
+        name_servers: Vec::new(),
+    }
 }
 
 /// A node named `nas` that follows one daemon.
@@ -90,7 +100,7 @@ impl Host {
         let known = (&stored[..], &mut self.departures);
         let defined = self
             .source
-            .define_in(&[], &listing, known, self.now, &|_| None);
+            .define_in(&[bridge()], &listing, known, self.now, &|_| None);
         self.targets = defined.targets;
         self.errors = defined.errors;
         self.targets
@@ -163,8 +173,9 @@ fn a_crashed_container_stays_across_restarts_and_an_old_one_needs_our_label() {
         assert_eq!(host.after(0), ["wanted", "web"]);
         host.daemon.set("web", host.recorded("crashed"));
         // This one is never seen running.
-        host.daemon
-            .set("new", host.recorded("crashed").with_id("ab"));
+        let mut new = host.recorded("crashed").with_id("ab");
+        new.details["State"]["FinishedAt"] = new.clone().later(60).ago(0);
+        host.daemon.set("new", new);
         assert_eq!(host.after(5), ["new", "wanted", "web"]);
         host.restart(false);
         host.after(5);
@@ -186,7 +197,7 @@ fn removed_and_finished_containers_leave_after_their_stated_times() {
     host.after(5);
     assert_eq!(host.after(115), ["job", "plain", "web", "web:80"]);
     assert_eq!(host.after(5), ["web", "web:80"]);
-    assert_eq!(host.after(805), ["web", "web:80"]);
+    assert_eq!(host.after(925), ["web", "web:80"]);
     assert_eq!(host.after(5), [""; 0]);
 }
 
@@ -304,7 +315,7 @@ fn checks_reach_shared_networks_the_host_network_and_published_ports() {
         .with_id("ab")
         .labelled(LABEL, "port: 9");
     let carrier = host.recorded("running");
-    behind.summary["HostConfig"]["NetworkMode"] =
+    behind.details["HostConfig"]["NetworkMode"] =
         format!("container:{}", carrier.summary["Id"].as_str().unwrap()).into();
     host.daemon.set("behind", behind);
     host.daemon.set("vpn", carrier);
@@ -364,4 +375,35 @@ fn relabeling_selects_containers_and_other_keys_are_refused() {
             .unwrap_err()
             .contains("use a zone")
     );
+}
+
+#[test]
+fn a_check_of_an_earlier_label_ends_when_its_address_is_no_longer_the_containers() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    assert_eq!(host.label("/"), ["web", "web:80"]);
+    host.daemon
+        .set("web", host.recorded("labelled").labelled(LABEL, "a typo"));
+    assert_eq!(host.after(5), ["web"]);
+}
+
+#[test]
+fn a_container_that_cannot_be_described_does_not_hide_the_others() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    let mut broken = host.recorded("crashed");
+    broken.details["State"] = Value::Null;
+    host.daemon.set("broken", broken);
+    assert_eq!(host.label("/"), ["web", "web:80"]);
+}
+
+#[test]
+fn a_job_that_runs_again_and_fails_between_two_lists_becomes_a_target() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    let mut job = host.recorded("finished");
+    host.daemon.set("job", job.clone());
+    assert_eq!(host.after(0), [""; 0]);
+    job.summary["Status"] = "Exited (1) 2 seconds ago".into();
+    job.details["State"]["ExitCode"] = 1.into();
+    job.details["State"]["FinishedAt"] = job.clone().later(60).ago(0);
+    host.daemon.set("job", job);
+    assert_eq!(host.after(5), ["job"]);
 }

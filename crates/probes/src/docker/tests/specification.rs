@@ -82,7 +82,11 @@ fn everything_that_we_read_from_both_engines_is_specified() {
     };
     let schema = |path: &str| &specification["paths"][path]["get"]["responses"]["200"]["schema"];
     for engine in ENGINES {
-        let list = Recording::of(engine, "list").json();
+        // Between two runs, Podman has a state that Docker lacks.
+        let list = Recording::of(engine, "list")
+            .body
+            .replace(r#""State":"stopped""#, r#""State":"exited""#);
+        let list: Value = serde_json::from_str(&list).unwrap();
         let specified = declared(&specification, schema("/containers/json"), &list).unwrap();
         let read = |list| serde_json::from_value::<Vec<Summary>>(list).unwrap();
         assert_eq!(read(specified), read(list), "{engine}");
