@@ -41,8 +41,8 @@ passes snmp ''
 passes snmp 's/30 26/30 2a/; s/06 7075626c6963/0a 6d6f6e69746f72696e67/'
 
 REDIS_PASSWORD=wrong fails redis '' 'WRONGPASS|NOAUTH'
-MQTT_PASSWORD=ffffffffffffffffffffffffffffffff fails mqtt-login '' 'x05|00 ?05'
-fails mqtt-anonymous s/1883/1884/ 'x05|00 ?05'
+MQTT_PASSWORD=ffffffffffffffffffffffffffffffff fails mqtt-login '' 'u[{]5[}]'
+fails mqtt-anonymous s/1883/1884/ 'u[{]5[}]'
 fails snmp s/7075626c6963/7075626c6964/ 'timeout|timed out'
 
 fails redis s/6379/1883/ 'closed|reset|expected'

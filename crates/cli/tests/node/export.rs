@@ -85,7 +85,7 @@ targets:
     let closed = node.send("PUT", "/v1/settings", r#"{ "read": "tokens" }"#);
     assert_eq!(closed.status, 200, "{}", closed.text);
     node.cli(&["pause", "shop"]).success();
-    node.wait("discovery", || node.targets().len() == 7);
+    node.wait("discovery", || node.targets().len() == 8);
     node
 }
 
@@ -95,7 +95,7 @@ fn copy(text: &str) -> Node {
     let api = format!("\napi:\n  listen: \"{}\"\n  token: {TOKEN}\n", node.address);
     node.replace_config(&text.replacen("\napi:\n", &api, 1));
     node.boot();
-    node.wait("discovery", || node.targets().len() == 7);
+    node.wait("discovery", || node.targets().len() == 8);
     node
 }
 
