@@ -162,7 +162,7 @@ fn an_export_with_secrets_reproduces_the_setup() {
     let copy = copy(&text);
     assert_eq!(copy.cli(&["export", "--secrets"]).success(), text);
     for node in [&node, &copy] {
-        node.wait("the pauses apply", || node.count("paused") == 3);
+        node.wait("the pauses apply", || node.count("paused") == 4);
     }
     assert_eq!(views(&copy), views(&node));
     assert_eq!(copy.visit("/v1/targets").unwrap().status, 401);

@@ -297,7 +297,7 @@ fn mysql_monitors_keep_their_password_tls_query_and_conditions() {
     assert_eq!(targets(&found)[0]["mysql"], expected);
     found.assert_contains("mysql://u@a:1/d");
     found.assert_contains("n$${E}w");
-    assert_eq!(found.left_out, [""; 0]);
+    found.assert_reports("parameters other than 'ssl' are not imported");
 
     let found = import(
         "mysql://u@a",
@@ -310,7 +310,7 @@ fn mysql_monitors_keep_their_password_tls_query_and_conditions() {
     for conditions in [&[("not_equals", "and")][..], &[("contains", "and"); 2]] {
         let found = import("mysql://u@a", conditions);
         assert_eq!(targets(&found)[0]["mysql"]["expect"], json!({"rows": 1}));
-        found.assert_contains("any value is accepted");
+        found.assert_reports("any value is accepted");
     }
     for (ssl, sslmode, is_paused) in [
         (r#"{"rejectUnauthorized":false}"#, "require", false),
