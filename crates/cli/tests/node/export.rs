@@ -85,7 +85,7 @@ targets:
     let closed = node.send("PUT", "/v1/settings", r#"{ "read": "tokens" }"#);
     assert_eq!(closed.status, 200, "{}", closed.text);
     node.cli(&["pause", "shop"]).success();
-    node.wait("discovery", || node.targets().len() == 7);
+    node.wait("discovery", || node.targets().len() == 8);
     node
 }
 
@@ -95,7 +95,7 @@ fn copy(text: &str) -> Node {
     let api = format!("\napi:\n  listen: \"{}\"\n  token: {TOKEN}\n", node.address);
     node.replace_config(&text.replacen("\napi:\n", &api, 1));
     node.boot();
-    node.wait("discovery", || node.targets().len() == 7);
+    node.wait("discovery", || node.targets().len() == 8);
     node
 }
 
@@ -162,7 +162,7 @@ fn an_export_with_secrets_reproduces_the_setup() {
     let copy = copy(&text);
     assert_eq!(copy.cli(&["export", "--secrets"]).success(), text);
     for node in [&node, &copy] {
-        node.wait("the pauses apply", || node.count("paused") == 3);
+        node.wait("the pauses apply", || node.count("paused") == 4);
     }
     assert_eq!(views(&copy), views(&node));
     assert_eq!(copy.visit("/v1/targets").unwrap().status, 401);
