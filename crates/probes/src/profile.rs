@@ -79,6 +79,9 @@ pub enum Address {
 }
 
 impl Address {
+    /// Every key that [`Self::key`] can return.
+    pub const KEYS: [&str; 4] = ["url", "address", "name", "container"];
+
     /// The probe's key for the address `text`.
     #[must_use]
     pub fn key(self, text: &str) -> &'static str {

@@ -5,6 +5,7 @@ use config_reader::yaml;
 use config_reader::{ConfigError, ErrorKind};
 use health::{Definition, SecretSource, check_name};
 use probes::Probe;
+use probes::profile::Address;
 use probes::target::{parse_target, parse_target_node, target_to_json};
 use serde_json::{Value, json};
 use service::items::submission;
@@ -92,7 +93,7 @@ fn derived_grace(keys: &Value) -> Option<Value> {
 pub(super) fn form_of(kind: &str, mut rest: Value) -> Form {
     let mut form = Form::default();
     form.set(KIND.name, kind);
-    for key in ["url", "address", "name", "container"] {
+    for key in Address::KEYS {
         let fits = |value: &Value| line(value).filter(|text| address::key(kind, text) == key);
         if let Some(address) = take(&mut rest, &[kind, key], fits) {
             form.set(ADDRESS.name, address);
