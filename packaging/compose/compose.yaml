@@ -2,8 +2,8 @@
 #
 #   docker run --rm roundsman keygen > cluster.key
 #   docker compose up -d
-#   docker compose exec node1 /roundsman members
-#   docker compose exec node1 /roundsman sign-in    # open the link with port 7721
+#   docker compose exec node1 roundsman members
+#   docker compose exec node1 roundsman sign-in    # open the link with port 7721
 #
 # The containers run as user 65534, which must be able to read cluster.key. Restrict access to this
 # directory instead of the file.

@@ -1,13 +1,14 @@
 //! Creates a minimal container image, both as a build context and as an archive.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
-use super::{Product, Version, put, put_all, remove, write};
+use super::{Product, Version, create_parent, put, put_all, remove, write};
 use crate::process::{read, run};
 
 /// The user and group `nobody`.
@@ -24,6 +25,9 @@ pub(super) fn pack(
 ) -> Result<PathBuf> {
     let (name, place) = (product.name, dist.join(product.image_context));
     put(program, &place.join("root").join(name), 0o755)?;
+    // The program itself stays in the root, because `COPY --from` in users' images names it there.
+    let link = place.join("root/usr/local/bin").join(name);
+    symlink(format!("../../../{name}"), create_parent(&link)?)?;
     put_all(product, product.image_files, &place.join("root"))?;
     write(&place.join("root").join(product.notices_path()), notices)?;
     fs::create_dir_all(place.join("data"))?;
@@ -91,6 +95,7 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         "architecture": architecture,
         "os": "linux",
         "config": {
+            "Env": [instruction("ENV")?],
             "User": instruction("USER")?,
             "ExposedPorts": ports,
             "Volumes": { instruction("VOLUME")?: {} },
@@ -129,6 +134,25 @@ mod tests {
         assert_eq!(config["Volumes"], json!({ "/data": {} }));
         assert_eq!(config["ExposedPorts"]["7718/udp"], json!({}));
         assert_eq!(config["Healthcheck"]["Test"][2], "health");
+    }
+
+    #[test]
+    fn each_program_is_on_the_path_of_its_image() {
+        let version = Version {
+            number: "1.2.3".to_owned(),
+            committed: 1_000,
+        };
+        for product in &crate::dist::PRODUCTS {
+            let dist = tempfile::tempdir().unwrap();
+            pack(product, Path::new("/bin/echo"), "", &version, dist.path()).unwrap();
+            let context = dist.path().join(product.image_context);
+            let recipe = fs::read_to_string(context.join("Containerfile")).unwrap();
+            let image = configure(&recipe, "sha256:0").unwrap();
+            let variable = image["config"]["Env"][0].as_str().unwrap();
+            let mut folders = variable.strip_prefix("PATH=").unwrap().split(':');
+            let file = |folder| context.join(format!("root{folder}/{}", product.name));
+            assert!(folders.any(|folder| file(folder).is_file()));
+        }
     }
 
     #[test]
