@@ -25,7 +25,7 @@ use crate::{python, tools};
 use product::{Product, REBALANSER, ROUNDSMAN};
 
 /// Options of `cargo xtask dist`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Options {
     /// Package this static roundsman binary instead of building one
     #[arg(long, value_name = "FILE")]
@@ -216,7 +216,7 @@ fn verify_checksums(dist: &Path) -> Result<()> {
         .current_dir(dist))
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(folder)?.collect::<Result<Vec<_>, _>>()?;
     let mut files: Vec<_> = entries.iter().map(fs::DirEntry::path).collect();
     files.retain(|path| path.is_file());
@@ -253,7 +253,7 @@ fn create_parent(to: &Path) -> Result<&Path> {
     Ok(to)
 }
 
-fn remove(folder: &Path) -> Result<()> {
+pub(crate) fn remove(folder: &Path) -> Result<()> {
     match fs::remove_dir_all(folder) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             bail!("cannot remove {}: {error}", folder.display())

@@ -13,6 +13,7 @@ mod check;
 mod dist;
 mod fuzz;
 mod kubernetes;
+mod machine;
 mod packaged;
 mod parallel;
 mod process;
@@ -66,6 +67,8 @@ enum Command {
     /// The part of `kubernetes` that runs in a private network namespace
     #[command(hide = true)]
     IsolatedChart { program: std::path::PathBuf },
+    /// Test the files in target/dist on a virtual machine with systemd and Docker Engine
+    Machine(machine::Options),
     /// Run the libFuzzer targets for the internal formats, one at a time
     Fuzz {
         /// Time to run each target, in seconds
@@ -120,6 +123,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
         Command::Campaign(options) => campaign::run(&options),
         Command::Kubernetes => kubernetes::run(),
         Command::IsolatedChart { program } => kubernetes::chart::run_isolated(&program),
+        Command::Machine(options) => machine::run(&options),
         Command::Fuzz { seconds, targets } => fuzz::run_all(seconds, &targets),
         Command::Specs(options) => specs::run(&options)
             .map(|checked| println!("{checked} checks gave the expected result")),

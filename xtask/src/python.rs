@@ -33,6 +33,7 @@ const CONSUMER_TOOLS: [&str; 6] = [
 ];
 const CONSUMER: &str = "examples/rabbitmq-python/consumer.py";
 const EXAMPLE: &str = "crates/rebalanser-cli/examples/multiplex.py";
+const MACHINE_TRIAL: &str = "xtask/src/machine/trial";
 pub(crate) const MISSING: &str = "needs Python 3.10 or later with venv, and access to PyPI";
 
 /// Runs ruff and mypy. With `strict`, a missing tool is a failure.
@@ -44,7 +45,7 @@ pub(crate) fn check(strict: bool) -> Result<()> {
     }
     let format = run(&mut ruff(&["format", "--check"]));
     let lints = run(&mut ruff(&["check"]));
-    let types = run(&mut mypy(EXAMPLE));
+    let types = run(&mut mypy(&[EXAMPLE, MACHINE_TRIAL]));
     format.and(lints).and(types)
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn consumers() -> Option<Command> {
 
 /// Runs mypy on the RabbitMQ example, which needs the libraries that [`consumers`] installs.
 pub(crate) fn check_consumer_types() -> Result<()> {
-    run(&mut mypy(CONSUMER))
+    run(&mut mypy(&[CONSUMER]))
 }
 
 fn pytest_with_postgres(path: &str) -> Option<Command> {
@@ -158,10 +159,10 @@ fn pip_install() -> Command {
     pip
 }
 
-fn mypy(example: &str) -> Command {
+fn mypy(programs: &[&str]) -> Command {
     let mut mypy = module("mypy");
     mypy.args(["--strict", "--cache-dir=target/tmp/mypy"]);
-    mypy.args(["python/src", example]);
+    mypy.arg("python/src").args(programs);
     mypy
 }
 
@@ -169,6 +170,6 @@ fn ruff(arguments: &[&str]) -> Command {
     let mut ruff = module("ruff");
     ruff.args(arguments);
     ruff.args(["--no-cache", "--config=python/pyproject.toml"]);
-    ruff.args(["python", EXAMPLE, CONSUMER]);
+    ruff.args(["python", EXAMPLE, CONSUMER, MACHINE_TRIAL]);
     ruff
 }

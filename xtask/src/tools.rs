@@ -213,6 +213,28 @@ pub(crate) const RABBITMQ: Tool = Tool {
     variable: "ROUNDSMAN_TEST_RABBITMQ",
 };
 
+/// Only the campaign's suite `machine` needs these.
+pub(crate) const MACHINE: [Tool; 3] = [
+    Tool {
+        name: "debootstrap",
+        programs: &["debootstrap"],
+        package: "debootstrap",
+        variable: "ROUNDSMAN_TEST_DEBOOTSTRAP",
+    },
+    Tool {
+        name: "qemu",
+        programs: &["qemu-system-x86_64"],
+        package: "qemu-system-x86",
+        variable: "ROUNDSMAN_TEST_QEMU",
+    },
+    Tool {
+        name: "mkfs.ext4",
+        programs: &["mkfs.ext4"],
+        package: "e2fsprogs",
+        variable: "ROUNDSMAN_TEST_MKFS",
+    },
+];
+
 /// A later version may need a newer Rust than this workspace has.
 const NEXTEST: &str = "cargo-nextest@0.9.143";
 

@@ -16,7 +16,7 @@ use super::rotation::{Outcome, Turn};
 use crate::process::{self, cargo, read, root, works};
 use crate::test_counts::TestCounts;
 use crate::tools::{self, BORGMATIC, RABBITMQ, TOOLS, on_workspace};
-use crate::{check, dist, fuzz, kubernetes, packaged, python, simulations, specs};
+use crate::{check, dist, fuzz, kubernetes, machine, packaged, python, simulations, specs};
 
 const UPGRADE: &str = "binary_id(=roundsman::faults) & test(/^upgrade::/)";
 const UPGRADE_REBALANSER: &str = "binary_id(=rebalanser-cli::faults) & test(/^upgrade::/)";
@@ -58,6 +58,7 @@ fn table() -> Vec<(&'static str, Row)> {
         ("mysql", task(mysql)),
         ("long-simulation", simulated(true)),
         ("kubernetes", task(kubernetes)),
+        ("machine", task(machine)),
         ("fuzz", task(fuzz)),
         ("faults", ignored(FAULTS)),
         ("python", task(python)),
@@ -371,6 +372,13 @@ fn consumers() -> Result<Outcome> {
 fn kubernetes() -> Result<Outcome> {
     let is_met = tools::is_root() && is_installed("micromamba");
     given(is_met, "root and micromamba", kubernetes::run)
+}
+
+fn machine() -> Result<Outcome> {
+    given(machine::is_available(), machine::NEEDS, || {
+        dist::dist(&dist::Options::default())?;
+        machine::run(&machine::Options::default())
+    })
 }
 
 fn fuzz() -> Result<Outcome> {
