@@ -2,7 +2,6 @@
 
 use std::ffi::OsStr;
 use std::fs;
-use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -134,18 +133,19 @@ pub(super) struct Disk {
 impl Disk {
     /// Boots, runs a shell command without double quotes as root, and powers off.
     pub(super) fn boot(&self, command: &str) -> Result<()> {
+        // With random addresses, the emulator translates a program again each time it starts.
         let parameters = format!(
-            "root=/dev/vda rw console=ttyS0 loglevel=1 panic=-1 mitigations=off \
+            "root=/dev/vda rw console=ttyS0 quiet loglevel=1 panic=-1 mitigations=off norandmaps \
              systemd.show_status=false systemd.mask=serial-getty@ttyS0.service \
              systemd.mask=haproxy.service systemd.wants=command.service \
              systemd.setenv=\"PASSED={PASSED}\" systemd.setenv=\"COMMAND={command}\""
         );
-        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
         let has_kvm = fs::File::open("/dev/kvm").is_ok();
         let mut qemu = Command::new("timeout");
         qemu.args(["--foreground", LIMIT, "qemu-system-x86_64", "-no-reboot"]);
         qemu.args(["-accel", if has_kvm { "kvm" } else { "tcg" }]);
-        qemu.args(["-m", "3G", "-smp", &cores.min(4).to_string()]);
+        // Emulated processors wait for each other whenever a busy host preempts one.
+        qemu.args(["-m", "3G", "-smp", if has_kvm { "2" } else { "1" }]);
         qemu.args(["-nic", "none", "-display", "none", "-serial", "stdio"]);
         qemu.arg("-kernel").arg(self.tree.join("vmlinuz"));
         qemu.arg("-initrd").arg(self.tree.join("initrd.img"));

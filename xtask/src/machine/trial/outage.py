@@ -10,8 +10,8 @@ from node import Node, Target
 from steps import each, eventually, expect, run, throughout
 from watchers import HOST, NODES, PROXIED
 
-# How each node's alert can name the daemon. The name `docker` alone would also match every target.
-NAMES = {HOST.name: "docker.sock", PROXIED.name: "127.0.0.1:2375", package.NODE.name: package.DAEMON}
+# An alert names the daemon by its address.
+ADDRESSES = {HOST.name: "docker.sock", PROXIED.name: "127.0.0.1:2375", package.NODE.name: "docker.sock"}
 # Longer than `grace`, and than a source may fail before the node warns about it.
 OUTAGE_SECONDS = 150
 
@@ -35,7 +35,7 @@ def is_one_alert(nodes: list[Node], begin: Callable[[], object], end: Callable[[
         for node in nodes:
             alerts = list(keys(node, "problem").values())
             expect(len(alerts) == 1, f"{node.name} should send one alert, but sent {alerts}")
-            expect(NAMES[node.name] in alerts[0], f"the alert of {node.name} does not name the daemon: {alerts[0]}")
+            expect(ADDRESSES[node.name] in alerts[0], f"the alert of {node.name} does not name the daemon: {alerts[0]}")
             removed = names[node.name] - node.names()
             expect(not removed, f"{node.name} removed {removed}")
     finally:

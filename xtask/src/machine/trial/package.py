@@ -11,7 +11,6 @@ from steps import FILES, attempt, eventually, expect, run
 
 CONFIG = Path("/etc/roundsman/roundsman.yaml")
 TOKEN = Path("/etc/roundsman/token")
-# The name of the daemon in the config, which no message has by chance.
 DAEMON = "engine-room"
 GROUP = "--registry log://127.0.0.1:7440 --group orders"
 
