@@ -11,8 +11,8 @@ from steps import FILES, each, eventually, expect, run, throughout
 
 # docker-host.yaml runs at the same time, and has the same project name.
 CLUSTER = f"docker compose --project-name cluster --file {FILES}/compose/compose.yaml"
-# A target from the API may not use loopback.
-RECEIVER = {"tcp": receiver.URL.removeprefix("http://"), "interval": "5s"}
+# A target that is always up. One from the API may not use loopback.
+RECEIVER = {"http": receiver.URL, "interval": "5s"}
 
 
 def load() -> None:

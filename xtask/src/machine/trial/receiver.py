@@ -16,6 +16,10 @@ messages: defaultdict[str, list[Any]] = defaultdict(list)
 
 
 class Handler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        self.send_response(204)
+        self.end_headers()
+
     def do_POST(self) -> None:
         body = self.rfile.read(int(self.headers["Content-Length"]))
         messages[self.path.strip("/")].append(json.loads(body))
