@@ -5,14 +5,14 @@ from __future__ import annotations
 import workload
 from node import Target
 from steps import each, eventually, expect, run, throughout
-from watchers import HOST, NODES, PROXIED
+from watchers import HOST, PROXIED
 
 # The default `grace`, and time for three checks and an alert.
 BEYOND_GRACE_SECONDS = 120 + 45
 
 
 def discovered(container: str) -> list[Target]:
-    return [Target(node, f"docker/{container}") for node in NODES]
+    return [Target(node, f"docker/{container}") for node in (HOST, PROXIED)]
 
 
 def wait_until_up(targets: list[Target]) -> list[Target]:

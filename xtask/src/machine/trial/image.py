@@ -9,7 +9,7 @@ import receiver
 from node import Node, Target
 from steps import FILES, each, eventually, expect, run, throughout
 
-# docker-host.yaml runs at the same time, and has the same project name.
+# docker-host.yaml has the same project name.
 CLUSTER = f"docker compose --project-name cluster --file {FILES}/compose/compose.yaml"
 # A target that is always up. One from the API may not use loopback.
 RECEIVER = {"http": receiver.URL, "interval": "5s"}

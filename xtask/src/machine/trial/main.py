@@ -47,12 +47,11 @@ FIRST_BOOT: list[list[Lane]] = [
             Setup(package.grant_socket),
             package.rebalanser_runs_a_command_for_a_resource,
         ],
-        [Setup(watchers.start_host), watchers.host_is_recreated_on_its_volume, Setup(watchers.start_proxied)],
-        [image.container_without_a_host_name_is_recreated_on_its_volume],
-    ],
-    [
-        [image.cluster_is_recreated_on_its_volumes],
+        [image.container_without_a_host_name_is_recreated_on_its_volume, image.cluster_is_recreated_on_its_volumes],
         [image.containerfile_gives_the_same_config, image.rebalanser_serves_a_log],
+    ],
+    [[Setup(watchers.start_host), watchers.host_is_recreated_on_its_volume], [Setup(watchers.start_proxied)]],
+    [
         [containers.crash_pages_and_does_not_vanish],
         [containers.crash_loop_pages_and_stays_down],
         [containers.lack_of_memory_is_named, containers.pause_pages],

@@ -12,8 +12,8 @@ from watchers import HOST, NODES, PROXIED
 
 # An alert names the daemon by its address.
 ADDRESSES = {HOST.name: "docker.sock", PROXIED.name: "127.0.0.1:2375", package.NODE.name: "docker.sock"}
-# Longer than `grace`, and than a source may fail before the node warns about it.
-OUTAGE_SECONDS = 150
+# Longer than `grace`, after which the target of a missing container would leave.
+OUTAGE_SECONDS = 130
 
 
 def is_one_alert(nodes: list[Node], begin: Callable[[], object], end: Callable[[], object]) -> None:

@@ -55,11 +55,13 @@ def starts_and_reloads() -> None:
 
 
 def configure_docker() -> None:
+    # The other nodes watch all containers, and a third would only add load.
+    keep = {"source_labels": ["__meta_docker_container_name"], "regex": "/?steady", "action": "keep"}
     config = {
         "node": {"docker": {DAEMON: "/run/docker.sock"}},
         "api": {"listen": f"127.0.0.1:{NODE.port}", "token_file": str(TOKEN)},
         "targets": [{"name": "probe", "docker": {"container": "steady", "daemon": DAEMON}}],
-        "discover": [{"name": "docker", "docker_sd": {"daemon": DAEMON}}],
+        "discover": [{"name": "docker", "docker_sd": {"daemon": DAEMON, "refresh": "20s"}, "relabel_configs": [keep]}],
         "alerts": [{"name": "receiver", "webhook": f"{receiver.URL}/{NODE.name}"}],
     }
     CONFIG.write_text(json.dumps(config))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import subprocess
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -14,6 +15,9 @@ Item = TypeVar("Item")
 FILES = Path("/files")
 # Software emulation on a busy host is slow, so limits only detect what never happens.
 LIMIT_SECONDS = 300
+POLL_SECONDS = 5
+# Concurrent commands overload an emulated daemon until it rightly counts as not responding.
+ONE_COMMAND = threading.Lock()
 
 
 class Failure(Exception):
@@ -27,15 +31,16 @@ def expect(is_met: object, otherwise: str) -> None:
 
 def attempt(command: str) -> subprocess.CompletedProcess[str]:
     """Runs a command without a shell. Its `stdout` includes the standard error."""
-    return subprocess.run(
-        shlex.split(command),
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-        timeout=2 * LIMIT_SECONDS,
-    )
+    with ONE_COMMAND:
+        return subprocess.run(
+            shlex.split(command),
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            errors="replace",
+            timeout=2 * LIMIT_SECONDS,
+        )
 
 
 def run(command: str) -> str:
@@ -59,7 +64,7 @@ def eventually(check: Callable[[], object], seconds: float = LIMIT_SECONDS) -> N
         except Failure as failure:
             if time.monotonic() > deadline:
                 raise Failure(f"after {seconds} s: {failure}") from None
-        time.sleep(3)
+        time.sleep(POLL_SECONDS)
 
 
 def throughout(seconds: float, check: Callable[[], object]) -> None:
@@ -67,5 +72,5 @@ def throughout(seconds: float, check: Callable[[], object]) -> None:
     deadline = time.monotonic() + seconds
     while time.monotonic() < deadline:
         check()
-        time.sleep(3)
+        time.sleep(POLL_SECONDS)
     check()

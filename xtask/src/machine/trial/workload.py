@@ -36,7 +36,9 @@ def import_images() -> None:
 
 def start(name: str, options: str = "", script: str = IDLE) -> None:
     # Under emulation, a network and a seccomp filter each take seconds to set up.
-    options += " --runtime crun --security-opt seccomp=unconfined" + ("" if "--expose" in options else " --network host")
+    options += " --runtime crun --security-opt seccomp=unconfined" + (
+        "" if "--expose" in options else " --network host"
+    )
     command = f"sh -c {shlex.quote(script)}"
     run(f"docker run --detach --name {name} --env SECRET={SECRET} {options} app:1 {command}")
 
