@@ -15,7 +15,7 @@ const RELEASE: &str = "bookworm";
 const PACKAGES: &str = "systemd-sysv,udev,dbus,linux-image-cloud-amd64,docker.io,apparmor,\
     busybox-static,crun,haproxy,python3";
 /// The time limit of one boot, which allows for software emulation on a busy machine.
-const LIMIT: &str = "45m";
+const LIMIT: &str = "60m";
 /// The last line of a command that has succeeded. A command that cuts the power prints it itself.
 const PASSED: &str = "machine: passed";
 

@@ -14,7 +14,7 @@ Item = TypeVar("Item")
 
 FILES = Path("/files")
 # Software emulation on a busy host is slow, so limits only detect what never happens.
-LIMIT_SECONDS = 300
+LIMIT_SECONDS = 420
 POLL_SECONDS = 5
 # Concurrent commands overload an emulated daemon until it rightly counts as not responding.
 ONE_COMMAND = threading.Lock()
