@@ -228,10 +228,12 @@ impl From<&RecentResults> for Reading {
 
 impl Entry {
     fn record(&self, at: Time, wall: Wall, result: CheckResult, outcome: &Outcome) {
-        if result == CheckResult::Passed {
+        // A starting container keeps its state, which therefore does not become stale.
+        let keeps_state = result == CheckResult::Inconclusive(InconclusiveReason::Starting);
+        if result == CheckResult::Passed || keeps_state {
             self.passed_at.store(at.0, Relaxed);
         }
-        if !matches!(result, CheckResult::Inconclusive(_)) {
+        if !matches!(result, CheckResult::Inconclusive(_)) || keeps_state {
             self.checked_at.store(at.0, Relaxed);
         }
         for (place, micros) in self.phases.iter().zip(outcome.phases.0) {

@@ -113,6 +113,11 @@ fn a_replacement_and_a_finished_job_page_nobody_and_a_broken_replacement_does() 
     for state in ["created", "starting", "unhealthy", "healthy"] {
         daemon.set("web", recorded(state).with_id("ab").aged(0));
         wait_checks(&node, &daemon, "web", 5);
+        if state == "starting" {
+            // A target without results would be stale by now.
+            wait_checks(&node, &daemon, "web", 35);
+            assert_eq!(node.state("docker%2Fweb"), "up");
+        }
     }
     wait_targets(&node, &["docker/web up"]);
     assert_eq!(node.get("/v1/targets/docker%2Fweb")["since"], since);

@@ -20,6 +20,8 @@ use crate::source::{ListedTarget, Listing, Source};
 
 /// How long a removed container with our label stays after it has gone down.
 const ALERT_FOR: Duration = Duration::from_mins(15);
+/// The default timeout of a container's own target. A daemon that pulls an image can take seconds to respond.
+const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Since when each container with a target has been removed or finished.
 #[derive(Debug, Default)]
@@ -271,7 +273,12 @@ impl<'a> Builder<'a> {
         let kind = Kind::Map(settings.into());
         let probe = (key("docker"), Node { at, kind });
         let tree = template.tree_with(&self.discovery.name, &found, probe);
-        template.parse(&mut self.decoder, tree).map(Some)
+        let mut own = template.parse(&mut self.decoder, tree)?;
+        if !template.keys.iter().any(|(key, _)| *key == "timeout") {
+            // A check that takes the whole interval would make the node skip the next.
+            own.timeout = own.timeout.max(DAEMON_TIMEOUT.min(own.interval * 4 / 5));
+        }
+        Ok(Some(own))
     }
 
     fn keep<'d>(&mut self, stored: impl IntoIterator<Item = &'d Definition>, grace: Duration) {

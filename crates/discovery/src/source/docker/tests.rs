@@ -152,6 +152,7 @@ fn the_recorded_hosts_yield_their_running_containers_grouped_by_project() {
         assert_eq!(check["http"]["url"], url);
         assert_eq!(check["depends_on"], json!(["docker/labelled"]));
         assert_eq!(check["from"], web["from"]);
+        assert_eq!([&web["timeout"], &check["timeout"]], ["8s", "2s"]);
         assert!(is_restricted(&host.targets["docker/labelled:8080"]));
         assert!(
             host.daemon
@@ -278,7 +279,7 @@ fn an_invalid_label_is_reported_and_its_container_is_still_monitored() {
             "'ca_file' is not allowed",
         ),
         ("http: { proxy: 'http://a' }", "'proxy' is not allowed"),
-        ("exec: [id]", "cannot check discovered targets"),
+        ("exec: { command: id }", "cannot check discovered targets"),
         (
             "docker: { container: other }",
             "cannot check discovered targets",

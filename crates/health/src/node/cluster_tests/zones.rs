@@ -391,7 +391,7 @@ fn a_target_whose_node_is_no_member_has_a_gap() {
 
 #[test]
 fn a_starting_container_keeps_its_state_and_causes_no_gap() {
-    const STARTING: CheckResult = CheckResult::Inconclusive(model::InconclusiveReason::Starting);
+    const STARTING: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Starting);
     let names = ["down", "other", "up"];
     let mut cluster = sites(&["", "", ""], names.map(|name| on_node(name, "n1")).into());
     cluster.sees(1, "down", REFUSED);

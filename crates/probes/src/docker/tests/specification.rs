@@ -29,6 +29,12 @@ fn specification() -> Option<Value> {
     let mut text = String::new();
     let mut file = flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap());
     file.read_to_string(&mut text).unwrap();
+    // Some examples close their brackets at the indentation of their key, which YAML 1.2 forbids.
+    let lines = text.lines().map(|line| match line.trim() {
+        "}" | "]" => format!(" {line}\n"),
+        _ => format!("{line}\n"),
+    });
+    let text = String::from_iter(lines);
     let mut reader = Reader::open(&text).unwrap().unwrap();
     Some(reader.node(&mut Errors::default()).unwrap().into_value())
 }
