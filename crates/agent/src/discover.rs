@@ -23,7 +23,6 @@ use tokio::task::JoinSet;
 
 use crate::handle::NodeHandle;
 use crate::telemetry::meters::DiscoveryMeters;
-pub use per_node::remove_targets_of;
 use write::write;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);

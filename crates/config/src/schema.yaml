@@ -123,12 +123,13 @@ defaults:
   fall: text | public | The number of consecutive failures that mark a target as down, or a ratio such as "3 of 5". Defaults to 3.
   rise: 1..65535 | public | The number of consecutive passes that mark a target as up. Defaults to 2.
   confirm: 0..255 | public | The number of other nodes that vote before a target goes down. Defaults to 2.
-  from: some text or each_zone or one_node | public | The zones that check the target, or the only node that does. Defaults to 'any'.
+  from: some text or locations | public | The zones that check the target, or the only node that does. Defaults to 'any'.
   notify: text or list of text | public | The sinks that receive the target's alerts, besides those whose 'match' selects it
-one_node:
-  node!: text | public | The name of the node
-each_zone:
-  each!: some text | public | The zones that each check the target, or 'all'
+location_kinds:
+  node: text | public | The only node that checks the target
+  each: some text | public | The zones that each check the target, or 'all'
+locations:
+  +one: location_kinds
   down_if: any/majority/all | public | How many zones must report the target as down. Defaults to majority.
 
 target_settings:

@@ -133,14 +133,16 @@ async fn follow_own_name(handle: &NodeHandle) {
     }
 }
 
-/// Removes the discovered targets of a node that is gone for good. Returns whether there were any.
-pub async fn remove_targets_of(handle: &Arc<NodeHandle>, node: &str) -> bool {
-    let view = handle.view.load_full();
-    let is_its = |row: &&Row| {
-        row.locations().is_some_and(|it| it.node() == Some(node)) && source_of(row).is_some()
-    };
-    let names = Vec::from_iter(view.rows(None).filter(is_its).map(Row::shared_name));
-    let has_targets = !names.is_empty();
-    write::remove(handle, names).await;
-    has_targets
+impl NodeHandle {
+    /// Removes the discovered targets of a node that is gone for good. Returns whether there were any.
+    pub async fn remove_discovered_targets_of(self: &Arc<Self>, node: &str) -> bool {
+        let view = self.view.load_full();
+        let is_its = |row: &&Row| {
+            row.locations().is_some_and(|it| it.node() == Some(node)) && source_of(row).is_some()
+        };
+        let names = Vec::from_iter(view.rows(None).filter(is_its).map(Row::shared_name));
+        let has_targets = !names.is_empty();
+        write::remove(self, names).await;
+        has_targets
+    }
 }

@@ -116,7 +116,7 @@ fn source_errors_are_reported_at_parse_time() {
     for (text, messages) in [
         (
             "{ name: d, probe: icmp }",
-            "requires a source: 'file_sd', 'http_sd', 'dns_sd' or 'kubernetes_sd'",
+            "requires a source: 'file_sd', 'http_sd', 'dns_sd', 'kubernetes_sd' or 'docker_sd'",
         ),
         (
             "{ name: d, dns_sd: { names: [a.example], type: A }, probe: icmp }",

@@ -306,6 +306,7 @@ fn examples() -> Vec<Value> {
         json!({ "domain": "a.example", "warn": { "domain_valid_for": "60d" } }),
         json!({ "domain": { "name": "a.example", "server": "https://192.0.2.1/rdap/", "tls": { "verify": false } } }),
         json!({ "grpc": { "address": "a.example:443", "service": "shop" } }),
+        json!({ "docker": "shop-web-1", "from": { "node": "host-1" } }),
     ]
 }
 

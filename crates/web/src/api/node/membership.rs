@@ -37,7 +37,7 @@ pub(crate) async fn forget(
     if is_gone && credentials::withdraw(&app.handle, &name).await {
         answer = Answer::Accepted;
     }
-    if is_gone && agent::discover::remove_targets_of(&app.handle, &name).await {
+    if is_gone && app.handle.remove_discovered_targets_of(&name).await {
         answer = Answer::Accepted;
     }
     accepted("forgotten", answer, &name)
