@@ -292,7 +292,7 @@ fn a_discovered_address_or_url_becomes_a_mysql_target() {
     ] {
         let source = only_source(&format!("probe: {probe}")).unwrap();
         let (defined, errors) = source.define(&[found(address, &[])].into(), &|_| None);
-        let probes = Vec::from_iter(defined.values().map(|it| Probe::of(it)));
+        let probes = Vec::from_iter(defined.values().map(Probe::of));
         let shown = Vec::from_iter(probes.iter().map(|it| (it.kind(), it.address())));
         assert_eq!(shown, [("mysql", expected)], "{errors:?}");
     }

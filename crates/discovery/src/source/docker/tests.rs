@@ -92,7 +92,7 @@ impl Host {
 
     /// Reads the list after some time, and returns the names of the targets without their prefix.
     fn after(&mut self, seconds: u64) -> Vec<String> {
-        self.now = self.now + Duration::from_secs(seconds);
+        self.now += Duration::from_secs(seconds);
         let listing = block_on(self.fetcher.poll(self.now, false))
             .listing
             .unwrap();
