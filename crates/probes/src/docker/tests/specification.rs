@@ -77,6 +77,7 @@ fn declared(specification: &Value, schema: &Value, value: &Value) -> Option<Valu
                 .then(|| value.clone())
         }
         ("integer", Value::Number(_)) | ("boolean", Value::Bool(_)) => Some(value.clone()),
+        (_, Value::Null) if schema["x-nullable"] == true => Some(Value::Null),
         _ => None,
     }
 }
