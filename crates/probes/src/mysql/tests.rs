@@ -24,7 +24,7 @@ use crate::{Shared, prepare, safe_address};
 use mock::{END, NATIVE, OK, error, greeting, logged_in, packet, read, write};
 
 const PASSWORD: &str = "hunter2hunter2";
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_MAX: Duration = Duration::from_secs(30);
 
 fn target(address: SocketAddr, keys: &str) -> Target {
     let url = format!("mysql://app:{PASSWORD}@{address}/shop");
@@ -125,7 +125,7 @@ fn silent_and_slow_servers_time_out() {
             });
         }
     });
-    assert!(started.elapsed() < PATIENCE);
+    assert!(started.elapsed() < WAIT_MAX);
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn a_request_for_a_local_file_gets_no_content() {
     });
     assert_failed(&check(address), Reason::QueryFailed, "LOAD DATA LOCAL");
     // The end of the file, and COM_QUIT.
-    assert_eq!(received.recv_timeout(PATIENCE).unwrap(), [vec![], vec![1]]);
+    assert_eq!(received.recv_timeout(WAIT_MAX).unwrap(), [vec![], vec![1]]);
 }
 
 #[test]

@@ -14,7 +14,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use testkit::fixtures::{Authority, accept_tls, serve, set_years};
 
 use super::mock::{NATIVE, NONCE, OK, SHA2, error, greeting, read, switch, write};
-use super::{PASSWORD, PATIENCE, check, target};
+use super::{PASSWORD, WAIT_MAX, check, target};
 use crate::tests::servers::{Target, assert_failed, assert_passed};
 
 /// The packets that the server has received in each connection.
@@ -67,7 +67,7 @@ fn secure(
 }
 
 fn next(transcripts: &Transcripts) -> Vec<Vec<u8>> {
-    transcripts.recv_timeout(PATIENCE).unwrap()
+    transcripts.recv_timeout(WAIT_MAX).unwrap()
 }
 
 /// The handshake was completed, with neither the user, a proof of the password nor the database.

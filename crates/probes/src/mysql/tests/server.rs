@@ -12,7 +12,7 @@ use testkit::network::{Network, ROUTER};
 use testkit::{Process, Signal, Wait};
 use tokio::runtime::{Builder, Runtime};
 
-use super::PATIENCE;
+use super::WAIT_MAX;
 use crate::tests::servers::Target;
 use crate::{Shared, probe_once};
 
@@ -149,7 +149,7 @@ impl Server {
 
     /// Checks the server with these keys, from an address that it can block.
     pub(super) fn check(&self, keys: &str) -> Outcome {
-        self.check_within(keys, PATIENCE)
+        self.check_within(keys, WAIT_MAX)
     }
 
     pub(super) fn check_within(&self, keys: &str, timeout: Duration) -> Outcome {
@@ -167,7 +167,7 @@ impl Server {
         let login = "address: 127.0.0.1, user: root, sslmode: prefer";
         self.run(
             &format!("{login}, query: \"{query}\", expect: {{ {expect} }}"),
-            PATIENCE,
+            WAIT_MAX,
         )
     }
 
