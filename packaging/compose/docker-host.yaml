@@ -3,7 +3,7 @@
 #   echo "DOCKER_GID=$(stat -c %g /var/run/docker.sock)" > .env
 #   docker compose -f docker-host.yaml up -d
 #   docker exec roundsman roundsman sign-in
-name: roundsman
+name: monitoring
 
 services:
   roundsman:

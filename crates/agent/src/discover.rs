@@ -218,7 +218,7 @@ impl Follower {
         if self.fetch_error.is_some() {
             return None;
         }
-        let stored = per_node::definitions(&self.handle, &self.discovery);
+        let stored = per_node::stored_targets(&self.handle, &self.discovery);
         let departures = &mut self.departures;
         Some(
             self.discovery

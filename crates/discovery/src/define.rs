@@ -20,7 +20,7 @@ mod names;
 mod relabeling;
 
 pub(crate) use annotated::Annotated;
-pub use containers::Departures;
+pub use containers::{Departures, StoredTarget};
 use names::Named;
 use relabeling::{Relabeling, SCHEDULE};
 

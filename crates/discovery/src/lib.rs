@@ -12,7 +12,7 @@ pub mod relabel;
 mod source;
 
 pub use credentials::without_credentials;
-pub use define::{Defined, Departures};
+pub use define::{Defined, Departures, StoredTarget};
 pub use source::{Fetcher, ListedTarget, Listing, Machine, Update, matching_files};
 
 /// The keys of `discover` for `roundsman schema`.

@@ -1,11 +1,13 @@
 //! The interface of a probe kind, and the macro that registers the kinds.
 
+use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Decoder, Node, Object};
 use net::{ConnectOptions, ProbeError};
 use serde_json::Value;
 
 use crate::profile::{Address, Profile, Scheme};
+use crate::target::defaults::Defaults;
 use crate::{Discovered, Preparer, Run};
 
 /// A kind of probe, implemented by the type that holds its settings as written in the config.
@@ -32,6 +34,8 @@ pub(crate) trait ProbeKind: Sized {
     const IS_CHECKED: bool = true;
     /// Whether the duration of a check is a latency.
     const IS_TIMED: bool = Self::IS_CHECKED;
+    /// The default of a target's `timeout`, unless its interval is shorter.
+    const TIMEOUT: Duration = Defaults::TIMEOUT;
     /// Whether its form offers a warning about an expiring certificate.
     const HAS_CERTIFICATE: bool = false;
     /// Whether it examines the node's own machine, so that other nodes cannot confirm a failure.
@@ -163,6 +167,10 @@ macro_rules! probe_kinds {
             #[must_use]
             pub fn reads_files(&self) -> bool {
                 match self { $(Self::$variant(it) => it.reads_files(),)* }
+            }
+
+            const fn default_timeout(&self) -> base::Duration {
+                match self { $(Self::$variant(_) => <$kind>::TIMEOUT,)* }
             }
 
             const fn is_local(&self) -> bool {

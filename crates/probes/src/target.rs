@@ -262,13 +262,13 @@ fn definition_from(
     if decoder.errors.count() > before {
         // Report this error too, unless it could result from a value that failed to parse.
         if timing.interval.is_some() && timing.timeout.is_some() {
-            schedule(decoder, &timing, defaults, at);
+            schedule(decoder, &timing, defaults, Defaults::TIMEOUT, at);
         }
         return None;
     }
-    let (interval, timeout) = schedule(decoder, &timing, defaults, at)?;
-    // Other nodes cannot confirm a probe of this node's own machine.
     let probe = probe?;
+    let (interval, timeout) = schedule(decoder, &timing, defaults, probe.default_timeout(), at)?;
+    // Other nodes cannot confirm a probe of this node's own machine.
     let votes = if probe.is_local() {
         0
     } else {
@@ -327,6 +327,7 @@ fn schedule(
     decoder: &mut Decoder<'_>,
     timing: &Timing,
     defaults: &Defaults,
+    kinds_timeout: Duration,
     at: Position,
 ) -> Option<(Duration, Duration)> {
     let interval = timing
@@ -334,7 +335,7 @@ fn schedule(
         .map_or(defaults.interval, |(value, _)| value);
     let own = timing.timeout.map(|(value, _)| value);
     let Some(timeout) = own.or(defaults.timeout) else {
-        return Some((interval, Defaults::TIMEOUT.min(interval)));
+        return Some((interval, kinds_timeout.min(interval)));
     };
     if timeout <= interval {
         return Some((interval, timeout));

@@ -85,6 +85,20 @@ impl Container {
         }
     }
 
+    /// A running container that was started with `--rm`.
+    pub fn temporary(engine: &str) -> Self {
+        let recording = Recording::of(engine, "temporary");
+        let details = recording.json();
+        let mut summary = Self::recorded(engine, "running").summary;
+        summary["Id"] = details["Id"].clone();
+        Self {
+            summary,
+            details,
+            date: recording.date,
+            set_at: Instant::now(),
+        }
+    }
+
     /// The daemon's time, `seconds` ago.
     pub fn ago(&self, seconds: u64) -> Value {
         let time = self.date - Duration::from_secs(seconds);
@@ -139,6 +153,8 @@ struct State {
     version: String,
     mode: Mode,
     containers: BTreeMap<String, Container>,
+    /// The names of the recorded events of removed containers, by ID.
+    events: BTreeMap<String, String>,
     requests: Vec<String>,
 }
 
@@ -157,6 +173,7 @@ impl Daemon {
             version: Recording::of(engine, "ping").version,
             mode: Mode::Serving,
             containers: BTreeMap::new(),
+            events: BTreeMap::new(),
             requests: Vec::new(),
         }));
         let directory = tempfile::tempdir().unwrap();
@@ -205,6 +222,14 @@ impl Daemon {
         self.state.lock().unwrap().containers.remove(name);
     }
 
+    /// Removes a container with the events that were recorded as `events-ENDING`.
+    pub fn remove_after(&self, name: &str, ending: &str) {
+        let mut state = self.state.lock().unwrap();
+        let container = state.containers.remove(name).unwrap();
+        let id = container.details["Id"].as_str().unwrap().to_owned();
+        state.events.insert(id, format!("events-{ending}"));
+    }
+
     /// Changes how requests are treated.
     pub fn set_mode(&self, mode: Mode) {
         self.state.lock().unwrap().mode = mode;
@@ -249,6 +274,13 @@ impl State {
         };
         if line == "GET /_ping" {
             return response(200, &format!("Api-Version: {}\r\n", self.version), "OK");
+        }
+        if let Some(query) = line.strip_prefix(&format!("GET /v{}/events?", self.version)) {
+            return match self.events.iter().find(|(id, _)| query.contains(*id)) {
+                Some((_, name)) => replay(self.engine, name),
+                // As from a proxy that allows only the requests for containers.
+                None => response(403, "", "<html>proxy</html>"),
+            };
         }
         let Some(path) = line.strip_prefix(&format!("GET /v{}/containers/", self.version)) else {
             return replay("docker", "old-version");

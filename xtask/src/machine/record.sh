@@ -92,6 +92,29 @@ record_loop() {
   done
 }
 
+# Records how a container with `--rm` ends: by its script, or by the command that follows the script.
+record_removal() {
+  local name=$1 script=$2 id since
+  shift 2
+  start "$name" "$script" --rm --network none --memory 16m --memory-swap 16m
+  inspect "$name" temporary
+  id=$(grep -o '"Id":"[^"]*"' "$folder/temporary.http" | cut -d '"' -f 4)
+  since=$(date +%s)
+  (($# == 0)) || "$engine" "$@" "$name"
+  inspect_when "$name" "$name" '^HTTP/1.1 404'
+  sleep 2
+  local filter="%7B%22container%22%3A%5B%22$id%22%5D%7D"
+  save "$name" "/v$version/events?since=$since&until=$(date +%s)&stream=false&filters=$filter"
+}
+
+record_removals() {
+  record_removal events-crashed 'sleep 15; exit 3'
+  record_removal events-finished 'sleep 15'
+  record_removal events-oom 'sleep 15; exec tail /dev/zero'
+  record_removal events-stopped "$idle" stop
+  record_removal events-removed "$idle" rm --force
+}
+
 # A digit can be the first of two IDs only by chance, which is certain with more than sixteen containers.
 record_ambiguous() {
   local prefix
@@ -109,6 +132,7 @@ record() {
   inspect no-such-container missing
 
   import_image
+  record_removals
   start_containers
   start_project
   record_loop

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use base::{Duration, Wall};
 use config::shared::DISCOVER;
+use discovery::StoredTarget;
 use discovery::config::Discovery;
 use health::{CheckResult, Definition, InconclusiveReason, Locations, Row, Source, View};
 
@@ -52,12 +53,17 @@ fn rows<'v>(handle: &NodeHandle, view: &'v View, source: &Discovery) -> Vec<&'v 
         .collect()
 }
 
-pub(super) fn definitions(handle: &NodeHandle, source: &Discovery) -> Vec<Arc<Definition>> {
+pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<StoredTarget> {
     let view = handle.view.load();
-    rows(handle, &view, source)
-        .into_iter()
-        .map(Row::definition)
-        .collect()
+    let describe = |row: &Row| {
+        let last = handle.reading(row).last;
+        StoredTarget {
+            definition: row.definition(),
+            is_failing: last.is_some_and(|it| matches!(it.result, CheckResult::Failed(_))),
+        }
+    };
+    let rows = rows(handle, &view, source);
+    rows.into_iter().map(describe).collect()
 }
 
 /// Whether the source has containers that are checked, and the daemon has described none of them since `since`.

@@ -149,6 +149,23 @@ fn a_removed_container_with_our_label_pages_and_a_removed_source_takes_its_targe
 }
 
 #[test]
+fn a_crash_under_rm_pages_and_stays_while_a_stopped_container_leaves() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    daemon.set("web", Container::temporary("docker").with_id("ab"));
+    daemon.set("tool", Container::temporary("docker").with_id("cd"));
+    let node = start("a", &daemon, &[], &config(hook, "3s"));
+    wait_targets(&node, &["docker/tool up", "docker/web up"]);
+    daemon.remove_after("web", "crashed");
+    daemon.remove_after("tool", "stopped");
+    node.wait("it pages", || webhook.outages("docker/web") == (1, 0));
+    wait_targets(&node, &["docker/web down"]);
+    wait_checks(&node, &daemon, "web", 15);
+    assert_eq!(node.state("docker%2Fweb"), "down");
+    assert_eq!(webhook.outages("docker/tool"), (0, 0));
+}
+
+#[test]
 fn a_silent_daemon_is_one_alert_that_names_it_and_removes_nothing() {
     let daemon = Daemon::start("docker");
     let (webhook, hook) = Webhook::start();

@@ -18,19 +18,28 @@ use crate::source::docker::{
 };
 use crate::source::{ListedTarget, Listing, Source};
 
-/// How long a removed container with our label stays after it has gone down.
+/// How long the target of a removed container stays after it has gone down.
 const ALERT_FOR: Duration = Duration::from_mins(15);
-/// The default timeout of a container's own target. A daemon that pulls an image can take seconds to respond.
-const DAEMON_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Since when each container with a target has been removed or finished.
 #[derive(Debug, Default)]
 pub struct Departures(BTreeMap<String, Time>);
 
+/// A stored target of the source on this node.
+#[derive(Clone, Debug)]
+pub struct StoredTarget {
+    /// Its definition.
+    pub definition: Arc<Definition>,
+    /// Whether its last check has failed.
+    pub is_failing: bool,
+}
+
 /// The stored targets of one container.
 #[derive(Default)]
 struct Stored<'a> {
     own: Option<&'a Definition>,
+    /// Whether the last check of `own` has failed.
+    is_failing: bool,
     checks: Vec<&'a Definition>,
 }
 
@@ -50,7 +59,7 @@ impl Discovery {
     pub fn define_containers(
         &self,
         listing: &Listing,
-        stored: &[Arc<Definition>],
+        stored: &[StoredTarget],
         departures: &mut Departures,
         now: Time,
         env: Env<'_>,
@@ -63,7 +72,7 @@ impl Discovery {
         &self,
         subnets: &[Subnet],
         listing: &Listing,
-        (stored, departures): (&[Arc<Definition>], &mut Departures),
+        (stored, departures): (&[StoredTarget], &mut Departures),
         now: Time,
         env: Env<'_>,
     ) -> Defined {
@@ -105,7 +114,7 @@ impl Discovery {
             let since = *departures.0.entry(name.to_owned()).or_insert(now);
             if known
                 .own
-                .is_some_and(|own| now.since(since) < builder.stay_of(own))
+                .is_some_and(|own| now.since(since) < builder.stay_of(own, known.is_failing))
             {
                 builder.keep(known.own, Duration::ZERO);
                 builder.keep(known.checks, source.grace);
@@ -117,9 +126,10 @@ impl Discovery {
 
 impl<'a> Builder<'a> {
     /// Groups targets by the container in their names, `SOURCE/CONTAINER[:PORT][@NODE]`.
-    fn by_container<'d>(&self, stored: &'d [Arc<Definition>]) -> BTreeMap<&'d str, Stored<'d>> {
+    fn by_container<'d>(&self, stored: &'d [StoredTarget]) -> BTreeMap<&'d str, Stored<'d>> {
         let mut all: BTreeMap<&str, Stored<'_>> = BTreeMap::new();
-        for definition in stored {
+        for target in stored {
+            let definition = &*target.definition;
             let Some((_, name)) = definition.name.split_once('/') else {
                 continue;
             };
@@ -130,19 +140,25 @@ impl<'a> Builder<'a> {
             };
             match name.split_once(':') {
                 Some((container, _)) => all.entry(container).or_default().checks.push(definition),
-                None => all.entry(name).or_default().own = Some(definition),
+                None => {
+                    let known = all.entry(name).or_default();
+                    known.own = Some(definition);
+                    known.is_failing = target.is_failing;
+                }
             }
         }
         all
     }
 
-    /// How long a target outlasts its container.
-    fn stay_of(&self, own: &Definition) -> Duration {
+    /// How long a target outlasts its container. Its checks fail if the container has our label, or was
+    /// removed after a crash.
+    fn stay_of(&self, own: &Definition, is_failing: bool) -> Duration {
         match Probe::of(own) {
-            Probe::Docker(docker) if !docker.is_optional => {
+            Probe::Docker(docker) if !docker.is_optional || is_failing => {
                 docker.grace + own.verdict_time() + ALERT_FOR
             }
-            _ => self.source.grace,
+            // One check must have the chance to find a crash.
+            _ => self.source.grace.max(own.interval),
         }
     }
 
@@ -273,12 +289,7 @@ impl<'a> Builder<'a> {
         let kind = Kind::Map(settings.into());
         let probe = (key("docker"), Node { at, kind });
         let tree = template.tree_with(&self.discovery.name, &found, probe);
-        let mut own = template.parse(&mut self.decoder, tree)?;
-        if !template.keys.iter().any(|(key, _)| *key == "timeout") {
-            // A check that takes the whole interval would make the node skip the next.
-            own.timeout = own.timeout.max(DAEMON_TIMEOUT.min(own.interval * 4 / 5));
-        }
-        Ok(Some(own))
+        template.parse(&mut self.decoder, tree).map(Some)
     }
 
     fn keep<'d>(&mut self, stored: impl IntoIterator<Item = &'d Definition>, grace: Duration) {

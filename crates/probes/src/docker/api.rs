@@ -78,6 +78,7 @@ pub struct Port {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct HostConfig {
+    auto_remove: bool,
     network_mode: String,
     #[serde(deserialize_with = "or_default")]
     restart_policy: RestartPolicy,
@@ -139,14 +140,29 @@ pub struct Container {
 
 impl Container {
     /// Whether it has exited with status 0, and is no service. Many servers exit with 0 when they are
-    /// stopped, so a restart policy or a published port counts as a sign of one.
+    /// stopped, so a restart policy or a published port counts as a sign of one. A person's shell
+    /// exits with the status of its last command, which says nothing.
     #[must_use]
     pub fn has_ended_normally(&self) -> bool {
         let policy = &*self.host_config.restart_policy.name;
         let mut bindings = self.host_config.port_bindings.values().flatten();
         let is_service =
             matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty());
-        self.state.status == Status::Exited && self.state.exit_code == 0 && !is_service
+        let is_normal = self.state.exit_code == 0 || self.config.stdin_once;
+        self.state.status == Status::Exited && is_normal && !is_service
+    }
+
+    /// Whether the daemon would remove it after a crash that no person sees.
+    pub(super) const fn may_vanish(&self) -> bool {
+        self.host_config.auto_remove && !self.config.stdin_once
+    }
+
+    /// How its last run ended.
+    pub(super) const fn exit(&self) -> Exit {
+        Exit {
+            status: self.state.exit_code,
+            is_out_of_memory: self.state.is_out_of_memory,
+        }
     }
 
     /// Whether it has exited with a failure in the last `period`.
@@ -200,6 +216,13 @@ impl Container {
     }
 }
 
+/// The end of a container's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Exit {
+    pub(super) status: i64,
+    pub(super) is_out_of_memory: bool,
+}
+
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct State {
@@ -238,6 +261,8 @@ pub(super) enum Health {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Config {
+    /// A client is attached to its input, as with `docker run -it`.
+    stdin_once: bool,
     #[serde(deserialize_with = "or_default")]
     healthcheck: HealthCheck,
     #[serde(deserialize_with = "or_default")]

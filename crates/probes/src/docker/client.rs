@@ -1,6 +1,6 @@
 //! A client of Docker's API that can send only GET requests.
 //!
-//! The `bollard` crate is not used, because three requests do not justify its build time. Errors name
+//! The `bollard` crate is not used, because four requests do not justify its build time. Errors name
 //! the daemon and never the container, so that the targets of one daemon share one alert. They never
 //! quote a response, which may contain a container's environment.
 
@@ -19,7 +19,9 @@ use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::DaemonAddress;
-use super::api::{Container, Summary};
+use super::api::{Container, Exit, Summary};
+use super::events;
+use super::judge::Disappearance;
 
 /// The largest list of containers. One container takes about 2 KiB.
 const LIST_BYTES_MAX: usize = 64 << 20;
@@ -67,6 +69,20 @@ impl Client {
         self.within(timeout, self.find(name)).await
     }
 
+    /// The crash after which the daemon removed a container. Without its events, as behind a proxy that
+    /// denies them, the removal counts as intended.
+    pub(super) async fn crash_of(&self, gone: &Disappearance, timeout: Duration) -> Option<Exit> {
+        let since = gone.seen.0 / 1_000;
+        // The daemon's clock is known only to a second, and the division drops another.
+        let until = gone.missed.0 / 1_000 + 2;
+        let filter = filter("container", &gone.id);
+        // Podman ends the response only with `stream=false`, which Docker ignores.
+        let path = format!("/events?since={since}&until={until}&stream=false{filter}");
+        let request = self.get(&path, CONTAINER_BYTES_MAX);
+        let response = self.within(timeout, request).await.ok()?;
+        events::crash_in(&response.body)
+    }
+
     async fn within<T>(
         &self,
         timeout: Duration,
@@ -94,8 +110,7 @@ impl Client {
         // The daemon takes an unknown name, such as `db`, for the start of an ID. It then describes
         // another container, or fails if several match.
         if !status.is_success() && name.bytes().all(|it| it.is_ascii_hexdigit()) {
-            let filter = format!("&filters=%7B%22name%22%3A%5B%22{name}%22%5D%7D");
-            let similar = self.list_with(&filter).await?;
+            let similar = self.list_with(&filter("name", name)).await?;
             if name.len() < SHORT_ID_LENGTH && similar.iter().all(|it| it.name() != Some(name)) {
                 return Ok(None);
             }
@@ -211,6 +226,11 @@ impl Client {
     fn no_response(&self) -> String {
         format!("the Docker daemon at {} does not respond", self.address)
     }
+}
+
+/// The parameter `&filters={"KEY":["VALUE"]}`, for a value of hexadecimal digits.
+fn filter(key: &str, value: &str) -> String {
+    format!("&filters=%7B%22{key}%22%3A%5B%22{value}%22%5D%7D")
 }
 
 /// The daemon's clock, or this node's if the response has no date.

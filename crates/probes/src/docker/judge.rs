@@ -7,7 +7,7 @@ use config_reader::duration_text;
 use model::{CheckResult, InconclusiveReason, Reason, between};
 use net::ProbeError;
 
-use super::api::{Container, Health, Status};
+use super::api::{Container, Exit, Health, Status};
 use super::restarts::Restarts;
 
 /// The exit status of a process that the kernel has killed.
@@ -26,6 +26,18 @@ pub(super) struct Judge {
     unhealthy_since: Option<Wall>,
     /// When a container was last seen running.
     seen_running: Option<Instant>,
+    /// The ID of that container and the daemon's time then, if a crash would remove it.
+    removable: Option<(String, Wall)>,
+    /// The crash after which the last container was removed.
+    crash: Option<Exit>,
+}
+
+/// A running container that is gone at the next check. The times are on the daemon's clock.
+#[derive(Debug)]
+pub(super) struct Disappearance {
+    pub(super) id: String,
+    pub(super) seen: Wall,
+    pub(super) missed: Wall,
 }
 
 impl Judge {
@@ -37,38 +49,62 @@ impl Judge {
             healthy_run: None,
             unhealthy_since: None,
             seen_running: None,
+            removable: None,
+            crash: None,
         }
     }
 
-    /// The result for a container, or for its absence. `down_with` is the reason of the current outage.
+    /// Returns, once, the container whose absence may be a crash. Pass the finding to [`Self::set_crash`].
+    pub(super) fn take_disappearance(&mut self, now: Instant) -> Option<Disappearance> {
+        let (id, seen) = self.removable.take()?;
+        let elapsed = now.duration_since(self.seen_running?);
+        let missed = Wall(seen.0.saturating_add(elapsed.as_millis() as i64));
+        Some(Disappearance { id, seen, missed })
+    }
+
+    pub(super) const fn set_crash(&mut self, crash: Option<Exit>) {
+        self.crash = crash;
+    }
+
+    /// The result while no container has the name.
+    pub(super) fn judge_absence(&self, now: Instant) -> ProbeError {
+        if let Some(crash) = self.crash {
+            return exited(crash);
+        }
+        // Tools such as Watchtower remove several containers before they create the first new one.
+        let may_return = self
+            .seen_running
+            .is_some_and(|at| now.duration_since(at) < self.grace);
+        if self.is_optional || may_return {
+            return waiting("the container has been removed");
+        }
+        failure(Reason::ContainerNotFound)
+    }
+
+    /// The result for a container. `down_with` is the reason of the current outage.
     pub(super) fn judge(
         &mut self,
-        container: Option<&Container>,
+        container: &Container,
         down_with: Reason,
         now: Instant,
     ) -> Result<(), ProbeError> {
-        let Some(container) = container else {
-            // Tools such as Watchtower remove several containers before they create the first new one.
-            let may_return = self
-                .seen_running
-                .is_some_and(|at| now.duration_since(at) < self.grace);
-            return Err(match self.is_optional || may_return {
-                true => waiting("the container has been removed"),
-                false => failure(Reason::ContainerNotFound),
-            });
-        };
         if container.state.status == Status::Running {
             self.seen_running = Some(now);
+            self.crash = None;
+            // The ID becomes part of a request.
+            let is_id = container.id.bytes().all(|it| it.is_ascii_hexdigit());
+            let is_removable = container.may_vanish() && is_id;
+            self.removable = is_removable.then(|| (container.id.clone(), container.now));
         }
         self.restarts.observe(container);
         let is_new = between(self.restarts.created(), container.now) < self.grace;
         let was_looping = down_with == Reason::ContainerRestarting;
         let status = container.state.status;
         if status == Status::Restarting || self.restarts.is_looping(container, was_looping) {
-            return Err(match is_new {
-                true => waiting("the new container is restarting"),
-                false => restarting(container),
-            });
+            if is_new {
+                return Err(waiting("the new container is restarting"));
+            }
+            return Err(restarting(container));
         }
         match status {
             Status::Running => self.judge_health(container),
@@ -76,7 +112,7 @@ impl Judge {
             Status::Created => Err(failure(Reason::ContainerNotStarted)),
             Status::Paused => Err(failure(Reason::ContainerPaused)),
             _ if self.is_optional && container.has_ended_normally() => Ok(()),
-            Status::Exited | Status::Restarting => Err(exited(container)),
+            Status::Exited | Status::Restarting => Err(exited(container.exit())),
         }
     }
 
@@ -118,16 +154,15 @@ const fn failure(reason: Reason) -> ProbeError {
     }
 }
 
-fn exited(container: &Container) -> ProbeError {
-    let state = &container.state;
+fn exited(exit: Exit) -> ProbeError {
     // The flag is also set if only a child process was killed, perhaps long ago.
-    if state.is_out_of_memory && state.exit_code != 0 {
-        let detail = format!("exited with status {}", state.exit_code);
+    if exit.is_out_of_memory && exit.status != 0 {
+        let detail = format!("exited with status {}", exit.status);
         return ProbeError::new(Reason::ContainerOutOfMemory, detail);
     }
-    let status = u8::try_from(state.exit_code).unwrap_or(u8::MAX);
+    let status = u8::try_from(exit.status).unwrap_or(u8::MAX);
     let reason = Reason::ContainerExited(status);
-    match state.exit_code {
+    match exit.status {
         KILLED => ProbeError::new(reason, "killed by SIGKILL"),
         _ => failure(reason),
     }

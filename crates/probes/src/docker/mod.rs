@@ -6,6 +6,7 @@
 pub mod api;
 mod client;
 mod daemons;
+mod events;
 mod judge;
 mod restarts;
 #[cfg(test)]
@@ -77,6 +78,8 @@ impl ProbeKind for Docker {
     const ADDRESS: Option<Address> = Some(Address::Container);
     /// The duration says something about the daemon, but nothing about the container.
     const IS_TIMED: bool = false;
+    /// A daemon that pulls an image can take seconds to respond.
+    const TIMEOUT: Duration = Duration::from_secs(8);
     const IS_LOCAL: bool = true;
     const NEEDS_NODE: bool = true;
 
@@ -163,7 +166,16 @@ impl ProbeKind for Docker {
         // The client has its own time limit, because a slow daemon is no failure of the container.
         let inspection = client.inspect(&prepared.container, run.timeout);
         let found = run.trace.untimed(inspection).await.map_err(unable)?;
-        lock(&prepared.judge).judge(found.as_ref(), run.down_with, Instant::now())
+        let now = Instant::now();
+        if let Some(container) = found {
+            return lock(&prepared.judge).judge(&container, run.down_with, now);
+        }
+        let gone = lock(&prepared.judge).take_disappearance(now);
+        if let Some(gone) = gone {
+            let crash = run.trace.untimed(client.crash_of(&gone, run.timeout)).await;
+            lock(&prepared.judge).set_crash(crash);
+        }
+        Err(lock(&prepared.judge).judge_absence(now))
     }
 }
 

@@ -310,6 +310,61 @@ fn an_optional_container_may_end_normally_or_vanish_but_not_crash() {
 }
 
 #[test]
+fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
+    for engine in ENGINES {
+        for (ending, mut result) in [
+            ("crashed", "container_exited_3"),
+            ("oom", "container_out_of_memory"),
+            ("finished", "waiting"),
+            ("stopped", "waiting"),
+            ("removed", "waiting"),
+        ] {
+            // Podman 4.3 reports a lack of memory exactly as it reports a stop.
+            if (engine, ending) == ("podman", "oom") {
+                result = "waiting";
+            }
+            let daemon = Daemon::start(engine);
+            let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
+            assert_eq!(target.sees(&daemon, Container::temporary(engine)), "passed");
+            daemon.remove_after("web", ending);
+            let results = [target.check(), target.check()];
+            assert_eq!(results, [result; 2], "{engine}, {ending}");
+
+            // The next container has its own ending, and a proxy that denies events hides it.
+            let next = Container::temporary(engine).with_id("ab").later(DAY);
+            assert_eq!(target.sees(&daemon, next.aged(1)), "passed");
+            daemon.remove("web");
+            assert_eq!(target.check(), "waiting", "{engine}, {ending}");
+        }
+    }
+}
+
+#[test]
+fn a_persons_shell_may_exit_with_any_status() {
+    let daemon = Daemon::start("docker");
+    let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
+    let attached = |mut container: Container| {
+        container.details["Config"]["StdinOnce"] = true.into();
+        container
+    };
+    let exited = attached(Container::recorded("docker", "crashed").later(DAY));
+    assert_eq!(target.sees(&daemon, exited), "passed");
+    let temporary = attached(Container::temporary("docker"));
+    assert_eq!(target.sees(&daemon, temporary), "passed");
+    daemon.remove_after("web", "crashed");
+    assert_eq!(target.check(), "waiting");
+}
+
+#[test]
+fn a_busy_daemon_has_more_time_than_a_server() {
+    let timeout = |yaml: &str| parse_request(yaml).unwrap().timeout.as_secs();
+    assert_eq!(timeout("{ docker: web }"), 8);
+    assert_eq!(timeout("{ docker: web, interval: 5s }"), 5);
+    assert_eq!(timeout("{ docker: web, timeout: 3s }"), 3);
+    assert_eq!(timeout("{ tcp: 'web:80' }"), 2);
+}
+
+#[test]
 fn a_removed_container_is_not_mistaken_for_one_whose_id_starts_with_its_name() {
     let daemon = Daemon::start("docker");
     let target = Target::new(&daemon.socket(), "db");

@@ -12,7 +12,7 @@ use super::{alerting, locations};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defaults {
     pub(crate) interval: Duration,
-    /// If `None`, the shorter of [`Defaults::TIMEOUT`] and the interval applies.
+    /// If `None`, the shorter of the probe kind's default and the interval applies.
     pub(crate) timeout: Option<Duration>,
     pub(crate) rule: Rule,
     pub(crate) confirm: u8,
@@ -21,7 +21,7 @@ pub struct Defaults {
 }
 
 impl Defaults {
-    /// The default timeout, unless the interval is shorter.
+    /// The default timeout of most kinds, unless the interval is shorter.
     pub(crate) const TIMEOUT: Duration = Duration::from_secs(2);
 
     /// The defaults of a config without a `defaults` section.

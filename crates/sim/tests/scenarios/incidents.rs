@@ -42,6 +42,35 @@ fn a_restart_loop_does_not_postpone_the_alert_about_a_gap() {
     }
 }
 
+/// The checkers know only configured zones, so they judge the same scenario with a zone of one node.
+#[test]
+fn a_target_of_one_node_alerts_like_one_of_a_zone_that_has_only_that_node() {
+    for faults in [
+        "100s..200s refuse db",
+        "100s..300s kill nas",
+        "60s..400s refuse db\n150s..300s kill nas",
+        "100s stop nas\n150s kill n1",
+        "100s.. kill n*\n200s..300s refuse db",
+    ] {
+        let scenario = |nas: &str, from: &str| {
+            format!(
+                "end 600s\nnode n count=2\nnode nas {nas}\n\
+                 target db from={from} interval=10s team=pay\nsink hook team=pay\n{faults}\n"
+            )
+        };
+        let with_zone = holds(&scenario("zone=far", "far"));
+        let with_node = simulate(&scenario("", "@nas"));
+        let expected = alerts(&with_zone, "db");
+        let found = alerts(&with_node, "db");
+        assert_eq!(found.len(), expected.len(), "{faults}: {found:?}");
+        for (found, expected) in found.iter().zip(&expected) {
+            let is_like = found.1 == expected.1 && found.0.abs_diff(expected.0) <= 10;
+            assert!(is_like, "{faults}: {found:?} instead of {expected:?}");
+        }
+        assert_eq!(downs(&with_node), downs(&with_zone), "{faults}");
+    }
+}
+
 #[test]
 fn a_lost_uplink_causes_one_alert_within_three_intervals_and_a_minute() {
     for (nodes, interval) in [(1, 60), (3, 10), (7, 60), (20, 30)] {

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import workload
 from node import Target
 from steps import each, eventually, expect, run, throughout
@@ -9,6 +11,8 @@ from watchers import HOST, PROXIED
 
 # The default `grace`, and time for three checks and an alert.
 BEYOND_GRACE_SECONDS = 120 + 45
+# Many programs exit with a failure when they are stopped.
+IDLE_UNTIL_FAILURE = "trap 'exit 143' TERM; sleep 86400 & wait"
 
 
 def discovered(container: str) -> list[Target]:
@@ -49,6 +53,21 @@ def crash_pages_and_does_not_vanish() -> None:
     throughout(120, each(targets, lambda target: target.has_state("down")))
     run("docker start crash")
     wait_for_recovery(targets)
+
+
+def crash_under_rm_pages_and_a_stop_does_not() -> None:
+    # A signal from `docker kill` would count as a stop, so the container waits for a file.
+    Path("/root/fuse").mkdir()
+    script = "until test -e /fuse/lit; do sleep 5; done; exit 3"
+    workload.start("fleeting", "--rm --volume /root/fuse:/fuse", script)
+    workload.start("visitor", "--rm", IDLE_UNTIL_FAILURE)
+    crashed = wait_until_up(discovered("fleeting"))
+    stopped = wait_until_up(discovered("visitor"))
+    Path("/root/fuse/lit").touch()
+    run("docker stop visitor")
+    wait_for_page(crashed, "container_exited_3")
+    leave_quietly(stopped)
+    throughout(30, each(crashed, lambda target: target.has_state("down")))
 
 
 def crash_loop_pages_and_stays_down() -> None:

@@ -9,8 +9,7 @@ import receiver
 from node import Node, Target
 from steps import FILES, each, eventually, expect, run, throughout
 
-# docker-host.yaml has the same project name.
-CLUSTER = f"docker compose --project-name cluster --file {FILES}/compose/compose.yaml"
+CLUSTER = f"docker compose --file {FILES}/compose/compose.yaml"
 # A target that is always up. One from the API may not use loopback.
 RECEIVER = {"http": receiver.URL, "interval": "5s"}
 
@@ -79,7 +78,7 @@ def cluster_is_recreated_on_its_volumes() -> None:
     eventually(each(nodes, lambda node: has_members(node, 3)))
     eventually(each(nodes, lambda node: Target(first, node.name).is_up()))
     expect("node3" in run(f"{CLUSTER} exec -T node1 roundsman members"), "`roundsman members` lacks node3")
-    first.read_token("cluster_node1")
+    first.read_token("roundsman_node1")
     first.add("kept", {"tcp": "node1:7717"})
     target = Target(last, "kept")
     eventually(target.is_up)

@@ -53,6 +53,7 @@ FIRST_BOOT: list[list[Lane]] = [
     [[Setup(watchers.start_host), watchers.host_is_recreated_on_its_volume], [Setup(watchers.start_proxied)]],
     [
         [containers.crash_pages_and_does_not_vanish],
+        [containers.crash_under_rm_pages_and_a_stop_does_not],
         [containers.crash_loop_pages_and_stays_down],
         [containers.lack_of_memory_is_named, containers.pause_pages],
         [containers.one_off_pages_nobody],

@@ -18,7 +18,7 @@ HOST = Node("host", 7717)
 PROXIED = Node("proxied", 7737)
 NODES = [HOST, PROXIED, package.NODE]
 
-HOST_VOLUME = "roundsman_data"
+HOST_VOLUME = "monitoring_data"
 PROXIED_FOLDER = Path("/var/lib/proxied")
 PROXY_LOG = Path("/root/proxy.log")
 PROXY = """
@@ -33,7 +33,7 @@ defaults
 listen docker
     bind 127.0.0.1:2375
     log-format "request %HM %HU"
-    http-request deny unless { method GET } { path_reg ^(/v[0-9.]+)?/(_ping|containers/) }
+    http-request deny unless { method GET } { path_reg ^(/v[0-9.]+)?/(_ping|events|containers/) }
     server engine /run/docker.sock
 """
 
@@ -88,7 +88,7 @@ def host_is_recreated_on_its_volume() -> None:
 def only_permitted_requests_reach_the_proxy() -> None:
     requests = {line for line in PROXY_LOG.read_text().splitlines() if line.startswith("request ")}
     expect(any("/containers/steady" in line for line in requests), f"the proxy saw no inspection: {requests}")
-    permitted = re.compile(r"request GET (/v[0-9.]+)?/(_ping|containers/json(\?.*)?|containers/[^/]+/json)")
+    permitted = re.compile(r"request GET (/v[0-9.]+)?/(_ping|(events|containers/json)\?.*|containers/[^/]+/json)")
     # HAProxy logs a connection that ends before a request as a bad request.
     others = {line for line in requests if not permitted.fullmatch(line) and "<BADREQ>" not in line}
     expect(not others, f"the node sent {others}")

@@ -14,7 +14,7 @@ use testkit::docker::{Container, Daemon, ENGINES, Recording};
 use testkit::fixtures::block_on;
 
 use crate::config::{self, Discovery, is_restricted};
-use crate::{Departures, Fetcher, Machine};
+use crate::{Departures, Fetcher, Machine, StoredTarget};
 
 const LABEL: &str = "roundsman.check";
 const DAY: u64 = 86_400;
@@ -47,6 +47,8 @@ struct Host {
     departures: Departures,
     now: Time,
     targets: BTreeMap<Arc<str>, Definition>,
+    /// The targets whose checks fail.
+    failing: Vec<&'static str>,
     errors: Vec<String>,
 }
 
@@ -61,6 +63,7 @@ impl Host {
             departures: Departures::default(),
             now: Time::ZERO,
             targets: BTreeMap::new(),
+            failing: Vec::new(),
             errors: Vec::new(),
         };
         host.restart(false);
@@ -96,7 +99,11 @@ impl Host {
         let listing = block_on(self.fetcher.poll(self.now, false))
             .listing
             .unwrap();
-        let stored = Vec::from_iter(self.targets.values().cloned().map(Arc::new));
+        let stored = self.targets.values().map(|it| StoredTarget {
+            definition: Arc::new(it.clone()),
+            is_failing: self.failing.contains(&&*it.name),
+        });
+        let stored = Vec::from_iter(stored);
         let known = (&stored[..], &mut self.departures);
         let defined = self
             .source
@@ -200,6 +207,23 @@ fn removed_and_finished_containers_leave_after_their_stated_times() {
     assert_eq!(host.after(5), ["web", "web:80"]);
     assert_eq!(host.after(925), ["web", "web:80"]);
     assert_eq!(host.after(5), [""; 0]);
+}
+
+#[test]
+fn a_container_that_was_removed_after_a_crash_stays_as_long_as_one_with_our_label() {
+    let mut host = Host::new("docker", "docker_sd: {}, interval: 5m, fall: 1");
+    host.daemon.set("crashed", host.recorded("running"));
+    host.daemon.set("stopped", host.recorded("healthy"));
+    host.after(5);
+    host.daemon.remove("crashed");
+    host.daemon.remove("stopped");
+    host.after(5);
+    // The first check since then may come this late.
+    assert_eq!(host.after(295), ["crashed", "stopped"]);
+    host.failing.push("docker/crashed");
+    assert_eq!(host.after(5), ["crashed"]);
+    assert_eq!(host.after(700), ["crashed"]);
+    assert_eq!(host.after(400), [""; 0]);
 }
 
 #[test]

@@ -9,8 +9,9 @@ use testkit::docker::{Container, ENGINES, Recording};
 
 use super::{DAY, web};
 use crate::docker::api::{self, Summary};
+use crate::docker::events::crash_in;
 
-const RECORDED: [&str; 11] = [
+const RECORDED: [&str; 12] = [
     "running",
     "healthy",
     "unhealthy",
@@ -22,6 +23,7 @@ const RECORDED: [&str; 11] = [
     "crashed",
     "oom",
     "looping-3",
+    "temporary",
 ];
 
 fn specification() -> Option<Value> {
@@ -108,6 +110,17 @@ fn everything_that_we_read_from_both_engines_is_specified() {
                 )
             };
             assert_eq!(read(specified), read(details), "{engine}, {name}");
+        }
+        for name in ["events-crashed", "events-oom", "events-stopped"] {
+            let events = Recording::of(engine, name).body;
+            let specified = events.lines().map(|line| {
+                let event = serde_json::from_str(line).unwrap();
+                let event = declared(&specification, schema("/events"), &event);
+                event.unwrap().to_string()
+            });
+            let specified = String::from_iter(specified);
+            let read = |text: &str| crash_in(text.as_bytes());
+            assert_eq!(read(&specified), read(&events), "{engine}, {name}");
         }
     }
 }
