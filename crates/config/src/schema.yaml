@@ -119,7 +119,7 @@ status_page_group:
 
 defaults:
   interval: duration | public | The time between checks, from 100ms to 24h. Defaults to 10s.
-  timeout: duration | public | The time limit of a check, at most 'interval'. Defaults to 2s.
+  timeout: duration | public | The time limit of a check, at most 'interval'. Defaults to 2s, or 8s for 'docker'.
   fall: text | public | The number of consecutive failures that mark a target as down, or a ratio such as "3 of 5". Defaults to 3.
   rise: 1..65535 | public | The number of consecutive passes that mark a target as up. Defaults to 2.
   confirm: 0..255 | public | The number of other nodes that vote before a target goes down. Defaults to 2.

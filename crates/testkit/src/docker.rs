@@ -153,8 +153,8 @@ struct State {
     version: String,
     mode: Mode,
     containers: BTreeMap<String, Container>,
-    /// The names of the recorded events of removed containers, by ID.
-    events: BTreeMap<String, String>,
+    /// The events of removed containers, oldest first.
+    events: Vec<Value>,
     requests: Vec<String>,
 }
 
@@ -173,7 +173,7 @@ impl Daemon {
             version: Recording::of(engine, "ping").version,
             mode: Mode::Serving,
             containers: BTreeMap::new(),
-            events: BTreeMap::new(),
+            events: Vec::new(),
             requests: Vec::new(),
         }));
         let directory = tempfile::tempdir().unwrap();
@@ -222,12 +222,21 @@ impl Daemon {
         self.state.lock().unwrap().containers.remove(name);
     }
 
-    /// Removes a container with the events that were recorded as `events-ENDING`.
+    /// Removes a container with the events that were recorded as `events-ENDING`. They happen at the
+    /// container's current time.
     pub fn remove_after(&self, name: &str, ending: &str) {
         let mut state = self.state.lock().unwrap();
         let container = state.containers.remove(name).unwrap();
-        let id = container.details["Id"].as_str().unwrap().to_owned();
-        state.events.insert(id, format!("events-{ending}"));
+        let now = container.date + container.set_at.elapsed();
+        let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+        let recording = Recording::of(state.engine, &format!("events-{ending}"));
+        for line in recording.body.lines() {
+            let mut event: Value = serde_json::from_str(line).unwrap();
+            event["time"] = now.as_secs().into();
+            event["Actor"]["ID"] = container.details["Id"].clone();
+            event["Actor"]["Attributes"]["name"] = name.into();
+            state.events.push(event);
+        }
     }
 
     /// Changes how requests are treated.
@@ -267,6 +276,28 @@ fn respond(state: &Mutex<State>, mut stream: impl Read + Write) {
 }
 
 impl State {
+    /// The header by which Podman identifies itself.
+    fn signature(&self) -> &'static str {
+        match self.engine {
+            "podman" => "Libpod-Api-Version: 4.3.1\r\n",
+            _ => "",
+        }
+    }
+
+    /// The events of all containers in the requested time. A filter selects more than its name, too.
+    fn events(&self, query: &str) -> String {
+        let parameter = |name: &str| query.split('&').find_map(|it| it.strip_prefix(name));
+        let time = |name| parameter(name).unwrap().parse::<u64>().unwrap();
+        if self.engine == "podman" && parameter("stream=") != Some("false") {
+            return response(500, "", "the real response would not end");
+        }
+        let period = time("since=")..=time("until=");
+        let is_selected = |event: &&Value| period.contains(&event["time"].as_u64().unwrap());
+        let events = self.events.iter().filter(is_selected);
+        let lines = String::from_iter(events.map(|event| format!("{event}\n")));
+        response(200, self.signature(), &lines)
+    }
+
     fn response(&self, line: &str) -> String {
         let replay = |engine, name| {
             let recording = Recording::of(engine, name);
@@ -276,11 +307,7 @@ impl State {
             return response(200, &format!("Api-Version: {}\r\n", self.version), "OK");
         }
         if let Some(query) = line.strip_prefix(&format!("GET /v{}/events?", self.version)) {
-            return match self.events.iter().find(|(id, _)| query.contains(*id)) {
-                Some((_, name)) => replay(self.engine, name),
-                // As from a proxy that allows only the requests for containers.
-                None => response(403, "", "<html>proxy</html>"),
-            };
+            return self.events(query);
         }
         let Some(path) = line.strip_prefix(&format!("GET /v{}/containers/", self.version)) else {
             return replay("docker", "old-version");
@@ -305,7 +332,7 @@ impl State {
                 let date = httpdate::fmt_http_date(container.date + container.set_at.elapsed());
                 response(
                     200,
-                    &format!("Date: {date}\r\n"),
+                    &format!("Date: {date}\r\n{}", self.signature()),
                     &container.details.to_string(),
                 )
             }

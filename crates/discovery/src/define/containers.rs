@@ -150,7 +150,7 @@ impl<'a> Builder<'a> {
         all
     }
 
-    /// How long a target outlasts its container. Its checks fail if the container has our label, or was
+    /// How long a target outlasts its container. It goes down if the container has our label, or was
     /// removed after a crash.
     fn stay_of(&self, own: &Definition, is_failing: bool) -> Duration {
         match Probe::of(own) {

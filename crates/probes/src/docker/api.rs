@@ -136,25 +136,47 @@ pub struct Container {
     /// The time of the response on the daemon's clock, which may differ from this node's.
     #[serde(skip)]
     pub(super) now: Wall,
+    #[serde(skip)]
+    pub(super) engine: Engine,
+}
+
+/// The program that serves the API.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Engine {
+    #[default]
+    Docker,
+    Podman,
 }
 
 impl Container {
-    /// Whether it has exited with status 0, and is no service. Many servers exit with 0 when they are
-    /// stopped, so a restart policy or a published port counts as a sign of one. A person's shell
-    /// exits with the status of its last command, which says nothing.
+    /// Whether it is no service, and has exited with status 0 or was a person's shell.
     #[must_use]
     pub fn has_ended_normally(&self) -> bool {
-        let policy = &*self.host_config.restart_policy.name;
-        let mut bindings = self.host_config.port_bindings.values().flatten();
-        let is_service =
-            matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty());
-        let is_normal = self.state.exit_code == 0 || self.config.stdin_once;
-        self.state.status == Status::Exited && is_normal && !is_service
+        let is_finished = self.state.exit_code == 0 && !self.is_service();
+        self.state.status == Status::Exited && (is_finished || self.is_shell())
     }
 
-    /// Whether the daemon would remove it after a crash that no person sees.
-    pub(super) const fn may_vanish(&self) -> bool {
-        self.host_config.auto_remove && !self.config.stdin_once
+    /// Many servers exit with 0 when they are stopped, so a restart policy or a published port counts
+    /// as a sign of one.
+    fn is_service(&self) -> bool {
+        let policy = &*self.host_config.restart_policy.name;
+        let mut bindings = self.host_config.port_bindings.values().flatten();
+        matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty())
+    }
+
+    /// Whether it is a one-off from `docker run -it`. A shell exits with the status of its last command.
+    fn is_shell(&self) -> bool {
+        let is_attached = match self.engine {
+            Engine::Docker => self.config.stdin_once,
+            // Podman does not say whether the container was detached.
+            Engine::Podman => self.config.open_stdin,
+        };
+        self.config.tty && is_attached && !self.is_service()
+    }
+
+    /// Whether the daemon would remove it after a crash.
+    pub(super) fn may_vanish(&self) -> bool {
+        self.host_config.auto_remove && !self.is_shell()
     }
 
     /// How its last run ended.
@@ -261,7 +283,9 @@ pub(super) enum Health {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Config {
-    /// A client is attached to its input, as with `docker run -it`.
+    tty: bool,
+    open_stdin: bool,
+    /// Docker closes the input when the attached client leaves.
     stdin_once: bool,
     #[serde(deserialize_with = "or_default")]
     healthcheck: HealthCheck,

@@ -19,8 +19,8 @@ use serde::de::DeserializeOwned;
 use tokio::net::{TcpStream, UnixStream};
 
 use super::DaemonAddress;
-use super::api::{Container, Exit, Summary};
-use super::events;
+use super::api::{Container, Engine, Summary};
+use super::events::{self, Ending};
 use super::judge::Disappearance;
 
 /// The largest list of containers. One container takes about 2 KiB.
@@ -69,18 +69,20 @@ impl Client {
         self.within(timeout, self.find(name)).await
     }
 
-    /// The crash after which the daemon removed a container. Without its events, as behind a proxy that
-    /// denies them, the removal counts as intended.
-    pub(super) async fn crash_of(&self, gone: &Disappearance, timeout: Duration) -> Option<Exit> {
+    /// How a removed container has ended. `None` if the events are lost, or a proxy denies them.
+    pub(super) async fn ending_of(
+        &self,
+        gone: &Disappearance,
+        timeout: Duration,
+    ) -> Option<Ending> {
         let since = gone.seen.0 / 1_000;
-        // The daemon's clock is known only to a second, and the division drops another.
-        let until = gone.missed.0 / 1_000 + 2;
-        let filter = filter("container", &gone.id);
+        let until = gone.missed.0 / 1_000;
+        let filter = filter("container", &gone.name);
         // Podman ends the response only with `stream=false`, which Docker ignores.
         let path = format!("/events?since={since}&until={until}&stream=false{filter}");
         let request = self.get(&path, CONTAINER_BYTES_MAX);
         let response = self.within(timeout, request).await.ok()?;
-        events::crash_in(&response.body)
+        events::last_ending(&response.body, &gone.name, engine_of(&response.head))
     }
 
     async fn within<T>(
@@ -117,6 +119,7 @@ impl Client {
         }
         let mut container: Container = self.parse(&response)?;
         container.now = time_of(&response.head);
+        container.engine = engine_of(&response.head);
         let is_named = container.name.trim_start_matches('/') == name;
         let has_id = name.len() >= SHORT_ID_LENGTH && container.id.starts_with(name);
         Ok((is_named || has_id).then_some(container))
@@ -228,9 +231,16 @@ impl Client {
     }
 }
 
-/// The parameter `&filters={"KEY":["VALUE"]}`, for a value of hexadecimal digits.
+/// The parameter `&filters={"KEY":["VALUE"]}`, for a validated name.
 fn filter(key: &str, value: &str) -> String {
     format!("&filters=%7B%22{key}%22%3A%5B%22{value}%22%5D%7D")
+}
+
+fn engine_of(head: &Parts) -> Engine {
+    if head.headers.contains_key("libpod-api-version") {
+        return Engine::Podman;
+    }
+    Engine::Docker
 }
 
 /// The daemon's clock, or this node's if the response has no date.

@@ -4,14 +4,23 @@
 //! daemon's recent events then tell a crash from a stop.
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 
-use super::api::Exit;
+use super::api::{Engine, Exit};
 
-/// The statuses after SIGKILL and SIGTERM. Podman has no event for a stop, so these are its only sign.
-const STOPPED: [i64; 2] = [137, 143];
+/// The statuses after SIGINT, SIGKILL and SIGTERM. Podman often omits the event of a stop under `--rm`.
+const STOPPED: [i64; 3] = [130, 137, 143];
+/// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, which ask a program to do something other than end.
+const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
 
-/// An item of `GET /events`. Of its attributes, which include the container's labels, only the exit status is read.
+/// How a removed container has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Ending {
+    /// It has exited with status 0, or somebody has stopped it.
+    Intended,
+    Crash(Exit),
+}
+
+/// An item of `GET /events`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Event {
@@ -26,8 +35,9 @@ enum Action {
     Die,
     /// The kernel has killed one of its processes for lack of memory.
     Oom,
-    /// Somebody has stopped it, or sent it a signal.
-    #[serde(alias = "kill")]
+    /// Somebody has sent it a signal.
+    Kill,
+    /// Somebody has stopped it.
     Stop,
     #[default]
     #[serde(other)]
@@ -37,31 +47,41 @@ enum Action {
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Actor {
+    #[serde(rename = "ID")]
+    id: String,
     attributes: Attributes,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Attributes {
+    name: String,
     exit_code: String,
-    /// Only Podman has it.
-    container_exit_code: Option<IgnoredAny>,
+    signal: String,
 }
 
-/// The crash in the events of one container: an exit with a failure that nobody asked for.
-pub(super) fn crash_in(body: &[u8]) -> Option<Exit> {
-    let events = serde_json::Deserializer::from_slice(body).into_iter();
-    let events: Vec<Event> = events.map_while(Result::ok).collect();
-    let find = |action: Action| events.iter().find(|event| event.action == action);
-    if find(Action::Stop).is_some() {
-        return None;
+impl Event {
+    fn is_stop(&self) -> bool {
+        let is_reload = RELOAD_SIGNALS.contains(&&*self.actor.attributes.signal);
+        self.action == Action::Stop || self.action == Action::Kill && !is_reload
     }
-    let attributes = &find(Action::Die)?.actor.attributes;
+}
+
+/// How the last container called `name` has ended; `None` if the events do not say.
+pub(super) fn last_ending(body: &[u8], name: &str, engine: Engine) -> Option<Ending> {
+    let events = serde_json::Deserializer::from_slice(body).into_iter();
+    let mut events: Vec<Event> = events.map_while(Result::ok).collect();
+    // Docker's filter also selects the names that begin with this one.
+    events.retain(|event| event.actor.attributes.name == name);
+    let death = events.iter().rfind(|event| event.action == Action::Die)?;
+    let own = || events.iter().filter(|it| it.actor.id == death.actor.id);
     let exit = Exit {
-        status: attributes.exit_code.parse().ok()?,
-        is_out_of_memory: find(Action::Oom).is_some(),
+        status: death.actor.attributes.exit_code.parse().ok()?,
+        is_out_of_memory: own().any(|event| event.action == Action::Oom),
     };
-    let is_podman = attributes.container_exit_code.is_some();
-    let was_stopped = is_podman && STOPPED.contains(&exit.status) && !exit.is_out_of_memory;
-    (exit.status != 0 && !was_stopped).then_some(exit)
+    let looks_stopped = engine == Engine::Podman && STOPPED.contains(&exit.status);
+    if exit.status == 0 || looks_stopped || own().any(Event::is_stop) {
+        return Some(Ending::Intended);
+    }
+    Some(Ending::Crash(exit))
 }

@@ -8,6 +8,8 @@ use model::{CheckResult, InconclusiveReason, Reason, between};
 use net::ProbeError;
 
 use super::api::{Container, Exit, Health, Status};
+use super::container_name;
+use super::events::Ending;
 use super::restarts::Restarts;
 
 /// The exit status of a process that the kernel has killed.
@@ -26,18 +28,38 @@ pub(super) struct Judge {
     unhealthy_since: Option<Wall>,
     /// When a container was last seen running.
     seen_running: Option<Instant>,
-    /// The ID of that container and the daemon's time then, if a crash would remove it.
-    removable: Option<(String, Wall)>,
+    /// The last container, if a crash would remove it.
+    removable: Option<Removable>,
     /// The crash after which the last container was removed.
     crash: Option<Exit>,
 }
 
-/// A running container that is gone at the next check. The times are on the daemon's clock.
+/// A container with `--rm`.
+#[derive(Debug)]
+struct Removable {
+    id: String,
+    name: String,
+    /// The daemon's time at [`Judge::seen_running`].
+    seen: Wall,
+}
+
+/// A container with `--rm` that is gone. The times are on the daemon's clock.
 #[derive(Debug)]
 pub(super) struct Disappearance {
-    pub(super) id: String,
+    pub(super) name: String,
     pub(super) seen: Wall,
     pub(super) missed: Wall,
+}
+
+impl Removable {
+    fn of(container: &Container) -> Option<Self> {
+        let name = container_name(&container.name).ok()?;
+        container.may_vanish().then(|| Self {
+            id: container.id.clone(),
+            name: name.to_owned(),
+            seen: container.now,
+        })
+    }
 }
 
 impl Judge {
@@ -54,27 +76,45 @@ impl Judge {
         }
     }
 
-    /// Returns, once, the container whose absence may be a crash. Pass the finding to [`Self::set_crash`].
-    pub(super) fn take_disappearance(&mut self, now: Instant) -> Option<Disappearance> {
-        let (id, seen) = self.removable.take()?;
+    /// The container whose ending must be looked up, given what now has its name. Pass the ending to
+    /// [`Self::learn`].
+    pub(super) fn disappearance(
+        &self,
+        found: Option<&Container>,
+        now: Instant,
+    ) -> Option<Disappearance> {
+        let last = self.removable.as_ref()?;
         let elapsed = now.duration_since(self.seen_running?);
-        let missed = Wall(seen.0.saturating_add(elapsed.as_millis() as i64));
-        Some(Disappearance { id, seen, missed })
+        // The daemon's clock is known only to a second.
+        let missed = Wall(last.seen.0 + elapsed.as_millis() as i64 + 1_000);
+        let is_gone = found.is_none_or(|it| it.id != last.id && it.state.status == Status::Running);
+        is_gone.then(|| Disappearance {
+            name: last.name.clone(),
+            seen: last.seen,
+            missed,
+        })
     }
 
-    pub(super) const fn set_crash(&mut self, crash: Option<Exit>) {
-        self.crash = crash;
+    pub(super) const fn learn(&mut self, ending: Ending) {
+        self.crash = match ending {
+            Ending::Crash(exit) => Some(exit),
+            Ending::Intended => None,
+        };
     }
 
     /// The result while no container has the name.
-    pub(super) fn judge_absence(&self, now: Instant) -> ProbeError {
-        if let Some(crash) = self.crash {
-            return exited(crash);
-        }
+    pub(super) fn judge_absence(&mut self, now: Instant) -> ProbeError {
         // Tools such as Watchtower remove several containers before they create the first new one.
         let may_return = self
             .seen_running
             .is_some_and(|at| now.duration_since(at) < self.grace);
+        // Until then, a broken replacement may come and go between two checks.
+        if !may_return {
+            self.removable = None;
+        }
+        if let Some(crash) = self.crash {
+            return exited(crash);
+        }
         if self.is_optional || may_return {
             return waiting("the container has been removed");
         }
@@ -88,15 +128,12 @@ impl Judge {
         down_with: Reason,
         now: Instant,
     ) -> Result<(), ProbeError> {
+        self.restarts.observe(container, self.crash.is_some());
         if container.state.status == Status::Running {
             self.seen_running = Some(now);
             self.crash = None;
-            // The ID becomes part of a request.
-            let is_id = container.id.bytes().all(|it| it.is_ascii_hexdigit());
-            let is_removable = container.may_vanish() && is_id;
-            self.removable = is_removable.then(|| (container.id.clone(), container.now));
+            self.removable = Removable::of(container);
         }
-        self.restarts.observe(container);
         let is_new = between(self.restarts.created(), container.now) < self.grace;
         let was_looping = down_with == Reason::ContainerRestarting;
         let status = container.state.status;

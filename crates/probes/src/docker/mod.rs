@@ -167,15 +167,17 @@ impl ProbeKind for Docker {
         let inspection = client.inspect(&prepared.container, run.timeout);
         let found = run.trace.untimed(inspection).await.map_err(unable)?;
         let now = Instant::now();
-        if let Some(container) = found {
-            return lock(&prepared.judge).judge(&container, run.down_with, now);
+        let gone = lock(&prepared.judge).disappearance(found.as_ref(), now);
+        if let Some(gone) = gone
+            && let Some(ending) = (run.trace.untimed(client.ending_of(&gone, run.timeout))).await
+        {
+            lock(&prepared.judge).learn(ending);
         }
-        let gone = lock(&prepared.judge).take_disappearance(now);
-        if let Some(gone) = gone {
-            let crash = run.trace.untimed(client.crash_of(&gone, run.timeout)).await;
-            lock(&prepared.judge).set_crash(crash);
+        let mut judge = lock(&prepared.judge);
+        match &found {
+            Some(container) => judge.judge(container, run.down_with, now),
+            None => Err(judge.judge_absence(now)),
         }
-        Err(lock(&prepared.judge).judge_absence(now))
     }
 }
 

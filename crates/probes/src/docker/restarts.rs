@@ -15,7 +15,7 @@ const RESTARTS: usize = 3;
 const WINDOW: Duration = Duration::from_mins(10);
 /// The shortest run that ends a loop. The daemon's clock is known only to a second.
 const STABLE_MIN: Duration = Duration::from_secs(5);
-/// A replaced container counts as restarted if it ran for less than this. Deployments are further apart.
+/// A replaced container counts as restarted if it crashed, or ran for less than this. Deployments are further apart.
 const REPLACED_RUN_MAX: Duration = Duration::from_mins(1);
 
 /// A run that ended with a restart.
@@ -46,8 +46,9 @@ pub(super) struct Restarts {
 }
 
 impl Restarts {
-    /// Records the restarts since the previous check.
-    pub(super) fn observe(&mut self, container: &Container) {
+    /// Records the restarts since the previous check. `follows_crash` says that the previous container
+    /// with this name was removed after a crash.
+    pub(super) fn observe(&mut self, container: &Container, follows_crash: bool) {
         let state = &container.state;
         let last = self.last.replace(Observation {
             id: container.id.clone(),
@@ -59,7 +60,9 @@ impl Restarts {
             at: container.now,
         });
         match last {
-            Some(last) if last.id != container.id => self.observe_replacement(container, &last),
+            Some(last) if last.id != container.id => {
+                self.observe_replacement(container, &last, follows_crash);
+            }
             Some(last) if last.count <= container.restart_count => {
                 self.observe_restarts(container, &last)
             }
@@ -85,10 +88,10 @@ impl Restarts {
     }
 
     /// A systemd unit restarts a container by creating another.
-    fn observe_replacement(&mut self, container: &Container, last: &Observation) {
+    fn observe_replacement(&mut self, container: &Container, last: &Observation, is_crash: bool) {
         let ended = container.created;
         match between(last.began, ended) {
-            lasted if lasted < REPLACED_RUN_MAX => self.push(Run { ended, lasted }),
+            lasted if is_crash || lasted < REPLACED_RUN_MAX => self.push(Run { ended, lasted }),
             _ => self.reset(container),
         }
     }

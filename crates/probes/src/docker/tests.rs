@@ -7,10 +7,12 @@ use std::time::Duration;
 use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::guard::Trust;
 use serde_json::json;
-use testkit::docker::{Container, Daemon, ENGINES, Mode};
+use testkit::docker::{Container, Daemon, ENGINES, Mode, Recording};
 use testkit::fixtures::block_on;
 
 use super::Daemons;
+use super::api::Engine;
+use super::events::{Ending, last_ending};
 use crate::tests::servers::{assert_stored, parse, parse_request};
 use crate::{Prepared, Run, Shared, prepare};
 
@@ -330,7 +332,7 @@ fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
             let results = [target.check(), target.check()];
             assert_eq!(results, [result; 2], "{engine}, {ending}");
 
-            // The next container has its own ending, and a proxy that denies events hides it.
+            // The next container has its own ending, even if its events are lost.
             let next = Container::temporary(engine).with_id("ab").later(DAY);
             assert_eq!(target.sees(&daemon, next.aged(1)), "passed");
             daemon.remove("web");
@@ -340,19 +342,69 @@ fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
 }
 
 #[test]
-fn a_persons_shell_may_exit_with_any_status() {
-    let daemon = Daemon::start("docker");
-    let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
-    let attached = |mut container: Container| {
-        container.details["Config"]["StdinOnce"] = true.into();
-        container
+fn a_broken_replacement_under_rm_fails_although_no_check_sees_it() {
+    for engine in ENGINES {
+        let daemon = Daemon::start(engine);
+        let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
+        assert_eq!(target.sees(&daemon, Container::temporary(engine)), "passed");
+        daemon.remove_after("web", "stopped");
+        daemon.set("web-2", Container::temporary(engine).with_id("cd"));
+        daemon.remove_after("web-2", "crashed");
+        assert_eq!(target.check(), "waiting", "{engine}");
+        daemon.set("web", Container::temporary(engine).with_id("ab"));
+        daemon.remove_after("web", "crashed");
+        assert_eq!(target.check(), "container_exited_3", "{engine}");
+    }
+}
+
+#[test]
+fn a_unit_that_crashes_every_few_minutes_is_a_loop_and_one_that_is_restarted_is_not() {
+    for (ending, result) in [("crashed", "container_restarting"), ("stopped", "passed")] {
+        let (daemon, target) = web("docker");
+        let mut last = String::new();
+        for number in 0..5 {
+            let container = Container::temporary("docker").with_id(&format!("{number}a"));
+            last = target.sees(&daemon, container.later(number * 90).aged(2));
+            daemon.remove_after("web", ending);
+        }
+        assert_eq!(last, result);
+    }
+}
+
+#[test]
+fn a_crash_after_a_signal_to_reload_is_a_crash() {
+    let stopped = Recording::of("docker", "events-removed").body;
+    let ending = |signal: &str| {
+        let events = stopped.replace(r#""signal":"9""#, &format!(r#""signal":"{signal}""#));
+        last_ending(events.as_bytes(), "events-removed", Engine::Docker)
     };
-    let exited = attached(Container::recorded("docker", "crashed").later(DAY));
-    assert_eq!(target.sees(&daemon, exited), "passed");
-    let temporary = attached(Container::temporary("docker"));
-    assert_eq!(target.sees(&daemon, temporary), "passed");
-    daemon.remove_after("web", "crashed");
-    assert_eq!(target.check(), "waiting");
+    assert_eq!(ending("15"), Some(Ending::Intended));
+    assert!(matches!(ending("1"), Some(Ending::Crash(_))));
+}
+
+#[test]
+fn a_persons_shell_may_exit_with_any_status() {
+    for (engine, flags, is_shell) in [
+        ("docker", &["Tty", "OpenStdin", "StdinOnce"][..], true),
+        ("docker", &["Tty", "OpenStdin"], false),
+        ("docker", &["OpenStdin", "StdinOnce"], false),
+        ("podman", &["Tty", "OpenStdin"], true),
+    ] {
+        let daemon = Daemon::start(engine);
+        let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
+        let with_flags = |mut container: Container| {
+            for flag in flags {
+                container.details["Config"][flag] = true.into();
+            }
+            container
+        };
+        let exited = with_flags(Container::recorded(engine, "crashed"));
+        let is_quiet = target.sees(&daemon, exited) == "passed";
+        assert_eq!(is_quiet, is_shell, "{engine}, {flags:?}");
+        target.sees(&daemon, with_flags(Container::temporary(engine)));
+        daemon.remove_after("web", "crashed");
+        assert_eq!(target.check() == "waiting", is_shell, "{engine}, {flags:?}");
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pathlib import Path
+import shlex
 
 import workload
 from node import Target
@@ -40,6 +40,8 @@ def wait_for_recovery(targets: list[Target]) -> None:
 
 
 def leave_quietly(targets: list[Target]) -> None:
+    # Half of `grace` allows for the time that the removal has taken.
+    throughout(60, each(targets, Target.read))
     eventually(each(targets, Target.is_absent))
     for target in targets:
         target.was_never_paged()
@@ -55,19 +57,27 @@ def crash_pages_and_does_not_vanish() -> None:
     wait_for_recovery(targets)
 
 
-def crash_under_rm_pages_and_a_stop_does_not() -> None:
-    # A signal from `docker kill` would count as a stop, so the container waits for a file.
-    Path("/root/fuse").mkdir()
-    script = "until test -e /fuse/lit; do sleep 5; done; exit 3"
-    workload.start("fleeting", "--rm --volume /root/fuse:/fuse", script)
-    workload.start("visitor", "--rm", IDLE_UNTIL_FAILURE)
-    crashed = wait_until_up(discovered("fleeting"))
-    stopped = wait_until_up(discovered("visitor"))
-    Path("/root/fuse/lit").touch()
-    run("docker stop visitor")
-    wait_for_page(crashed, "container_exited_3")
-    leave_quietly(stopped)
-    throughout(30, each(crashed, lambda target: target.has_state("down")))
+def start_unit(name: str, script: str) -> None:
+    """Runs a container with `--rm` from a systemd unit."""
+    options = "--runtime crun --security-opt seccomp=unconfined --network host"
+    command = f"docker run --rm --name {name} {options} app:1 sh -c {shlex.quote(script)}"
+    run(f"systemd-run --collect --unit {name} {command}")
+
+
+def stopped_unit_pages_nobody() -> None:
+    start_unit("retired", IDLE_UNTIL_FAILURE)
+    targets = wait_until_up(discovered("retired"))
+    run("systemctl stop retired")
+    leave_quietly(targets)
+
+
+def unit_that_crashes_after_a_deployment_pages() -> None:
+    start_unit("deployed", IDLE_UNTIL_FAILURE)
+    targets = wait_until_up(discovered("deployed"))
+    run("systemctl stop deployed")
+    start_unit("deployed", "exit 3")
+    wait_for_page(targets, "container_exited_3")
+    throughout(BEYOND_GRACE_SECONDS, each(targets, lambda target: target.has_state("down")))
 
 
 def crash_loop_pages_and_stays_down() -> None:
@@ -151,6 +161,8 @@ def new_image_keeps_the_history_and_pages_nobody() -> None:
     throughout(BEYOND_GRACE_SECONDS, is_quiet)
     for target, history in zip(wait_until_up(targets), histories):
         target.has_kept(history)
+    workload.compose("shop", 2, "down --remove-orphans")
+    leave_quietly(discovered("shop-web-1"))
 
 
 def new_image_that_never_becomes_healthy_pages() -> None:

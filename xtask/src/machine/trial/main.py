@@ -50,10 +50,14 @@ FIRST_BOOT: list[list[Lane]] = [
         [image.container_without_a_host_name_is_recreated_on_its_volume, image.cluster_is_recreated_on_its_volumes],
         [image.containerfile_gives_the_same_config, image.rebalanser_serves_a_log],
     ],
-    [[Setup(watchers.start_host), watchers.host_is_recreated_on_its_volume], [Setup(watchers.start_proxied)]],
+    [
+        [Setup(watchers.start_host), watchers.commands_of_the_guide_work, watchers.host_is_recreated_on_its_volume],
+        [Setup(watchers.start_proxied)],
+    ],
     [
         [containers.crash_pages_and_does_not_vanish],
-        [containers.crash_under_rm_pages_and_a_stop_does_not],
+        [containers.stopped_unit_pages_nobody],
+        [containers.unit_that_crashes_after_a_deployment_pages],
         [containers.crash_loop_pages_and_stays_down],
         [containers.lack_of_memory_is_named, containers.pause_pages],
         [containers.one_off_pages_nobody],
@@ -67,6 +71,7 @@ FIRST_BOOT: list[list[Lane]] = [
     [[watchers.only_permitted_requests_reach_the_proxy, watchers.no_environment_is_kept]],
 ]
 SECOND_BOOT: list[list[Lane]] = [
+    [[power.cut_has_lost_what_was_not_flushed]],
     [[power.nodes_start_and_have_their_writes], [power.rebalanser_starts_and_has_its_write]],
 ]
 

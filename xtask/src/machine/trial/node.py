@@ -99,6 +99,10 @@ class Target:
         problems = [item["text"] for item in self.notifications("problem")]
         expect(not problems, f"{self} should page nobody, but sent {problems}")
 
+    def was_never_down(self) -> None:
+        history = self.transitions()
+        expect(all(state != "down" for _, state in history), f"{self} has the history {history}")
+
     def has_recovered(self) -> None:
         self.is_up()
         expect(self.notifications("recovery"), f"the recovery of {self} was not sent")

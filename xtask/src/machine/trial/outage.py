@@ -41,6 +41,8 @@ def is_one_alert(nodes: list[Node], begin: Callable[[], object], end: Callable[[
     finally:
         end()
     eventually(each(steady, Target.is_up))
+    for target in steady:
+        target.was_never_down()
 
 
 def frozen_daemon_is_one_alert() -> None:
@@ -57,3 +59,4 @@ def stopped_daemon_is_one_alert() -> None:
         lambda: run("systemctl start docker"),
     )
     eventually(Target(HOST, "docker/steady").is_up)
+    Target(HOST, "docker/steady").was_never_down()

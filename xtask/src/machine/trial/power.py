@@ -11,11 +11,12 @@ from pathlib import Path
 import package
 from image import RECEIVER
 from node import Target
-from steps import eventually, expect, run
+from steps import each, eventually, expect, run, throughout
 from watchers import HOST
 
 NODES = [package.NODE, HOST]
 TOKENS = Path("/root/tokens.json")
+UNFLUSHED = Path("/root/unflushed")
 NAME = "before the power cut"
 
 
@@ -31,6 +32,7 @@ def write() -> None:
 
 def cut() -> None:
     termios.tcdrain(sys.stdout)
+    UNFLUSHED.write_text("lost")
     # This resets the machine without flushing its cache, and QEMU then exits.
     Path("/proc/sysrq-trigger").write_text("b")
 
@@ -43,6 +45,12 @@ def nodes_start_and_have_their_writes() -> None:
         eventually(Target(node, NAME).is_up)
         eventually(Target(node, "docker/steady").is_up)
         node.add("after the power cut", RECEIVER)
+    steady = [Target(node, "docker/steady") for node in NODES]
+    throughout(60, each(steady, Target.was_never_down))
+
+
+def cut_has_lost_what_was_not_flushed() -> None:
+    expect(not UNFLUSHED.exists() or not UNFLUSHED.read_text(), "the power cut has lost nothing, so it proves nothing")
 
 
 def rebalanser_starts_and_has_its_write() -> None:

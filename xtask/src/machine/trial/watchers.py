@@ -57,6 +57,11 @@ def start_host() -> None:
     eventually(Target(HOST, "docker/steady").is_up)
 
 
+def commands_of_the_guide_work() -> None:
+    expect("docker/steady" in run("docker exec roundsman roundsman status"), "`roundsman status` lacks the container")
+    expect("http://" in run("docker exec roundsman roundsman sign-in"), "`roundsman sign-in` printed no link")
+
+
 def start_proxied() -> None:
     Path("/root/proxy.cfg").write_text(PROXY)
     run(f"systemd-run --unit proxy --property StandardOutput=append:{PROXY_LOG} haproxy -db -f /root/proxy.cfg")

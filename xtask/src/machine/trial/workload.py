@@ -20,7 +20,7 @@ SERVE = f"httpd -p 8080 -h /www; {IDLE}"
 def import_images() -> None:
     """Creates three versions. The second takes longer to start than `fall` checks, and the third never works."""
     ready = f": >/ready; {IDLE}"
-    for version, script in enumerate([ready, f"sleep 50; {ready}", IDLE], start=1):
+    for version, script in enumerate([ready, f"sleep 70; {ready}", IDLE], start=1):
         with tempfile.TemporaryDirectory() as folder:
             root = Path(folder, "root")
             for name in ("bin", "www"):
@@ -53,7 +53,7 @@ def compose(project: str, version: int, arguments: str) -> None:
         "network_mode": "host",
         "security_opt": ["seccomp=unconfined"],
         "environment": {"SECRET": SECRET},
-        "healthcheck": {"test": ["CMD", "test", "-e", "/ready"], "interval": "20s", "start_period": "60s"},
+        "healthcheck": {"test": ["CMD", "test", "-e", "/ready"], "interval": "20s"},
     }
     file = Path(f"/root/{project}.yaml")
     file.write_text(json.dumps({"name": project, "services": {"web": web}}))

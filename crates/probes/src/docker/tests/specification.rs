@@ -9,7 +9,7 @@ use testkit::docker::{Container, ENGINES, Recording};
 
 use super::{DAY, web};
 use crate::docker::api::{self, Summary};
-use crate::docker::events::crash_in;
+use crate::docker::events::last_ending;
 
 const RECORDED: [&str; 12] = [
     "running",
@@ -119,7 +119,8 @@ fn everything_that_we_read_from_both_engines_is_specified() {
                 event.unwrap().to_string()
             });
             let specified = String::from_iter(specified);
-            let read = |text: &str| crash_in(text.as_bytes());
+            let read =
+                |text: &str| last_ending(text.as_bytes(), name, api::Engine::Docker).unwrap();
             assert_eq!(read(&specified), read(&events), "{engine}, {name}");
         }
     }
