@@ -32,6 +32,9 @@ const SWEEP_AFTER: Duration = Duration::from_secs(20);
 /// A read that takes this long counts as failing until it returns. Sources time out earlier, but a
 /// file system may hang.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Containers are listed every few seconds, and defining their targets costs more than listing them. Unless one
+/// has changed or is leaving, they are defined only this often.
+const CONTAINERS_REWRITE: Duration = Duration::from_mins(1);
 /// The maximum number of invalid targets to log for one change of a list.
 const LOGGED_ERRORS_MAX: usize = 100;
 
@@ -188,8 +191,10 @@ impl Follower {
             if !listing.is_partial || listing.entries() > 0 {
                 self.entries = listing.entries();
             }
+            if self.listing.as_ref() != Some(&listing) {
+                self.next_write = now;
+            }
             self.listing = Some(listing);
-            self.next_write = now;
         }
         let is_responsible = self.report(is_owner);
         if is_responsible && now >= self.next_write {
@@ -260,9 +265,18 @@ impl Follower {
         let invalid = invalid.map(|first| format!("no entry is valid: {first}"));
         let written = write(&self.handle, &self.discovery, defined).await;
         if written.is_ok() {
-            self.next_write = now + self.discovery.refresh;
+            self.next_write = now + self.time_between_writes();
         }
         self.apply_error = written.err().or(invalid);
+    }
+
+    /// How soon an unchanged list is written again.
+    fn time_between_writes(&self) -> Duration {
+        let refresh = self.discovery.refresh;
+        if self.discovery.is_per_node() && self.departures.is_empty() {
+            return refresh.max(CONTAINERS_REWRITE);
+        }
+        refresh
     }
 
     /// Publishes whether this node can read the list. Returns whether it is responsible for the

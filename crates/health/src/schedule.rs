@@ -226,7 +226,7 @@ pub(crate) fn explain(
     let next = next_due(
         clock.node(now),
         active.interval,
-        phase(row.name(), active.interval),
+        phase(row.name(), row.probe_tag(), active.interval),
     );
     let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
     Explanation {

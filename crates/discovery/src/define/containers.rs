@@ -25,6 +25,14 @@ const ALERT_FOR: Duration = Duration::from_mins(15);
 #[derive(Debug, Default)]
 pub struct Departures(BTreeMap<String, Time>);
 
+impl Departures {
+    /// Whether no target is waiting to leave.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
 /// A stored target of the source on this node.
 #[derive(Clone, Debug)]
 pub struct StoredTarget {

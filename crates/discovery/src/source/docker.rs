@@ -198,6 +198,8 @@ impl DockerSd {
                     .known
                     .insert(container.summary.id.clone(), container.clone());
             }
+            // A list must equal the previous one while only time passes.
+            container.summary.description.clear();
             containers.push(container);
         }
         Ok(containers)
@@ -206,7 +208,9 @@ impl DockerSd {
 
 impl Container {
     /// Returns `None` for a container that is never a target.
-    fn listed(summary: Summary) -> Option<Self> {
+    fn listed(mut summary: Summary) -> Option<Self> {
+        // Docker lists them in a random order.
+        summary.ports.sort_unstable();
         let name = summary
             .name()
             .filter(|name| !is_transient(name, &summary))?;

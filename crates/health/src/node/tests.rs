@@ -607,6 +607,23 @@ fn frequent_inputs_do_not_split_a_busy_nodes_groups_of_checks() {
 }
 
 #[test]
+fn the_containers_of_a_host_are_checked_in_few_groups_and_each_once_per_interval() {
+    let container = |number| {
+        changed(definition(&format!("docker/{number}")), |it| {
+            it.interval = 10 * SECOND;
+            it.probe = model::ProbeSpec::new(model::ProbeSpec::DOCKER_TAG, |_| {});
+        })
+    };
+    let mut harness = Harness::with(&Vec::from_iter((0..500).map(container)));
+    harness.run_for(60 * SECOND);
+    harness.starts.clear();
+    harness.run_for(30 * SECOND);
+    let groups = harness.starts.chunk_by(|a, b| a.0 == b.0).count();
+    assert_eq!((groups, harness.starts.len()), (60, 1_500));
+    assert_eq!(harness.node.totals().skipped, 0);
+}
+
+#[test]
 fn a_check_that_ends_just_after_the_next_due_time_does_not_skip_the_next_check() {
     let mut harness = Harness::with_web_up();
     harness.starts.clear();

@@ -35,7 +35,8 @@ fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
 
 fn timing(slot: Slot, definition: &Definition) -> Timing {
     let interval = definition.interval;
-    (slot, interval, phase(&definition.name, interval))
+    let phase = phase(&definition.name, definition.probe.tag(), interval);
+    (slot, interval, phase)
 }
 
 impl Scheduler {
@@ -240,9 +241,10 @@ impl Scheduler {
         if !std::mem::take(&mut active.owed) || active.in_flight || self.is_stopping {
             return None;
         }
-        let name = cx.targets.rows().get(slot)?.name();
+        let row = cx.targets.rows().get(slot)?;
         let interval = active.interval;
-        let next = next_due(cx.clock.node(now), interval, phase(name, interval));
+        let phase = phase(row.name(), row.probe_tag(), interval);
+        let next = next_due(cx.clock.node(now), interval, phase);
         let due = cx.clock.time(next) - interval;
         if now.since(due) > TOO_LATE + self.pace.grouping() {
             // The owed check is too late to start now, so queue it. Drop it instead if the previous check was

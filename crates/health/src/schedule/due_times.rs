@@ -8,15 +8,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Slot};
+use model::ProbeSpec;
 
 use super::Timing;
 use crate::timing::{NodeTime, SKIP_COSTS_MAX, TOO_LATE, micros};
-pub(crate) use model::definition::phase;
 
 /// Each scheduled target adds this many microseconds to the delay that is tolerated before a check is
 /// skipped, up to a tenth of the interval. The reason is that a node with many targets can be busy for longer
 /// than `TOO_LATE` during a reload or a mass outage.
 const LATE_PER_TARGET: u64 = 20;
+
+/// A host has too few containers to fill the usual groups of checks, and each group wakes the node and the
+/// daemon. Containers are therefore checked at only this many times in an interval.
+const CONTAINER_GROUPS: u32 = 20;
 
 /// The maximum size of a block of entries in a [`Ring`]. It bounds the entries moved by an insert or removal.
 const BLOCK_MAX: usize = 512;
@@ -60,6 +64,15 @@ pub(super) enum Next {
     Due(Slot, NodeTime),
     /// This many due times were missed.
     Missed(u64),
+}
+
+/// The offset of a target's checks within its interval, in microseconds.
+pub(crate) fn phase(name: &str, probe_tag: u64, interval: Duration) -> u64 {
+    let phase = model::definition::phase(name, interval);
+    match probe_tag {
+        ProbeSpec::DOCKER_TAG => phase - phase % micros(interval / CONTAINER_GROUPS).max(1),
+        _ => phase,
+    }
 }
 
 /// A target's first due time after `now`.

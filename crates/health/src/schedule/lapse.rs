@@ -24,7 +24,7 @@ pub(crate) struct Lapse {
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let now = cx.clock.node(cx.now);
     let interval = row.pace().0;
-    let next = next_due(now, interval, phase(row.name(), interval));
+    let next = next_due(now, interval, phase(row.name(), row.probe_tag(), interval));
     micros(age) + (next.0 - now.0) < micros(interval)
 }
 
@@ -79,7 +79,7 @@ impl Lapse {
         }
         let now = cx.clock.node(cx.now);
         let (interval, timeout) = row.pace();
-        let next = next_due(now, interval, phase(row.name(), interval));
+        let next = next_due(now, interval, phase(row.name(), row.probe_tag(), interval));
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
         let is_far = next.0 - now.0 > micros(TICK);
         // This node may have run the last due check itself, as a standby or before a handover. Adding

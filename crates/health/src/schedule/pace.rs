@@ -15,8 +15,6 @@ use crate::timing::micros;
 
 /// A busy node delays due checks so that it can start them in groups of up to this size.
 const GROUP: u64 = 64;
-/// Below this many checks a second, a delayed check would seldom find another.
-const GROUPING_RATE_MIN: u64 = 32;
 /// The longest delay for grouping checks grows with the mean check interval, but stays within this range.
 const GROUPING_MAX: RangeInclusive<Duration> =
     Duration::from_millis(16)..=Duration::from_millis(50);
@@ -182,7 +180,7 @@ impl Pace {
     /// few checks costs as much CPU time as the checks themselves.
     pub(super) fn grouping(&self) -> Duration {
         match self.per_second() {
-            ..GROUPING_RATE_MIN => Duration::ZERO,
+            ..GROUP => Duration::ZERO,
             rate => {
                 // `targets / rate` is the mean interval in seconds. Allow a delay of 1/500 of that interval.
                 let most = Duration::from_micros(self.targets * 2_000 / rate);

@@ -17,6 +17,8 @@ pub struct ProbeSpec {
 }
 
 impl ProbeSpec {
+    /// The tag of the `docker` probe.
+    pub const DOCKER_TAG: u64 = 701;
     /// The tag of the `domain` probe.
     pub const DOMAIN_TAG: u64 = 500;
     /// The tag of a `domain` probe with `expires`.

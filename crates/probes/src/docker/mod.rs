@@ -71,7 +71,7 @@ pub(crate) struct PreparedDocker {
 
 impl ProbeKind for Docker {
     const NAME: &'static str = "docker";
-    const TAGS: &'static [u64] = &[701];
+    const TAGS: &'static [u64] = &[model::ProbeSpec::DOCKER_TAG];
     const SCHEMA: &'static str = include_str!("schema.yaml");
     const LABEL: Option<&'static str> = Some("Docker container");
     const RANK: u8 = 65;
