@@ -24,6 +24,8 @@ pub(crate) enum Name {
     Probes,
     /// CPU time of HTTP, TCP, ICMP and DNS probes, compared with blackbox_exporter
     Exporter,
+    /// CPU time of HTTPS checks with RSA and ECDSA chains, compared with HAProxy and blackbox_exporter
+    Https,
     /// Rebalanser handovers with 100 members on each registry
     Groups,
     /// Failure detection in simulated time, with up to 1,000 members
@@ -50,6 +52,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         Name::Store => "store",
         Name::Probes => "probes",
         Name::Exporter => "exporter",
+        Name::Https => "https",
         Name::Groups => "groups",
         Name::MembershipSim => "membership_sim",
         Name::Spread => "spread",
@@ -64,6 +67,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
             | Name::Containers
             | Name::Probes
             | Name::Exporter
+            | Name::Https
             | Name::Groups
             | Name::Uptime
     );

@@ -16,6 +16,7 @@ mod signature;
 mod stream;
 mod tickets;
 pub mod trust;
+mod verified;
 
 use std::future::poll_fn;
 use std::io;

@@ -18,6 +18,8 @@ use rustls::pki_types::{
 use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 
+use super::verified::Remembering;
+
 /// The identifier of a key that is restricted to RSA-PSS, without parameters.
 const RSA_PSS_KEY: AlgorithmIdentifier =
     AlgorithmIdentifier::from_slice(&[6, 9, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 1, 1, 10]);
@@ -29,14 +31,17 @@ pub(crate) fn algorithms() -> WebPkiSupportedAlgorithms {
         let ring = ring::default_provider().signature_verification_algorithms;
         let extra = additional().leak().iter();
         let all = ring.all.iter().copied().chain(extra.map(|it| it as _));
-        let all = all.collect::<Vec<_>>().leak();
+        let all: &[_] = all.collect::<Vec<_>>().leak();
         let mut mapping = ring.mapping.to_vec();
         mapping.push((
             SignatureScheme::ECDSA_NISTP521_SHA512,
             &all[ring.all.len()..][..1],
         ));
+        // `all` verifies certificates, and `mapping` verifies handshakes.
+        let remembering = Vec::from_iter(all.iter().copied().map(Remembering)).leak();
+        let remembering = Vec::from_iter(remembering.iter().map(|it| it as _));
         WebPkiSupportedAlgorithms {
-            all,
+            all: remembering.leak(),
             mapping: mapping.leak(),
         }
     });

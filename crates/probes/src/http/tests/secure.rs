@@ -326,6 +326,63 @@ fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
     assert!(seen.is_some(), "a resumed session hides it");
 }
 
+/// A server that resumes no session, so that every check verifies a certificate.
+fn serve_without_resumption(identity: &Identity) -> SocketAddr {
+    let mut config = identity.config();
+    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+    serve_https(config)
+}
+
+#[test]
+fn a_certificate_that_has_passed_fails_once_it_has_expired() {
+    let authority = Authority::default();
+    // A machine that stalls until the end of one certificate gets another.
+    let (address, end) = std::iter::repeat_with(|| {
+        let end = SystemTime::now() + Duration::from_secs(3);
+        let identity = authority.leaf(|params| params.not_after = end.into());
+        (serve_without_resumption(&identity), end)
+    })
+    .take(10)
+    .find(|(it, _)| run_http(https(*it, trusting(&authority))).result == CheckResult::Passed)
+    .expect("a valid certificate passes");
+    let left = end.duration_since(SystemTime::now()).unwrap_or_default();
+    std::thread::sleep(left + Duration::from_secs(2));
+    let outcome = run_http(https(address, trusting(&authority)));
+    assert_failed(&outcome, Reason::CertExpired, "CN=shop expired on 2");
+}
+
+#[test]
+fn a_certificate_that_has_passed_fails_for_another_name_or_authority() {
+    let authority = Authority::default();
+    let address = serve_without_resumption(&authority.leaf(|_| {}));
+    assert_passed(&run_http(https(address, trusting(&authority))));
+
+    let mut tls = trusting(&authority);
+    tls.server_name = Some("other.test".into());
+    assert_failed(&run_http(https(address, tls)), Reason::CertWrongHost, "");
+    // The successor has the same name, so only its key tells them apart.
+    let successor = Authority::default();
+    let outcome = run_http(https(address, trusting(&successor)));
+    assert_failed(&outcome, Reason::CertUntrusted, "");
+}
+
+#[test]
+fn a_certificate_that_has_passed_does_not_vouch_for_its_replacement() {
+    let authority = Authority::default();
+    let mut identity = authority.leaf(|_| {});
+    assert_passed(&check(&identity, trusting(&authority)));
+
+    let foreign = Authority::default().leaf(|_| {});
+    let outcome = check(&foreign, trusting(&authority));
+    assert_failed(&outcome, Reason::CertUntrusted, "");
+    // The same text with a damaged signature.
+    let mut damaged = identity.chain[0].to_vec();
+    *damaged.last_mut().unwrap() ^= 1;
+    identity.chain[0] = damaged.into();
+    let outcome = check(&identity, trusting(&authority));
+    assert_failed(&outcome, Reason::CertUntrusted, "");
+}
+
 #[test]
 fn sessions_are_resumed_and_still_tell_the_certificates_end() {
     let authority = Authority::default();
