@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_dispatch:
 permissions:
   contents: read
 jobs:
@@ -11,16 +12,25 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.95.0-bookworm
       # The tests create namespaces, and need an init process that reaps orphans.
       options: --privileged --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        id: linters
         with:
+          micromamba-version: 2.0.5-0
           init-shell: none
+          environment-name: linters
+          # Keep these versions the same in ci.yml and release.yml.
+          create-args: actionlint=1.7.12 biome=2.4.10 cargo-deny=0.19.0
+      # xtask installs the latest version of a linter only if it finds none on the PATH.
+      - run: echo "$LINTERS/bin" >> "$GITHUB_PATH"
+        env:
+          LINTERS: ${{ steps.linters.outputs.environment-path }}
       - run: git config --global --add safe.directory "$PWD"
       - run: .ci/run
