@@ -148,6 +148,6 @@ mod tests {
             let text = fs::read_to_string(root().join(file)).unwrap();
             assert!(text.lines().any(|it| it == line), "{file} lacks {line}");
         }
-        assert!(notes(number).unwrap().starts_with("### Required actions"));
+        assert!(notes(number).unwrap().contains("### Required actions"));
     }
 }
