@@ -222,8 +222,8 @@ impl Daemon {
         self.state.lock().unwrap().containers.remove(name);
     }
 
-    /// Removes a container with the events that were recorded as `events-ENDING`. They happen at the
-    /// container's current time.
+    /// Removes a container with the events that were recorded as `events-ENDING`. It ends at its current
+    /// time, and has had half a minute to react to any signal.
     pub fn remove_after(&self, name: &str, ending: &str) {
         let mut state = self.state.lock().unwrap();
         let container = state.containers.remove(name).unwrap();
@@ -232,11 +232,18 @@ impl Daemon {
         let recording = Recording::of(state.engine, &format!("events-{ending}"));
         for line in recording.body.lines() {
             let mut event: Value = serde_json::from_str(line).unwrap();
-            event["time"] = now.as_secs().into();
+            let age = if event["Action"] == "kill" { 30 } else { 0 };
+            event["time"] = (now.as_secs() - age).into();
             event["Actor"]["ID"] = container.details["Id"].clone();
             event["Actor"]["Attributes"]["name"] = name.into();
             state.events.push(event);
         }
+    }
+
+    /// Drops the events with this action, as a daemon does with its oldest.
+    pub fn forget_events(&self, action: &str) {
+        let mut state = self.state.lock().unwrap();
+        state.events.retain(|event| event["Action"] != action);
     }
 
     /// Changes how requests are treated.

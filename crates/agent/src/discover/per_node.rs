@@ -14,6 +14,9 @@ use health::{CheckResult, Definition, InconclusiveReason, Locations, Row, Source
 use super::{SWEEP_AFTER, write};
 use crate::handle::{NodeHandle, found_by};
 
+/// The result of a check whose daemon does not respond.
+const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable);
+
 /// Whether this node has the targets that it stored before, and can tell which of them are gone.
 pub(super) fn is_ready(handle: &NodeHandle) -> bool {
     handle.is_ready()
@@ -56,10 +59,10 @@ fn rows<'v>(handle: &NodeHandle, view: &'v View, source: &Discovery) -> Vec<&'v 
 pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<StoredTarget> {
     let view = handle.view.load();
     let describe = |row: &Row| {
-        let last = handle.reading(row).last;
+        let result = handle.reading(row).last.map(|it| it.result);
         StoredTarget {
             definition: row.definition(),
-            is_failing: last.is_some_and(|it| matches!(it.result, CheckResult::Failed(_))),
+            is_failing: matches!(result, Some(CheckResult::Failed(_) | UNABLE)),
         }
     };
     let rows = rows(handle, &view, source);
@@ -68,7 +71,6 @@ pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<Sto
 
 /// Whether the source has containers that are checked, and the daemon has described none of them since `since`.
 pub(super) fn lack_results(handle: &NodeHandle, source: &Discovery, since: Wall) -> bool {
-    const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable);
     let view = handle.view.load();
     let mut containers = rows(handle, &view, source);
     containers.retain(|row| !row.is_paused() && probes::needs_node(&row.definition().probe));

@@ -38,7 +38,7 @@ impl Departures {
 pub struct StoredTarget {
     /// Its definition.
     pub definition: Arc<Definition>,
-    /// Whether its last check has failed.
+    /// Whether its last check has failed, or has had no response from the daemon.
     pub is_failing: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct StoredTarget {
 #[derive(Default)]
 struct Stored<'a> {
     own: Option<&'a Definition>,
-    /// Whether the last check of `own` has failed.
+    /// See [`StoredTarget::is_failing`].
     is_failing: bool,
     checks: Vec<&'a Definition>,
 }

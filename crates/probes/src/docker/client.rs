@@ -20,8 +20,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use super::DaemonAddress;
 use super::api::{Container, Engine, Summary};
-use super::events::{self, Ending};
-use super::judge::Disappearance;
+use super::events::{self, Disappearance, Ending};
 
 /// The largest list of containers. One container takes about 2 KiB.
 const LIST_BYTES_MAX: usize = 64 << 20;
@@ -75,14 +74,13 @@ impl Client {
         gone: &Disappearance,
         timeout: Duration,
     ) -> Option<Ending> {
-        let since = gone.seen.0 / 1_000;
-        let until = gone.missed.0 / 1_000;
+        let (since, until) = gone.period();
         let filter = filter("container", &gone.name);
         // Podman ends the response only with `stream=false`, which Docker ignores.
         let path = format!("/events?since={since}&until={until}&stream=false{filter}");
         let request = self.get(&path, CONTAINER_BYTES_MAX);
         let response = self.within(timeout, request).await.ok()?;
-        events::last_ending(&response.body, &gone.name, engine_of(&response.head))
+        events::last_ending(&response.body, gone, engine_of(&response.head))
     }
 
     async fn within<T>(

@@ -3,21 +3,43 @@
 //! A container with `--rm`, as in most systemd units, is removed as soon as it exits. Only the
 //! daemon's recent events then tell a crash from a stop.
 
+use base::Wall;
 use serde::Deserialize;
 
 use super::api::{Engine, Exit};
 
 /// The statuses after SIGINT, SIGKILL and SIGTERM. Podman often omits the event of a stop under `--rm`.
 const STOPPED: [i64; 3] = [130, 137, 143];
+/// How long a container may still run after the signal that stops it.
+const STOP_SECONDS_MAX: i64 = 300;
 /// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, which ask a program to do something other than end.
 const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
 
+/// A container with `--rm` that is gone. The times are on the daemon's clock.
+#[derive(Debug)]
+pub(super) struct Disappearance {
+    pub(super) name: String,
+    /// When it was last seen running.
+    pub(super) seen: Wall,
+    pub(super) missed: Wall,
+}
+
+impl Disappearance {
+    /// The first and the last second of the events that say how it ended.
+    pub(super) const fn period(&self) -> (i64, i64) {
+        (
+            self.seen.0 / 1_000 - STOP_SECONDS_MAX,
+            self.missed.0 / 1_000,
+        )
+    }
+}
+
 /// How a removed container has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
-    /// It has exited with status 0, or somebody has stopped it.
-    Intended,
-    Crash(Exit),
+#[derive(Debug)]
+pub(super) struct Ending {
+    pub(super) id: String,
+    /// `None` if it has exited with status 0, or somebody has stopped it.
+    pub(super) crash: Option<Exit>,
 }
 
 /// An item of `GET /events`.
@@ -26,6 +48,9 @@ pub(super) enum Ending {
 struct Event {
     action: Action,
     actor: Actor,
+    /// In seconds since the epoch.
+    #[serde(rename = "time")]
+    time: i64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -67,21 +92,24 @@ impl Event {
     }
 }
 
-/// How the last container called `name` has ended; `None` if the events do not say.
-pub(super) fn last_ending(body: &[u8], name: &str, engine: Engine) -> Option<Ending> {
+/// How the last container with the name of `gone` has ended; `None` if the events do not say.
+pub(super) fn last_ending(body: &[u8], gone: &Disappearance, engine: Engine) -> Option<Ending> {
     let events = serde_json::Deserializer::from_slice(body).into_iter();
     let mut events: Vec<Event> = events.map_while(Result::ok).collect();
     // Docker's filter also selects the names that begin with this one.
-    events.retain(|event| event.actor.attributes.name == name);
-    let death = events.iter().rfind(|event| event.action == Action::Die)?;
+    events.retain(|event| event.actor.attributes.name == gone.name);
+    let is_death =
+        |event: &&Event| event.action == Action::Die && event.time >= gone.seen.0 / 1_000;
+    let death = events.iter().rfind(is_death)?;
     let own = || events.iter().filter(|it| it.actor.id == death.actor.id);
     let exit = Exit {
         status: death.actor.attributes.exit_code.parse().ok()?,
         is_out_of_memory: own().any(|event| event.action == Action::Oom),
     };
     let looks_stopped = engine == Engine::Podman && STOPPED.contains(&exit.status);
-    if exit.status == 0 || looks_stopped || own().any(Event::is_stop) {
-        return Some(Ending::Intended);
-    }
-    Some(Ending::Crash(exit))
+    let is_intended = exit.status == 0 || looks_stopped || own().any(Event::is_stop);
+    Some(Ending {
+        id: death.actor.id.clone(),
+        crash: (!is_intended).then_some(exit),
+    })
 }

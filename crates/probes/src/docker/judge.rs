@@ -9,7 +9,7 @@ use net::ProbeError;
 
 use super::api::{Container, Exit, Health, Status};
 use super::container_name;
-use super::events::Ending;
+use super::events::{Disappearance, Ending};
 use super::restarts::Restarts;
 
 /// The exit status of a process that the kernel has killed.
@@ -30,8 +30,8 @@ pub(super) struct Judge {
     seen_running: Option<Instant>,
     /// The last container, if a crash would remove it.
     removable: Option<Removable>,
-    /// The crash after which the last container was removed.
-    crash: Option<Exit>,
+    /// How the last container ended, if it was removed and no other has run since.
+    ending: Option<Ending>,
 }
 
 /// A container with `--rm`.
@@ -41,14 +41,6 @@ struct Removable {
     name: String,
     /// The daemon's time at [`Judge::seen_running`].
     seen: Wall,
-}
-
-/// A container with `--rm` that is gone. The times are on the daemon's clock.
-#[derive(Debug)]
-pub(super) struct Disappearance {
-    pub(super) name: String,
-    pub(super) seen: Wall,
-    pub(super) missed: Wall,
 }
 
 impl Removable {
@@ -72,7 +64,7 @@ impl Judge {
             unhealthy_since: None,
             seen_running: None,
             removable: None,
-            crash: None,
+            ending: None,
         }
     }
 
@@ -95,11 +87,15 @@ impl Judge {
         })
     }
 
-    pub(super) const fn learn(&mut self, ending: Ending) {
-        self.crash = match ending {
-            Ending::Crash(exit) => Some(exit),
-            Ending::Intended => None,
-        };
+    /// The first report on a container counts, because the daemon drops its oldest events, such as a stop.
+    pub(super) fn learn(&mut self, ending: Ending) {
+        if self.ending.as_ref().is_none_or(|it| it.id != ending.id) {
+            self.ending = Some(ending);
+        }
+    }
+
+    fn crash(&self) -> Option<Exit> {
+        self.ending.as_ref()?.crash
     }
 
     /// The result while no container has the name.
@@ -112,7 +108,7 @@ impl Judge {
         if !may_return {
             self.removable = None;
         }
-        if let Some(crash) = self.crash {
+        if let Some(crash) = self.crash() {
             return exited(crash);
         }
         if self.is_optional || may_return {
@@ -128,10 +124,10 @@ impl Judge {
         down_with: Reason,
         now: Instant,
     ) -> Result<(), ProbeError> {
-        self.restarts.observe(container, self.crash.is_some());
+        self.restarts.observe(container, self.crash().is_some());
         if container.state.status == Status::Running {
             self.seen_running = Some(now);
-            self.crash = None;
+            self.ending = None;
             self.removable = Removable::of(container);
         }
         let is_new = between(self.restarts.created(), container.now) < self.grace;

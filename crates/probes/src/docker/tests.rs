@@ -4,6 +4,7 @@ mod specification;
 
 use std::time::Duration;
 
+use base::Wall;
 use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::guard::Trust;
 use serde_json::json;
@@ -11,8 +12,8 @@ use testkit::docker::{Container, Daemon, ENGINES, Mode, Recording};
 use testkit::fixtures::block_on;
 
 use super::Daemons;
-use super::api::Engine;
-use super::events::{Ending, last_ending};
+use super::api::{Engine, Exit};
+use super::events::{Disappearance, last_ending};
 use crate::tests::servers::{assert_stored, parse, parse_request};
 use crate::{Prepared, Run, Shared, prepare};
 
@@ -329,8 +330,9 @@ fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
             let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
             assert_eq!(target.sees(&daemon, Container::temporary(engine)), "passed");
             daemon.remove_after("web", ending);
-            let results = [target.check(), target.check()];
-            assert_eq!(results, [result; 2], "{engine}, {ending}");
+            assert_eq!(target.check(), result, "{engine}, {ending}");
+            daemon.forget_events("kill");
+            assert_eq!(target.check(), result, "{engine}, {ending}");
 
             // The next container has its own ending, even if its events are lost.
             let next = Container::temporary(engine).with_id("ab").later(DAY);
@@ -371,15 +373,26 @@ fn a_unit_that_crashes_every_few_minutes_is_a_loop_and_one_that_is_restarted_is_
     }
 }
 
+/// The crash in `events`, which are about the container `name`.
+fn crash_in(events: &str, name: &str) -> Option<Exit> {
+    let gone = Disappearance {
+        name: name.to_owned(),
+        seen: Wall(0),
+        missed: Wall(i64::MAX),
+    };
+    let ending = last_ending(events.as_bytes(), &gone, Engine::Docker);
+    ending.expect("the container has ended").crash
+}
+
 #[test]
 fn a_crash_after_a_signal_to_reload_is_a_crash() {
     let stopped = Recording::of("docker", "events-removed").body;
-    let ending = |signal: &str| {
+    let is_crash = |signal: &str| {
         let events = stopped.replace(r#""signal":"9""#, &format!(r#""signal":"{signal}""#));
-        last_ending(events.as_bytes(), "events-removed", Engine::Docker)
+        crash_in(&events, "events-removed").is_some()
     };
-    assert_eq!(ending("15"), Some(Ending::Intended));
-    assert!(matches!(ending("1"), Some(Ending::Crash(_))));
+    assert!(!is_crash("15"));
+    assert!(is_crash("1"));
 }
 
 #[test]

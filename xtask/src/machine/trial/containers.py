@@ -11,8 +11,8 @@ from watchers import HOST, PROXIED
 
 # The default `grace`, and time for three checks and an alert.
 BEYOND_GRACE_SECONDS = 120 + 45
-# Many programs exit with a failure when they are stopped.
-IDLE_UNTIL_FAILURE = "trap 'exit 143' TERM; sleep 86400 & wait"
+# Many programs take longer than an interval to stop, and then exit with a failure.
+IDLE_UNTIL_FAILURE = "trap 'sleep 25; exit 143' TERM; sleep 86400 & wait"
 
 
 def discovered(container: str) -> list[Target]:
@@ -57,25 +57,26 @@ def crash_pages_and_does_not_vanish() -> None:
     wait_for_recovery(targets)
 
 
-def start_unit(name: str, script: str) -> None:
-    """Runs a container with `--rm` from a systemd unit."""
+def unit(name: str, script: str) -> str:
+    """The command that runs a container with `--rm` from a systemd unit."""
     options = "--runtime crun --security-opt seccomp=unconfined --network host"
     command = f"docker run --rm --name {name} {options} app:1 sh -c {shlex.quote(script)}"
-    run(f"systemd-run --collect --unit {name} {command}")
+    return f"systemd-run --collect --unit {name} {command}"
 
 
 def stopped_unit_pages_nobody() -> None:
-    start_unit("retired", IDLE_UNTIL_FAILURE)
+    run(unit("retired", IDLE_UNTIL_FAILURE))
     targets = wait_until_up(discovered("retired"))
     run("systemctl stop retired")
     leave_quietly(targets)
 
 
 def unit_that_crashes_after_a_deployment_pages() -> None:
-    start_unit("deployed", IDLE_UNTIL_FAILURE)
+    run(unit("deployed", workload.IDLE))
     targets = wait_until_up(discovered("deployed"))
-    run("systemctl stop deployed")
-    start_unit("deployed", "exit 3")
+    # As one command, so that those of other scenarios cannot delay the start beyond `grace`.
+    deployment = f"systemctl stop deployed && {unit('deployed', 'exit 3')}"
+    run(f"sh -c {shlex.quote(deployment)}")
     wait_for_page(targets, "container_exited_3")
     throughout(BEYOND_GRACE_SECONDS, each(targets, lambda target: target.has_state("down")))
 

@@ -7,9 +7,8 @@ use config_reader::yaml::Reader;
 use serde_json::Value;
 use testkit::docker::{Container, ENGINES, Recording};
 
-use super::{DAY, web};
+use super::{DAY, crash_in, web};
 use crate::docker::api::{self, Summary};
-use crate::docker::events::last_ending;
 
 const RECORDED: [&str; 12] = [
     "running",
@@ -119,8 +118,7 @@ fn everything_that_we_read_from_both_engines_is_specified() {
                 event.unwrap().to_string()
             });
             let specified = String::from_iter(specified);
-            let read =
-                |text: &str| last_ending(text.as_bytes(), name, api::Engine::Docker).unwrap();
+            let read = |text: &str| crash_in(text, name);
             assert_eq!(read(&specified), read(&events), "{engine}, {name}");
         }
     }
