@@ -82,6 +82,8 @@ pub(crate) struct Run<'a> {
     pub(crate) idle: Option<(&'a Idle, Slot, &'a Arc<Prepared>)>,
     /// See [`crate::Job::down_with`].
     pub(crate) down_with: Reason,
+    /// See [`crate::Job::is_up`].
+    pub(crate) is_up: bool,
 }
 
 impl<'a> Deref for Run<'a> {
@@ -112,6 +114,7 @@ impl<'a> Run<'a> {
             timeout,
             idle: None,
             down_with: Reason::None,
+            is_up: false,
         }
     }
 

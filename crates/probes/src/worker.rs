@@ -52,6 +52,8 @@ pub struct Job {
     /// Why the target is down, if it is. Another failure for this reason has no excerpt, because an
     /// incident keeps only the first.
     pub down_with: Reason,
+    /// Whether the target is up. It is set only for a probe that needs a node.
+    pub is_up: bool,
 }
 
 /// A probe that was run.
@@ -284,6 +286,7 @@ impl Worker {
         );
         run.idle = Some((&self.idle, job.check.slot, &job.prepared));
         run.down_with = job.down_with;
+        run.is_up = job.is_up;
         let found = {
             // Pinned here, because a future that is passed by value is stored twice.
             let probe = pin!(job.prepared.run(&run));

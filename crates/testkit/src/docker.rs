@@ -120,6 +120,13 @@ impl Container {
         self
     }
 
+    /// The same container at this machine's time.
+    #[must_use]
+    pub fn today(mut self) -> Self {
+        self.date = SystemTime::now();
+        self
+    }
+
     /// The container with a label.
     #[must_use]
     pub fn labelled(mut self, name: &str, value: &str) -> Self {

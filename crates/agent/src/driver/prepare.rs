@@ -38,7 +38,7 @@ pub(super) struct Defined {
     is_reading: bool,
     /// It has failed with an HTTP response, and has not been seen in a state other than down since.
     pub(super) may_be_down: bool,
-    /// Its probe reads [`Job::down_with`] in every check.
+    /// Its probe reads [`Job::down_with`] and [`Job::is_up`] in every check.
     needs_status: bool,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
@@ -105,8 +105,11 @@ impl Driver {
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
         let mut down_with = Reason::None;
+        let mut is_up = false;
         if defined.may_be_down || defined.needs_status {
-            match self.node.view().find(&defined.definition().name) {
+            let row = self.node.view().find(&defined.definition().name);
+            is_up = row.is_some_and(|it| it.state() == State::Up);
+            match row {
                 Some(row) if row.state() == State::Down => down_with = row.status().reason,
                 _ => defined.may_be_down = false,
             }
@@ -121,6 +124,7 @@ impl Driver {
                     timeout,
                     prepared,
                     down_with,
+                    is_up,
                 });
             }
             Some(Err(why)) => {

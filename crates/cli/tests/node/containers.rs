@@ -154,15 +154,35 @@ fn a_crash_under_rm_pages_and_stays_while_a_stopped_container_leaves() {
     let (webhook, hook) = Webhook::start();
     daemon.set("web", Container::temporary("docker").with_id("ab"));
     daemon.set("tool", Container::temporary("docker").with_id("cd"));
-    let node = start("a", &daemon, &[], &config(hook, "3s"));
+    let mut node = start("a", &daemon, &[], &config(hook, "3s"));
     wait_targets(&node, &["docker/tool up", "docker/web up"]);
     daemon.remove_after("web", "crashed");
     daemon.remove_after("tool", "stopped");
     node.wait("it pages", || webhook.outages("docker/web") == (1, 0));
     wait_targets(&node, &["docker/web down"]);
-    wait_checks(&node, &daemon, "web", 15);
+    node.stop();
+    node.boot();
+    wait_checks(&node, &daemon, "web", 40);
     assert_eq!(node.state("docker%2Fweb"), "down");
     assert_eq!(webhook.outages("docker/tool"), (0, 0));
+}
+
+#[test]
+fn a_labelled_container_that_starts_after_the_node_pages_nobody() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    let web = recorded("running").labelled(LABEL, "true");
+    daemon.set("web", web.clone());
+    let mut node = start("a", &daemon, &[], &config(hook, "2m"));
+    wait_targets(&node, &["docker/web up"]);
+    node.stop();
+    daemon.remove("web");
+    node.boot();
+    wait_checks(&node, &daemon, "web", 10);
+    assert_eq!(node.state("docker%2Fweb"), "up");
+    daemon.set("web", web);
+    wait_checks(&node, &daemon, "web", 3);
+    assert_eq!(webhook.outages("docker/web"), (0, 0));
 }
 
 #[test]

@@ -27,8 +27,14 @@ const FAILURES_MAX: usize = 3;
 pub(crate) const PROJECT: &str = "com.docker.compose.project";
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
 const ONE_OFF: &str = "com.docker.compose.oneoff";
-/// Swarm and Kubernetes give each replacement of a container a new name.
-const ORCHESTRATED: [&str; 2] = ["com.docker.swarm.task.id", "io.kubernetes.pod.name"];
+/// Swarm and Kubernetes give each replacement of a container a new name, and the other two remove their
+/// containers after one job or test.
+const ORCHESTRATED: [&str; 4] = [
+    "com.docker.swarm.task.id",
+    "io.kubernetes.pod.name",
+    "com.gitlab.gitlab-runner.managed",
+    "org.testcontainers",
+];
 
 /// What a source needs to know about the node that reads it.
 #[derive(Clone, Debug)]

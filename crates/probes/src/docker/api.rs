@@ -78,7 +78,6 @@ pub struct Port {
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct HostConfig {
-    auto_remove: bool,
     network_mode: String,
     #[serde(deserialize_with = "or_default")]
     restart_policy: RestartPolicy,
@@ -149,7 +148,7 @@ pub(super) enum Engine {
 }
 
 impl Container {
-    /// Whether it is no service, and has exited with status 0 or was a person's shell.
+    /// Whether it has exited with status 0 and is no service, or was a person's shell.
     #[must_use]
     pub fn has_ended_normally(&self) -> bool {
         let is_finished = self.state.exit_code == 0 && !self.is_service();
@@ -158,25 +157,20 @@ impl Container {
 
     /// Many servers exit with 0 when they are stopped, so a restart policy or a published port counts
     /// as a sign of one.
-    fn is_service(&self) -> bool {
+    pub(super) fn is_service(&self) -> bool {
         let policy = &*self.host_config.restart_policy.name;
         let mut bindings = self.host_config.port_bindings.values().flatten();
         matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty())
     }
 
-    /// Whether it is a one-off from `docker run -it`. A shell exits with the status of its last command.
-    fn is_shell(&self) -> bool {
+    /// Whether it is from `docker run -it`. A shell exits with the status of its last command.
+    pub(super) fn is_shell(&self) -> bool {
         let is_attached = match self.engine {
             Engine::Docker => self.config.stdin_once,
             // Podman does not say whether the container was detached.
-            Engine::Podman => self.config.open_stdin,
+            Engine::Podman => self.config.open_stdin && !self.is_service(),
         };
-        self.config.tty && is_attached && !self.is_service()
-    }
-
-    /// Whether the daemon would remove it after a crash.
-    pub(super) fn may_vanish(&self) -> bool {
-        self.host_config.auto_remove && !self.is_shell()
+        self.config.tty && is_attached
     }
 
     /// How its last run ended.

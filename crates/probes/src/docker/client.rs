@@ -68,7 +68,7 @@ impl Client {
         self.within(timeout, self.find(name)).await
     }
 
-    /// How a removed container has ended. `None` if the events are lost, or a proxy denies them.
+    /// How the last run has ended. `None` if the events are lost, or a proxy denies them.
     pub(super) async fn ending_of(
         &self,
         gone: &Disappearance,
@@ -248,8 +248,10 @@ fn time_of(head: &Parts) -> Wall {
         .get(header::DATE)
         .and_then(|it| it.to_str().ok());
     let date = date.and_then(|it| httpdate::parse_http_date(it).ok());
-    let since_epoch = date
-        .unwrap_or_else(SystemTime::now)
-        .duration_since(UNIX_EPOCH);
+    wall_at(date.unwrap_or_else(SystemTime::now))
+}
+
+pub(super) fn wall_at(time: SystemTime) -> Wall {
+    let since_epoch = time.duration_since(UNIX_EPOCH);
     Wall(i64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(i64::MAX))
 }

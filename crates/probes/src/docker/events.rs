@@ -1,24 +1,27 @@
-//! Finds out how a container ended that its daemon has already removed.
+//! Finds out how a run of a container ended, when its daemon no longer describes it.
 //!
-//! A container with `--rm`, as in most systemd units, is removed as soon as it exits. Only the
-//! daemon's recent events then tell a crash from a stop.
+//! A systemd unit removes its container or starts it again as soon as it exits, and so does `--rm`. Only
+//! the daemon's recent events then tell a crash from a stop.
 
 use base::Wall;
 use serde::Deserialize;
 
 use super::api::{Engine, Exit};
 
-/// The statuses after SIGINT, SIGKILL and SIGTERM. Podman often omits the event of a stop under `--rm`.
-const STOPPED: [i64; 3] = [130, 137, 143];
+/// The statuses after a clean shutdown, SIGINT, SIGKILL and SIGTERM. They say nothing on Podman, which often
+/// omits the event of a stop under `--rm`.
+const STOPPED: [i64; 4] = [0, 130, 137, 143];
 /// How long a container may still run after the signal that stops it.
 const STOP_SECONDS_MAX: i64 = 300;
 /// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, which ask a program to do something other than end.
 const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
 
-/// A container with `--rm` that is gone. The times are on the daemon's clock.
+/// A run that is over. The times are on the daemon's clock.
 #[derive(Debug)]
 pub(super) struct Disappearance {
     pub(super) name: String,
+    /// Whether an exit with status 0 is a failure too.
+    pub(super) is_service: bool,
     /// When it was last seen running.
     pub(super) seen: Wall,
     pub(super) missed: Wall,
@@ -34,11 +37,11 @@ impl Disappearance {
     }
 }
 
-/// How a removed container has ended.
+/// How a run has ended.
 #[derive(Debug)]
 pub(super) struct Ending {
     pub(super) id: String,
-    /// `None` if it has exited with status 0, or somebody has stopped it.
+    /// `None` if it has done its work, or somebody has stopped it.
     pub(super) crash: Option<Exit>,
 }
 
@@ -56,6 +59,8 @@ struct Event {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 enum Action {
+    /// A run has begun.
+    Start,
     /// The container's process has ended.
     Die,
     /// The kernel has killed one of its processes for lack of memory.
@@ -92,7 +97,7 @@ impl Event {
     }
 }
 
-/// How the last container with the name of `gone` has ended; `None` if the events do not say.
+/// How the last run under the name of `gone` has ended; `None` if the events do not say.
 pub(super) fn last_ending(body: &[u8], gone: &Disappearance, engine: Engine) -> Option<Ending> {
     let events = serde_json::Deserializer::from_slice(body).into_iter();
     let mut events: Vec<Event> = events.map_while(Result::ok).collect();
@@ -101,13 +106,20 @@ pub(super) fn last_ending(body: &[u8], gone: &Disappearance, engine: Engine) -> 
     let is_death =
         |event: &&Event| event.action == Action::Die && event.time >= gone.seen.0 / 1_000;
     let death = events.iter().rfind(is_death)?;
-    let own = || events.iter().filter(|it| it.actor.id == death.actor.id);
+    let own = Vec::from_iter(events.iter().filter(|it| it.actor.id == death.actor.id));
+    // The event of a stop follows that of the death, so a run extends to the next start.
+    let mut runs = own.rsplit(|event| event.action == Action::Start);
+    let run = runs.find(|run| run.iter().any(is_death))?;
+
     let exit = Exit {
         status: death.actor.attributes.exit_code.parse().ok()?,
-        is_out_of_memory: own().any(|event| event.action == Action::Oom),
+        is_out_of_memory: run.iter().any(|event| event.action == Action::Oom),
     };
-    let looks_stopped = engine == Engine::Podman && STOPPED.contains(&exit.status);
-    let is_intended = exit.status == 0 || looks_stopped || own().any(Event::is_stop);
+    let is_finished = exit.status == 0 && !gone.is_service;
+    let is_intended = is_finished || run.iter().any(|event| event.is_stop());
+    if !is_intended && engine == Engine::Podman && STOPPED.contains(&exit.status) {
+        return None;
+    }
     Some(Ending {
         id: death.actor.id.clone(),
         crash: (!is_intended).then_some(exit),

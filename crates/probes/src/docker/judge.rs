@@ -8,12 +8,14 @@ use model::{CheckResult, InconclusiveReason, Reason, between};
 use net::ProbeError;
 
 use super::api::{Container, Exit, Health, Status};
-use super::container_name;
 use super::events::{Disappearance, Ending};
+use super::last_run::LastRun;
 use super::restarts::Restarts;
 
 /// The exit status of a process that the kernel has killed.
 const KILLED: i64 = 137;
+/// The statuses that a shutdown of the machine leaves behind. Docker writes 255 after a power cut.
+const SHUT_DOWN: [i64; 4] = [0, KILLED, 143, 255];
 
 /// Judges the containers that have one name, one after another.
 #[derive(Debug)]
@@ -28,30 +30,26 @@ pub(super) struct Judge {
     unhealthy_since: Option<Wall>,
     /// When a container was last seen running.
     seen_running: Option<Instant>,
-    /// The last container, if a crash would remove it.
-    removable: Option<Removable>,
-    /// How the last container ended, if it was removed and no other has run since.
-    ending: Option<Ending>,
+    last_run: LastRun,
+    phase: Phase,
 }
 
-/// A container with `--rm`.
-#[derive(Debug)]
-struct Removable {
-    id: String,
-    name: String,
-    /// The daemon's time at [`Judge::seen_running`].
-    seen: Wall,
+/// How much a [`Judge`] has seen since the node started or reloaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// The daemon has not responded yet.
+    New,
+    /// The target was up, and its container has not run since. The machine may be booting.
+    Returning,
+    Watching,
 }
 
-impl Removable {
-    fn of(container: &Container) -> Option<Self> {
-        let name = container_name(&container.name).ok()?;
-        container.may_vanish().then(|| Self {
-            id: container.id.clone(),
-            name: name.to_owned(),
-            seen: container.now,
-        })
-    }
+/// What the target's stored status says. Unlike a [`Judge`], it outlasts a restart of the node.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Stored {
+    pub(super) is_up: bool,
+    /// The reason of the current outage.
+    pub(super) down_with: Reason,
 }
 
 impl Judge {
@@ -63,52 +61,65 @@ impl Judge {
             healthy_run: None,
             unhealthy_since: None,
             seen_running: None,
-            removable: None,
-            ending: None,
+            last_run: LastRun::default(),
+            phase: Phase::New,
         }
     }
 
-    /// The container whose ending must be looked up, given what now has its name. Pass the ending to
-    /// [`Self::learn`].
+    /// At the first response, continues from the stored status. `missing` is the name if no container has it.
+    pub(super) fn resume(
+        &mut self,
+        stored: Stored,
+        missing: Option<&str>,
+        now: Instant,
+        wall: Wall,
+    ) {
+        if self.phase != Phase::New {
+            return;
+        }
+        self.phase = Phase::Watching;
+        if stored.is_up {
+            self.phase = Phase::Returning;
+            self.seen_running = Some(now);
+        }
+        let Some(name) = missing else {
+            return;
+        };
+        if stored.is_up {
+            self.last_run = LastRun::before_restart(name, now, wall);
+        } else if let Some(exit) = exit_of(stored.down_with) {
+            self.last_run = LastRun::crashed(exit);
+        }
+    }
+
+    /// The run whose end must be looked up, given what now has its name. Pass that end to [`Self::learn`].
     pub(super) fn disappearance(
         &self,
         found: Option<&Container>,
         now: Instant,
     ) -> Option<Disappearance> {
-        let last = self.removable.as_ref()?;
-        let elapsed = now.duration_since(self.seen_running?);
-        // The daemon's clock is known only to a second.
-        let missed = Wall(last.seen.0 + elapsed.as_millis() as i64 + 1_000);
-        let is_gone = found.is_none_or(|it| it.id != last.id && it.state.status == Status::Running);
-        is_gone.then(|| Disappearance {
-            name: last.name.clone(),
-            seen: last.seen,
-            missed,
-        })
+        self.last_run.disappearance(found, now)
     }
 
-    /// The first report on a container counts, because the daemon drops its oldest events, such as a stop.
     pub(super) fn learn(&mut self, ending: Ending) {
-        if self.ending.as_ref().is_none_or(|it| it.id != ending.id) {
-            self.ending = Some(ending);
-        }
+        self.last_run.learn(ending);
     }
 
-    fn crash(&self) -> Option<Exit> {
-        self.ending.as_ref()?.crash
+    /// Whether a container has run less than `grace` ago.
+    fn has_just_run(&self, now: Instant) -> bool {
+        self.seen_running
+            .is_some_and(|at| now.duration_since(at) < self.grace)
     }
 
     /// The result while no container has the name.
     pub(super) fn judge_absence(&mut self, now: Instant) -> ProbeError {
         // Tools such as Watchtower remove several containers before they create the first new one.
-        let may_return = self
-            .seen_running
-            .is_some_and(|at| now.duration_since(at) < self.grace);
+        let may_return = self.has_just_run(now);
         // Until then, a broken replacement may come and go between two checks.
         if !may_return {
-            self.removable = None;
+            self.last_run.settle();
         }
-        if let Some(crash) = self.crash() {
+        if let Some(crash) = self.last_run.ending().and_then(|it| it.crash) {
             return exited(crash);
         }
         if self.is_optional || may_return {
@@ -124,11 +135,14 @@ impl Judge {
         down_with: Reason,
         now: Instant,
     ) -> Result<(), ProbeError> {
-        self.restarts.observe(container, self.crash().is_some());
+        self.restarts.observe(container, self.last_run.ending());
         if container.state.status == Status::Running {
+            self.phase = Phase::Watching;
             self.seen_running = Some(now);
-            self.ending = None;
-            self.removable = Removable::of(container);
+            self.last_run = LastRun::of(container, now);
+        } else if !self.has_just_run(now) {
+            // Whoever removes the container after this time knows of its crash.
+            self.last_run = LastRun::default();
         }
         let is_new = between(self.restarts.created(), container.now) < self.grace;
         let was_looping = down_with == Reason::ContainerRestarting;
@@ -145,8 +159,17 @@ impl Judge {
             Status::Created => Err(failure(Reason::ContainerNotStarted)),
             Status::Paused => Err(failure(Reason::ContainerPaused)),
             _ if self.is_optional && container.has_ended_normally() => Ok(()),
+            Status::Exited if self.is_booting(container.exit(), now) => {
+                Err(waiting("the container has not started again yet"))
+            }
             Status::Exited | Status::Restarting => Err(exited(container.exit())),
         }
+    }
+
+    /// After a reboot, systemd may start a container some time after this node.
+    fn is_booting(&self, exit: Exit, now: Instant) -> bool {
+        let was_shut_down = SHUT_DOWN.contains(&exit.status) && !exit.is_out_of_memory;
+        self.phase == Phase::Returning && self.has_just_run(now) && was_shut_down
     }
 
     fn judge_health(&mut self, container: &Container) -> Result<(), ProbeError> {
@@ -201,6 +224,19 @@ fn exited(exit: Exit) -> ProbeError {
     }
 }
 
+/// The inverse of [`exited`].
+fn exit_of(reason: Reason) -> Option<Exit> {
+    let (status, is_out_of_memory) = match reason {
+        Reason::ContainerExited(status) => (status.into(), false),
+        Reason::ContainerOutOfMemory => (KILLED, true),
+        _ => return None,
+    };
+    Some(Exit {
+        status,
+        is_out_of_memory,
+    })
+}
+
 fn restarting(container: &Container) -> ProbeError {
     let state = &container.state;
     let count = container.restart_count;
@@ -211,7 +247,7 @@ fn restarting(container: &Container) -> ProbeError {
         _ => format!(", last exit status {}", state.exit_code),
     };
     let detail = match count {
-        0 => "it keeps being recreated".to_owned(),
+        0 => "it keeps being started again".to_owned(),
         1 => format!("1 restart{cause}"),
         _ => format!("{count} restarts{cause}"),
     };

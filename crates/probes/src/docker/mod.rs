@@ -8,12 +8,13 @@ mod client;
 mod daemons;
 mod events;
 mod judge;
+mod last_run;
 mod restarts;
 #[cfg(test)]
 mod tests;
 
 use std::sync::Mutex;
-use std::time::Instant;
+use std::time::{Instant, SystemTime};
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
@@ -29,7 +30,7 @@ pub use daemons::{DEFAULT_DAEMON, DaemonAddress, Daemons, check_daemon_name};
 use crate::prepare::NO_CONNECTION;
 use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
-use judge::Judge;
+use judge::{Judge, Stored};
 
 /// The default of `grace`.
 pub const GRACE: Duration = Duration::from_mins(2);
@@ -167,6 +168,12 @@ impl ProbeKind for Docker {
         let inspection = client.inspect(&prepared.container, run.timeout);
         let found = run.trace.untimed(inspection).await.map_err(unable)?;
         let now = Instant::now();
+        let stored = Stored {
+            is_up: run.is_up,
+            down_with: run.down_with,
+        };
+        let missing = found.is_none().then_some(&*prepared.container);
+        lock(&prepared.judge).resume(stored, missing, now, client::wall_at(SystemTime::now()));
         let gone = lock(&prepared.judge).disappearance(found.as_ref(), now);
         if let Some(gone) = gone
             && let Some(ending) = (run.trace.untimed(client.ending_of(&gone, run.timeout))).await

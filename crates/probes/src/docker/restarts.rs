@@ -9,13 +9,15 @@ use base::{Duration, Wall};
 use model::between;
 
 use super::api::{Container, Status};
+use super::events::Ending;
 
 /// This many restarts within [`WINDOW`] are a loop. A flapping target has the same numbers.
 const RESTARTS: usize = 3;
 const WINDOW: Duration = Duration::from_mins(10);
 /// The shortest run that ends a loop. The daemon's clock is known only to a second.
 const STABLE_MIN: Duration = Duration::from_secs(5);
-/// A replaced container counts as restarted if it crashed, or ran for less than this. Deployments are further apart.
+/// If the events do not say how a replaced container ended, it counts as restarted if it ran for less than
+/// this. Deployments are further apart.
 const REPLACED_RUN_MAX: Duration = Duration::from_mins(1);
 
 /// A run that ended with a restart.
@@ -30,6 +32,9 @@ struct Run {
 struct Observation {
     id: String,
     count: u32,
+    /// The start of the current or last run, or the creation of a container that has not run.
+    started: Wall,
+    has_run: bool,
     /// The earliest time at which the current or next run can have begun.
     began: Wall,
     at: Wall,
@@ -46,28 +51,43 @@ pub(super) struct Restarts {
 }
 
 impl Restarts {
-    /// Records the restarts since the previous check. `follows_crash` says that the previous container
-    /// with this name was removed after a crash.
-    pub(super) fn observe(&mut self, container: &Container, follows_crash: bool) {
+    /// Records the restarts since the previous check. `ending` is that of the run which this one follows.
+    pub(super) fn observe(&mut self, container: &Container, ending: Option<&Ending>) {
         let state = &container.state;
+        let started = state.started_at.max(container.created);
         let last = self.last.replace(Observation {
             id: container.id.clone(),
             count: container.restart_count,
-            began: state
-                .started_at
-                .max(state.finished_at)
-                .max(container.created),
+            started,
+            has_run: state.status != Status::Created,
+            began: started.max(state.finished_at),
             at: container.now,
         });
-        match last {
-            Some(last) if last.id != container.id => {
-                self.observe_replacement(container, &last, follows_crash);
-            }
-            Some(last) if last.count <= container.restart_count => {
-                self.observe_restarts(container, &last)
-            }
-            Some(_) | None => self.reset(container),
+        let Some(last) = last else {
+            return self.reset(container);
+        };
+        let is_replaced = last.id != container.id;
+        if !is_replaced && last.count < container.restart_count {
+            return self.observe_restarts(container, &last);
         }
+        // A restart policy counts its restart before the new run begins.
+        let is_by_hand = container.restart_count == 0 && last.has_run && last.started != started;
+        if !is_replaced && !is_by_hand {
+            return;
+        }
+        // A systemd unit restarts a container by creating another, or by starting it again.
+        let lasted = between(last.started, started);
+        let is_restart = match ending {
+            Some(ending) => ending.crash.is_some(),
+            None => is_replaced && lasted < REPLACED_RUN_MAX,
+        };
+        if !is_restart {
+            return self.reset(container);
+        }
+        self.push(Run {
+            ended: started,
+            lasted,
+        });
     }
 
     /// When the grace period of a new container began.
@@ -85,15 +105,6 @@ impl Restarts {
             self.runs.pop_front();
         }
         self.runs.push_back(run);
-    }
-
-    /// A systemd unit restarts a container by creating another.
-    fn observe_replacement(&mut self, container: &Container, last: &Observation, is_crash: bool) {
-        let ended = container.created;
-        match between(last.began, ended) {
-            lasted if is_crash || lasted < REPLACED_RUN_MAX => self.push(Run { ended, lasted }),
-            _ => self.reset(container),
-        }
     }
 
     fn observe_restarts(&mut self, container: &Container, last: &Observation) {

@@ -1,19 +1,17 @@
 //! The probe against the recorded responses of Docker Engine and Podman.
 
+mod endings;
 mod specification;
 
 use std::time::Duration;
 
-use base::Wall;
 use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::guard::Trust;
 use serde_json::json;
-use testkit::docker::{Container, Daemon, ENGINES, Mode, Recording};
+use testkit::docker::{Container, Daemon, ENGINES, Mode};
 use testkit::fixtures::block_on;
 
 use super::Daemons;
-use super::api::{Engine, Exit};
-use super::events::{Disappearance, last_ending};
 use crate::tests::servers::{assert_stored, parse, parse_request};
 use crate::{Prepared, Run, Shared, prepare};
 
@@ -24,6 +22,7 @@ struct Target {
     shared: Shared,
     prepared: Prepared,
     down_with: Reason,
+    is_up: bool,
     timeout: Duration,
 }
 
@@ -36,6 +35,7 @@ impl Target {
             prepared: prepare(&definition, Trust::Api(std::sync::Arc::default()), &shared).unwrap(),
             shared,
             down_with: Reason::None,
+            is_up: false,
             timeout: Duration::from_secs(20),
         }
     }
@@ -51,6 +51,7 @@ impl Target {
             self.timeout,
         );
         run.down_with = self.down_with;
+        run.is_up = self.is_up;
         let found = block_on(trace.until(run.until, std::pin::pin!(self.prepared.run(&run))));
         assert!(trace.is_local());
         let found = found.unwrap_or_else(|| Err(trace.timed_out(self.timeout)));
@@ -309,114 +310,6 @@ fn an_optional_container_may_end_normally_or_vanish_but_not_crash() {
         let mut service = recorded("stopped");
         service.details["State"]["ExitCode"] = 0.into();
         assert_eq!(target.sees(&daemon, service), "container_exited_0");
-    }
-}
-
-#[test]
-fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
-    for engine in ENGINES {
-        for (ending, mut result) in [
-            ("crashed", "container_exited_3"),
-            ("oom", "container_out_of_memory"),
-            ("finished", "waiting"),
-            ("stopped", "waiting"),
-            ("removed", "waiting"),
-        ] {
-            // Podman 4.3 reports a lack of memory exactly as it reports a stop.
-            if (engine, ending) == ("podman", "oom") {
-                result = "waiting";
-            }
-            let daemon = Daemon::start(engine);
-            let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
-            assert_eq!(target.sees(&daemon, Container::temporary(engine)), "passed");
-            daemon.remove_after("web", ending);
-            assert_eq!(target.check(), result, "{engine}, {ending}");
-            daemon.forget_events("kill");
-            assert_eq!(target.check(), result, "{engine}, {ending}");
-
-            // The next container has its own ending, even if its events are lost.
-            let next = Container::temporary(engine).with_id("ab").later(DAY);
-            assert_eq!(target.sees(&daemon, next.aged(1)), "passed");
-            daemon.remove("web");
-            assert_eq!(target.check(), "waiting", "{engine}, {ending}");
-        }
-    }
-}
-
-#[test]
-fn a_broken_replacement_under_rm_fails_although_no_check_sees_it() {
-    for engine in ENGINES {
-        let daemon = Daemon::start(engine);
-        let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
-        assert_eq!(target.sees(&daemon, Container::temporary(engine)), "passed");
-        daemon.remove_after("web", "stopped");
-        daemon.set("web-2", Container::temporary(engine).with_id("cd"));
-        daemon.remove_after("web-2", "crashed");
-        assert_eq!(target.check(), "waiting", "{engine}");
-        daemon.set("web", Container::temporary(engine).with_id("ab"));
-        daemon.remove_after("web", "crashed");
-        assert_eq!(target.check(), "container_exited_3", "{engine}");
-    }
-}
-
-#[test]
-fn a_unit_that_crashes_every_few_minutes_is_a_loop_and_one_that_is_restarted_is_not() {
-    for (ending, result) in [("crashed", "container_restarting"), ("stopped", "passed")] {
-        let (daemon, target) = web("docker");
-        let mut last = String::new();
-        for number in 0..5 {
-            let container = Container::temporary("docker").with_id(&format!("{number}a"));
-            last = target.sees(&daemon, container.later(number * 90).aged(2));
-            daemon.remove_after("web", ending);
-        }
-        assert_eq!(last, result);
-    }
-}
-
-/// The crash in `events`, which are about the container `name`.
-fn crash_in(events: &str, name: &str) -> Option<Exit> {
-    let gone = Disappearance {
-        name: name.to_owned(),
-        seen: Wall(0),
-        missed: Wall(i64::MAX),
-    };
-    let ending = last_ending(events.as_bytes(), &gone, Engine::Docker);
-    ending.expect("the container has ended").crash
-}
-
-#[test]
-fn a_crash_after_a_signal_to_reload_is_a_crash() {
-    let stopped = Recording::of("docker", "events-removed").body;
-    let is_crash = |signal: &str| {
-        let events = stopped.replace(r#""signal":"9""#, &format!(r#""signal":"{signal}""#));
-        crash_in(&events, "events-removed").is_some()
-    };
-    assert!(!is_crash("15"));
-    assert!(is_crash("1"));
-}
-
-#[test]
-fn a_persons_shell_may_exit_with_any_status() {
-    for (engine, flags, is_shell) in [
-        ("docker", &["Tty", "OpenStdin", "StdinOnce"][..], true),
-        ("docker", &["Tty", "OpenStdin"], false),
-        ("docker", &["OpenStdin", "StdinOnce"], false),
-        ("podman", &["Tty", "OpenStdin"], true),
-    ] {
-        let daemon = Daemon::start(engine);
-        let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
-        let with_flags = |mut container: Container| {
-            for flag in flags {
-                container.details["Config"][flag] = true.into();
-            }
-            container
-        };
-        let exited = with_flags(Container::recorded(engine, "crashed"));
-        let is_quiet = target.sees(&daemon, exited) == "passed";
-        assert_eq!(is_quiet, is_shell, "{engine}, {flags:?}");
-        target.sees(&daemon, with_flags(Container::temporary(engine)));
-        daemon.remove_after("web", "crashed");
-        assert_eq!(target.check() == "waiting", is_shell, "{engine}, {flags:?}");
     }
 }
 

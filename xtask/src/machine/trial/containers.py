@@ -81,6 +81,13 @@ def unit_that_crashes_after_a_deployment_pages() -> None:
     throughout(BEYOND_GRACE_SECONDS, each(targets, lambda target: target.has_state("down")))
 
 
+def unit_that_keeps_starting_its_container_pages() -> None:
+    workload.start("revived", script="sleep 30; exit 1")
+    run("systemd-run --unit revived --property Restart=always docker start --attach revived")
+    wait_for_page(discovered("revived"), "container_restarting")
+    run("systemctl stop revived")
+
+
 def crash_loop_pages_and_stays_down() -> None:
     # Most checks find it running, because Docker restarts it at once after a run of more than 10 s.
     workload.start("loop", "--restart always", "sleep 15; exit 1")

@@ -58,7 +58,7 @@ FIRST_BOOT: list[list[Lane]] = [
         [containers.crash_pages_and_does_not_vanish],
         [containers.stopped_unit_pages_nobody],
         [containers.unit_that_crashes_after_a_deployment_pages],
-        [containers.crash_loop_pages_and_stays_down],
+        [containers.crash_loop_pages_and_stays_down, containers.unit_that_keeps_starting_its_container_pages],
         [containers.lack_of_memory_is_named, containers.pause_pages],
         [containers.one_off_pages_nobody],
         [containers.removal_pages_nobody],

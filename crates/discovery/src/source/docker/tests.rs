@@ -227,7 +227,7 @@ fn a_container_that_was_removed_after_a_crash_stays_as_long_as_one_with_our_labe
 }
 
 #[test]
-fn temporary_containers_of_compose_are_ignored_even_with_our_label() {
+fn temporary_containers_are_ignored_even_with_our_label() {
     let mut host = Host::new("docker", "docker_sd: {}");
     let labelled = |name| host.recorded(name).labelled(LABEL, "true");
     let project = "com.docker.compose.project";
@@ -239,6 +239,8 @@ fn temporary_containers_of_compose_are_ignored_even_with_our_label() {
         "shop-web-run-1",
         labelled("running").labelled("com.docker.compose.oneoff", "True"),
     );
+    let job = labelled("running").labelled("com.gitlab.gitlab-runner.managed", "true");
+    host.daemon.set("runner-1-build", job);
     assert_eq!(host.after(0), [""; 0]);
 }
 

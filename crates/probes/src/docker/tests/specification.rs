@@ -7,7 +7,8 @@ use config_reader::yaml::Reader;
 use serde_json::Value;
 use testkit::docker::{Container, ENGINES, Recording};
 
-use super::{DAY, crash_in, web};
+use super::endings::crash_in;
+use super::{DAY, web};
 use crate::docker::api::{self, Summary};
 
 const RECORDED: [&str; 12] = [
