@@ -55,8 +55,12 @@ impl Guest {
         guest.write("etc/resolv.conf", "")?;
         guest.write("etc/systemd/system/command.service", UNIT)?;
         // Under emulation, crun starts the monitored containers much faster than the default, runc.
-        let runtimes = r#"{ "runtimes": { "crun": { "path": "/usr/bin/crun" } } }"#;
-        guest.write("etc/docker/daemon.json", runtimes)?;
+        // A daemon that runs out of time to stop them cannot start them again.
+        let settings = r#"{
+            "runtimes": { "crun": { "path": "/usr/bin/crun" } },
+            "shutdown-timeout": 80
+        }"#;
+        guest.write("etc/docker/daemon.json", settings)?;
         Ok(guest)
     }
 

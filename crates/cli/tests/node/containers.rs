@@ -215,6 +215,34 @@ fn a_silent_daemon_is_one_alert_that_names_it_and_removes_nothing() {
 }
 
 #[test]
+fn ports_that_fail_with_their_daemon_are_part_of_its_alert() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    let address = free_address();
+    let server = std::net::TcpListener::bind(address).unwrap();
+    daemon.set("web", recorded("running"));
+    let config = format!(
+        "{}targets:
+  - {{ name: port, tcp: '{address}', interval: 1s, from: {{ node: a }}, depends_on: [docker/web] }}\n",
+        config(hook, "1s")
+    );
+    let node = start("a", &daemon, &[], &config);
+    wait_targets(&node, &["docker/web up", "port up"]);
+    daemon.set_mode(Mode::Proxy(503));
+    wait_checks(&node, &daemon, "web", 2);
+    drop(server);
+    let has_alert = || !webhook.messages().is_empty();
+    Wait::secs(90).until("it alerts", has_alert, || node.log());
+    let title = webhook.messages()[0]["title"].to_string();
+    assert_has(&title, &["cannot be checked", &daemon.socket()]);
+    assert_eq!(node.state("port"), "unknown");
+
+    // With the daemon back, the port's failure is its own.
+    daemon.set_mode(Mode::Serving);
+    wait_targets(&node, &["docker/web up", "port down"]);
+}
+
+#[test]
 fn a_daemon_that_never_responded_is_a_warning() {
     let daemon = Daemon::start("docker");
     daemon.set_mode(Mode::Proxy(403));

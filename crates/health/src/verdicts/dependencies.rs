@@ -2,9 +2,9 @@
 
 use base::Slot;
 use model::alerting::after;
-use model::{Push, split_zone};
+use model::{ProbeSpec, Push, split_zone};
 
-use super::Verdicts;
+use super::{Cause, Verdicts};
 use crate::context::Context;
 use crate::targets::{OpenRow, Row};
 use crate::timing::{CLOCK_TOLERANCE, DEPENDENCY_WAIT, RECHECK, REPORT_TAKES};
@@ -13,6 +13,18 @@ impl Verdicts {
     /// The probes that decide the dependencies of a target.
     pub(crate) fn dependency_checks(&self, cx: &Context<'_>, slot: Slot) -> Vec<Slot> {
         self.checks_of(&dependencies(cx, slot))
+    }
+
+    /// Why this node cannot check the container that a target of this node depends on. A daemon that stops
+    /// takes its containers with it, so the failures of their ports belong to the alert about the daemon.
+    pub(super) fn gap_of_container(&self, cx: &Context<'_>, slot: Slot) -> Option<Cause> {
+        cx.row(slot).locations()?.node()?;
+        let mut containers = dependencies(cx, slot);
+        containers.retain(|it| it.probe_tag() == ProbeSpec::DOCKER_TAG);
+        let mut causes = containers
+            .iter()
+            .filter_map(|it| self.yields.cause(it.slot));
+        causes.next().cloned()
     }
 
     fn checks_of(&self, targets: &[&Row]) -> Vec<Slot> {

@@ -22,6 +22,11 @@ impl Verdicts {
         result: CheckResult,
         detail: Option<Arc<str>>,
     ) {
+        if matches!(result, CheckResult::Failed(_))
+            && let Some(cause) = self.gap_of_container(cx, slot)
+        {
+            return self.count_inconclusive(cx, slot, InconclusiveReason::Unable, cause.detail);
+        }
         let (passed, reason) = match result {
             CheckResult::Passed => (true, Reason::None),
             CheckResult::Failed(reason) => (false, reason),
