@@ -158,15 +158,20 @@ impl Container {
     /// Many servers exit with 0 when they are stopped, so a restart policy or a published port counts
     /// as a sign of one.
     pub(super) fn is_service(&self) -> bool {
-        let policy = &*self.host_config.restart_policy.name;
         let mut bindings = self.host_config.port_bindings.values().flatten();
-        matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty())
+        self.is_kept_running() || bindings.any(|it| !it.is_empty())
+    }
+
+    fn is_kept_running(&self) -> bool {
+        let policy = &*self.host_config.restart_policy.name;
+        matches!(policy, "always" | "unless-stopped")
     }
 
     /// Whether it is from `docker run -it`. A shell exits with the status of its last command.
     pub(super) fn is_shell(&self) -> bool {
         let is_attached = match self.engine {
-            Engine::Docker => self.config.stdin_once,
+            // `docker create -it` sets this too.
+            Engine::Docker => self.config.stdin_once && !self.is_kept_running(),
             // Podman does not say whether the container was detached.
             Engine::Podman => self.config.open_stdin && !self.is_service(),
         };

@@ -168,7 +168,8 @@ impl Judge {
 
     /// After a reboot, systemd may start a container some time after this node.
     fn is_booting(&self, exit: Exit, now: Instant) -> bool {
-        let was_shut_down = SHUT_DOWN.contains(&exit.status) && !exit.is_out_of_memory;
+        let lacked_memory = exit.is_out_of_memory && exit.status == KILLED;
+        let was_shut_down = SHUT_DOWN.contains(&exit.status) && !lacked_memory;
         self.phase == Phase::Returning && self.has_just_run(now) && was_shut_down
     }
 

@@ -119,6 +119,17 @@ fn a_persons_shell_may_exit_with_any_status() {
 }
 
 #[test]
+fn a_container_with_a_restart_policy_is_no_shell() {
+    let daemon = Daemon::start("docker");
+    let target = Target::new(&daemon.socket(), "{ container: web, optional: true }");
+    let mut service = Container::recorded("docker", "stopped");
+    for flag in ["Tty", "OpenStdin", "StdinOnce"] {
+        service.details["Config"][flag] = true.into();
+    }
+    assert_eq!(target.sees(&daemon, service), "container_exited_137");
+}
+
+#[test]
 fn a_unit_that_starts_the_same_container_again_is_a_loop_only_after_crashes() {
     for (ending, result) in [("crashed", "container_restarting"), ("stopped", "passed")] {
         let (daemon, target) = web("docker");
@@ -195,6 +206,10 @@ fn after_a_reboot_a_container_that_was_up_has_its_grace_period_unless_it_has_cra
 
     let (daemon, mut target) = web("docker");
     target.is_up = true;
+    // The kernel has killed only a child process, perhaps long ago.
+    let mut shut_down = Container::recorded("docker", "oom");
+    shut_down.details["State"]["ExitCode"] = 143.into();
+    assert_eq!(target.sees(&daemon, shut_down), "waiting");
     target.sees(&daemon, Container::recorded("docker", "running"));
     let stopped = Container::recorded("docker", "stopped");
     assert_eq!(target.sees(&daemon, stopped), "container_exited_137");
