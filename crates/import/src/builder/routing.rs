@@ -194,7 +194,7 @@ impl Builder {
 
 /// The tick that the node replaces when a later import has the missing value of `sink`.
 fn placeholder(sink: &Entry) -> Option<Node> {
-    let name = format!("{} (not imported)", sink.name);
+    let name = format!("{}{}", sink.name, Sink::PLACEHOLDER_SUFFIX);
     (sink.lacks_value && name.len() <= Sink::NAME_MAX).then_some(Node::Text(name))
 }
 

@@ -59,6 +59,10 @@ impl Sink {
     /// The maximum length of a name, in bytes. A store key must hold a sink's name and a target's name.
     pub const NAME_MAX: usize = 100;
 
+    /// Follows the name of a sink that an import could not save, in the `notify` of a target.
+    /// Nodes store such names and clients send them, so this text must never change.
+    pub const PLACEHOLDER_SUFFIX: &str = " (not imported)";
+
     /// Whether a sink can have this name.
     #[must_use]
     pub fn is_valid_name(name: &str) -> bool {

@@ -11,17 +11,14 @@ use health::alerting::Sink;
 use super::Run;
 use super::sinks::{Route, reaches};
 
-/// Part of the API, because a client sends placeholders for the sinks whose values it lacks.
-const SUFFIX: &str = " (not imported)";
-
 /// The tick that stands for `sink`, unless it would be too long.
 pub(super) fn placeholder(sink: &str) -> Option<Arc<str>> {
-    let name = format!("{sink}{SUFFIX}");
+    let name = format!("{sink}{}", Sink::PLACEHOLDER_SUFFIX);
     (name.len() <= Sink::NAME_MAX).then(|| name.into())
 }
 
 pub(super) fn is_placeholder(tick: &str) -> bool {
-    tick.ends_with(SUFFIX)
+    tick.ends_with(Sink::PLACEHOLDER_SUFFIX)
 }
 
 impl Run {
@@ -61,7 +58,7 @@ impl Run {
 fn complete(current: &Definition, source: &Definition, routes: &[Route]) -> Option<Definition> {
     let mut ticks = current.notify().to_vec();
     for tick in &mut ticks {
-        if let Some(name) = tick.strip_suffix(SUFFIX)
+        if let Some(name) = tick.strip_suffix(Sink::PLACEHOLDER_SUFFIX)
             && let Some(route) = routes.iter().find(|it| &*it.source.name == name)
             && let Some(sink) = &route.actual
             && reaches(source, &route.source)
