@@ -26,6 +26,8 @@ const SILENCED: usize = SHORT.targets - 1;
 const SILENCED_LATER: usize = SHORT.targets - 2;
 /// The target whose outage is notified before the rollback, and ends after it.
 const OPEN: usize = SHORT.targets - 3;
+/// The same for the upgrade.
+const OPEN_EARLIER: usize = SHORT.targets - 4;
 
 #[test]
 #[ignore = "builds the released program"]
@@ -76,10 +78,7 @@ fn upgrade_and_roll_back(commit: &str) {
     let token = upgrade.create_items(&api_sink);
     upgrade.silence(SILENCED_LATER);
     upgrade.scenario.fail(SILENCED_LATER);
-    upgrade.scenario.fail(OPEN);
-    upgrade.notified(OPEN, "down");
-    // No node is replaced during this delivery, so a repeat is an error.
-    upgrade.notifications.latest.remove(&OPEN);
+    upgrade.begin_a_lasting_outage(OPEN);
     let recorded_by_new = upgrade.record_an_outage();
     let outages = [recorded_by_old.target, recorded_by_new.target, OPEN];
     let items = upgrade.read_items(outages);
@@ -115,11 +114,13 @@ fn upgrade_with_alerts(commit: &str) -> (Upgrade, RecordedOutage) {
     let mut upgrade = Upgrade::start(commit, true);
     upgrade.expect_alerts();
     upgrade.silence(SILENCED);
+    upgrade.begin_a_lasting_outage(OPEN_EARLIER);
     let recorded = upgrade.record_an_outage();
     upgrade.scenario.fail(SILENCED);
     upgrade.replace_all(testkit::roundsman!(), "upgraded");
     upgrade.expect_silences();
     upgrade.expect_history(&recorded);
+    upgrade.restore(OPEN_EARLIER);
     (upgrade, recorded)
 }
 
@@ -214,6 +215,13 @@ impl Upgrade {
         if !always_fails(target) {
             self.notifications.latest.insert(target, expected);
         }
+    }
+
+    fn begin_a_lasting_outage(&mut self, target: usize) {
+        self.scenario.fail(target);
+        self.notified(target, "down");
+        // No node is replaced during this delivery, so a repeat is an error.
+        self.notifications.latest.remove(&target);
     }
 
     /// Requires the notification of an outage, ends the outage, and requires its recovery.

@@ -1,5 +1,5 @@
-//! A rolling upgrade from each released program, and a rollback to 0.2.0, on the same data
-//! directories. With a rollback, each version's servers start from the other's snapshots.
+//! A rolling upgrade from each released program, and rollbacks to 0.2.0 and later, on the same
+//! data directories. With a rollback, each version's servers start from the other's snapshots.
 //!
 //! After every replaced process, both versions remove and add resources. The names are reused, so
 //! the checker also compares the tokens from before a removal with those after it.
@@ -64,10 +64,27 @@ fn a_rolling_upgrade_from_ce347832_and_a_rollback_keep_exclusion_and_service() {
 
 #[test]
 #[ignore = "builds the released program"]
+fn a_rolling_upgrade_from_c1c009b0_and_a_rollback_keep_exclusion_and_service() {
+    let steps = SERVERS_FIRST.as_flattened();
+    upgrade("c1c009b0", steps, steps).unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollback() {
+    upgrade_on_postgres("ce347832").unwrap();
+}
+
+#[test]
+#[ignore = "builds the released program"]
+fn members_of_c1c009b0_work_through_an_upgrade_postgres_failovers_and_a_rollback() {
+    upgrade_on_postgres("c1c009b0").unwrap();
+}
+
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn members_of_ce347832_work_through_a_postgres_migration_failovers_and_a_rollback() -> Result<()> {
+fn upgrade_on_postgres(release: &str) -> Result<()> {
     let cache = env!("CARGO_TARGET_TMPDIR");
-    let old = testkit::released(cache, "ce347832", "rebalanser-cli", "rebalanser");
+    let old = testkit::released(cache, release, "rebalanser-cli", "rebalanser");
     let new = Path::new(testkit::rebalanser!());
     if !Kind::Postgres.is_installed() || !testkit::enter_network() {
         return Ok(());
