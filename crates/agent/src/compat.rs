@@ -63,10 +63,18 @@ const SINK_SETTINGS: [&str; 4] = ["/alerts", "/hours", "/unchecked", "/telegram/
 /// The newest wire version of a member. Of one that this node has only remembered since a restart, just the
 /// release is known.
 fn wire_of(member: &MemberView) -> u8 {
-    match &*member.release {
-        _ if member.wire > 0 => member.wire,
+    match member.wire {
+        0 => wire_of_release(&member.release),
+        wire => wire,
+    }
+}
+
+/// Members did not state their release before 0.2.0.
+fn wire_of_release(release: &str) -> u8 {
+    match release {
         "" => 4,
         "0.2.0" => 5,
+        "0.3.0" => 6,
         _ => health::WIRE,
     }
 }
@@ -241,4 +249,25 @@ pub(crate) fn decode_item(section: &str, content: &[u8]) -> Value {
         settings["announce"] = false.into();
     }
     settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::wire_of_release;
+
+    #[test]
+    fn a_remembered_member_has_the_wire_version_that_the_manual_gives_for_its_release() {
+        let manual = include_str!("../../../docs/reference/compatibility.md");
+        let (_, section) = manual.split_once("\n## Releases\n").unwrap();
+        let rows = section.lines().skip_while(|it| !it.starts_with("| 0."));
+        let mut releases = Vec::new();
+        for row in rows.take_while(|it| !it.starts_with("| 0.1.0")) {
+            let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+            let release = cells[1].split(' ').next().unwrap();
+            assert_eq!(wire_of_release(release).to_string(), cells[2], "{release}");
+            releases.push(release);
+        }
+        assert_eq!(releases.first(), Some(&env!("CARGO_PKG_VERSION")));
+        assert_eq!(releases.last(), Some(&"0.2.0"));
+    }
 }
