@@ -144,12 +144,12 @@ impl Disk {
              systemd.mask=haproxy.service systemd.wants=command.service \
              systemd.setenv=\"PASSED={PASSED}\" systemd.setenv=\"COMMAND={command}\""
         );
-        let has_kvm = fs::File::open("/dev/kvm").is_ok();
         let mut qemu = Command::new("timeout");
         qemu.args(["--foreground", LIMIT, "qemu-system-x86_64", "-no-reboot"]);
-        qemu.args(["-accel", if has_kvm { "kvm" } else { "tcg" }]);
+        // Emulation works on every host, including virtual ones, and the scenarios' waits assume its speed.
+        qemu.args(["-accel", "tcg"]);
         // Emulated processors wait for each other whenever a busy host preempts one.
-        qemu.args(["-m", "3G", "-smp", if has_kvm { "2" } else { "1" }]);
+        qemu.args(["-m", "3G", "-smp", "1"]);
         qemu.args(["-nic", "none", "-display", "none", "-serial", "stdio"]);
         qemu.arg("-kernel").arg(self.tree.join("vmlinuz"));
         qemu.arg("-initrd").arg(self.tree.join("initrd.img"));
