@@ -264,7 +264,8 @@ mod tests {
         for row in rows.take_while(|it| !it.starts_with("| 0.1.0")) {
             let cells: Vec<&str> = row.split('|').map(str::trim).collect();
             let release = cells[1].split(' ').next().unwrap();
-            assert_eq!(wire_of_release(release).to_string(), cells[2], "{release}");
+            let wire = wire_of_release(release).to_string();
+            assert_eq!(wire, cells[2], "add {release} to `wire_of_release`");
             releases.push(release);
         }
         assert_eq!(releases.first(), Some(&env!("CARGO_PKG_VERSION")));

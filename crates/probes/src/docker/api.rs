@@ -158,24 +158,21 @@ impl Container {
     /// Many servers exit with 0 when they are stopped, so a restart policy or a published port counts
     /// as a sign of one.
     pub(super) fn is_service(&self) -> bool {
-        let mut bindings = self.host_config.port_bindings.values().flatten();
-        self.is_kept_running() || bindings.any(|it| !it.is_empty())
-    }
-
-    fn is_kept_running(&self) -> bool {
         let policy = &*self.host_config.restart_policy.name;
-        matches!(policy, "always" | "unless-stopped")
+        let mut bindings = self.host_config.port_bindings.values().flatten();
+        matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty())
     }
 
     /// Whether it is from `docker run -it`. A shell exits with the status of its last command.
     pub(super) fn is_shell(&self) -> bool {
         let is_attached = match self.engine {
-            // `docker create -it` sets this too.
-            Engine::Docker => self.config.stdin_once && !self.is_kept_running(),
+            Engine::Docker => self.config.stdin_once,
             // Podman does not say whether the container was detached.
             Engine::Podman => self.config.open_stdin && !self.is_service(),
         };
-        self.config.tty && is_attached
+        // A service from `docker create -it` looks attached too.
+        let has_policy = !matches!(&*self.host_config.restart_policy.name, "" | "no");
+        self.config.tty && is_attached && !has_policy
     }
 
     /// How its last run ended.

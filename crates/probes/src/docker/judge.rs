@@ -168,8 +168,7 @@ impl Judge {
 
     /// After a reboot, systemd may start a container some time after this node.
     fn is_booting(&self, exit: Exit, now: Instant) -> bool {
-        let lacked_memory = exit.is_out_of_memory && exit.status == KILLED;
-        let was_shut_down = SHUT_DOWN.contains(&exit.status) && !lacked_memory;
+        let was_shut_down = SHUT_DOWN.contains(&exit.status) && !lacked_memory(exit);
         self.phase == Phase::Returning && self.has_just_run(now) && was_shut_down
     }
 
@@ -211,9 +210,14 @@ const fn failure(reason: Reason) -> ProbeError {
     }
 }
 
+/// The daemon also sets the flag if only a child process was killed, perhaps long before an ordinary stop.
+fn lacked_memory(exit: Exit) -> bool {
+    let was_stopped = exit.status != KILLED && SHUT_DOWN.contains(&exit.status);
+    exit.is_out_of_memory && !was_stopped
+}
+
 fn exited(exit: Exit) -> ProbeError {
-    // The flag is also set if only a child process was killed, perhaps long ago.
-    if exit.is_out_of_memory && exit.status != 0 {
+    if lacked_memory(exit) {
         let detail = format!("exited with status {}", exit.status);
         return ProbeError::new(Reason::ContainerOutOfMemory, detail);
     }

@@ -126,7 +126,11 @@ fn a_container_with_a_restart_policy_is_no_shell() {
     for flag in ["Tty", "OpenStdin", "StdinOnce"] {
         service.details["Config"][flag] = true.into();
     }
-    assert_eq!(target.sees(&daemon, service), "container_exited_137");
+    for policy in ["always", "on-failure"] {
+        service.details["HostConfig"]["RestartPolicy"]["Name"] = policy.into();
+        let result = target.sees(&daemon, service.clone());
+        assert_eq!(result, "container_exited_137", "{policy}");
+    }
 }
 
 #[test]
@@ -209,8 +213,9 @@ fn after_a_reboot_a_container_that_was_up_has_its_grace_period_unless_it_has_cra
     // The kernel has killed only a child process, perhaps long ago.
     let mut shut_down = Container::recorded("docker", "oom");
     shut_down.details["State"]["ExitCode"] = 143.into();
-    assert_eq!(target.sees(&daemon, shut_down), "waiting");
+    assert_eq!(target.sees(&daemon, shut_down.clone()), "waiting");
     target.sees(&daemon, Container::recorded("docker", "running"));
+    assert_eq!(target.sees(&daemon, shut_down), "container_exited_143");
     let stopped = Container::recorded("docker", "stopped");
     assert_eq!(target.sees(&daemon, stopped), "container_exited_137");
 }
