@@ -248,7 +248,7 @@ fn restarting(container: &Container) -> ProbeError {
     // A running container no longer has the result of its previous run.
     let cause = match state.status {
         Status::Running => String::new(),
-        _ if state.is_out_of_memory => ", last exit: out of memory".to_owned(),
+        _ if lacked_memory(container.exit()) => ", last exit: out of memory".to_owned(),
         _ => format!(", last exit status {}", state.exit_code),
     };
     let detail = match count {

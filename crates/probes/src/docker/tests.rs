@@ -162,6 +162,19 @@ fn every_recorded_state_has_its_result_over_a_socket_and_a_proxy() {
 }
 
 #[test]
+fn a_restarting_container_ran_out_of_memory_only_if_it_was_not_stopped() {
+    for (status, ending) in [(137, "last exit: out of memory"), (143, "exit status 143")] {
+        let (daemon, target) = web("docker");
+        let mut container = Container::recorded("docker", "restarting").later(DAY);
+        container.details["State"]["OOMKilled"] = true.into();
+        container.details["State"]["ExitCode"] = status.into();
+        daemon.set("web", container);
+        let detail = target.outcome().detail.unwrap();
+        assert!(detail.ends_with(ending), "{detail}");
+    }
+}
+
+#[test]
 fn a_recorded_crash_loop_fails_although_every_check_finds_it_running() {
     for engine in ENGINES {
         let daemon = Daemon::start(engine);
