@@ -323,7 +323,7 @@ impl Driver {
         }
         driver.take_urgent();
         driver.load_sections(parts.local);
-        let file = driver.self_check.retire().unwrap_or(file);
+        let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
         driver.load(file, Vec::new(), Some(changes::Load::Start));
         driver.loaded = driver.last_batch;
         driver.apply_sections();

@@ -26,6 +26,8 @@ use crate::handle::items::ApiItems;
 use crate::handle::running::{LoadedFile, Running};
 use crate::handle::{ConfigSource, NodeHandle};
 
+pub(super) use pages::api_pages;
+
 /// How often other nodes' items are resolved again: a secret file may appear or change.
 const RESOLVE_EVERY: Duration = Duration::from_secs(10);
 

@@ -1,4 +1,5 @@
-//! Removes the built-in target of a standalone node without a config file, once the node has another target.
+//! Removes the built-in target of a standalone node without a config file, once the node has another target
+//! and no status page lists the built-in one.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,6 +8,8 @@ use config::Config;
 use health::{Definition, File};
 
 use super::Driver;
+use super::sections::api_pages;
+use crate::handle::NodeHandle;
 
 #[derive(Debug)]
 pub(super) enum SelfCheck {
@@ -14,7 +17,7 @@ pub(super) enum SelfCheck {
     Absent,
     Running(Arc<Definition>),
     /// There is another target, but the node still has the built-in one.
-    Superseded,
+    Superseded(Arc<Definition>),
     Retired,
 }
 
@@ -28,25 +31,31 @@ impl SelfCheck {
     }
 
     pub(super) fn supersede(&mut self) {
-        if matches!(self, Self::Running(_)) {
-            *self = Self::Superseded;
+        if let Self::Running(target) = self {
+            *self = Self::Superseded(Arc::clone(target));
         }
     }
 
-    /// Returns the file that removes a superseded target, once.
-    pub(super) fn retire(&mut self) -> Option<File> {
-        matches!(self, Self::Superseded).then(|| {
-            *self = Self::Retired;
-            File::from(Vec::new())
-        })
+    /// Returns the file that removes a superseded target, once, unless a status page lists the target.
+    pub(super) fn retire(&mut self, handle: &NodeHandle) -> Option<File> {
+        let Self::Superseded(target) = self else {
+            return None;
+        };
+        // Without a config file, all pages come from the API.
+        let pages = api_pages(handle);
+        if pages.iter().any(|it| it.targets.contains_key(&target.name)) {
+            return None;
+        }
+        *self = Self::Retired;
+        Some(File::from(Vec::new()))
     }
 
     /// What a reload applies in place of a config file.
     pub(super) fn config(&self) -> Config {
         let targets = match self {
             Self::Absent => return Config::default(),
-            Self::Running(target) => vec![Arc::clone(target)],
-            Self::Superseded | Self::Retired => Vec::new(),
+            Self::Running(target) | Self::Superseded(target) => vec![Arc::clone(target)],
+            Self::Retired => Vec::new(),
         };
         Config {
             targets,
@@ -62,7 +71,7 @@ impl Driver {
         if self.node.view().len() > 1 {
             self.self_check.supersede();
         }
-        if let Some(file) = self.self_check.retire() {
+        if let Some(file) = self.self_check.retire(&self.handle) {
             self.load(file, Vec::new(), None);
         }
     }

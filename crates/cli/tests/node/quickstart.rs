@@ -81,44 +81,72 @@ fn a_node_without_a_config_checks_itself_and_mentions_the_file_in_its_directory(
     Wait::secs(60).until("the node checks itself", is_shown, read_log);
 }
 
+fn start_without_config(node: &mut Node) {
+    let mut command = Command::new(testkit::roundsman!());
+    command.arg("run").current_dir(node.directory.path());
+    node.spawn_command(command);
+    node.wait_ready();
+}
+
+/// Sends a `PUT` with the generated token, as soon as the node has written that token.
+fn put(node: &Node, path: &str, body: &str) {
+    node.wait("the request is accepted", || {
+        let token = std::fs::read_to_string(node.path("roundsman-data/token"));
+        let bearer = format!("Bearer {}", token.unwrap_or_default().trim());
+        let headers = [("authorization", bearer.as_str())];
+        request("PUT", &node.url(path), &headers, body).status < 300
+    });
+}
+
+fn names(node: &Node) -> Vec<String> {
+    let mut names = column(&node.targets(), "name");
+    names.sort();
+    names
+}
+
+#[test]
+fn the_self_check_stays_for_as_long_as_a_status_page_lists_it() {
+    if !testkit::enter_network() {
+        return;
+    }
+    let mut node = Node::new(Client::at(([127, 0, 0, 1], 7717)));
+    start_without_config(&mut node);
+    put(
+        &node,
+        "/v1/status-page",
+        r#"{"targets": ["roundsman itself"]}"#,
+    );
+    put(&node, "/v1/targets/job", r#"{"push": "1d"}"#);
+    roundsman(&["reload"]).success();
+    assert_eq!(names(&node), ["job", "roundsman itself"]);
+
+    node.stop();
+    start_without_config(&mut node);
+    assert_eq!(names(&node), ["job", "roundsman itself"]);
+    node.wait_shows("/status", "roundsman itself");
+
+    put(&node, "/v1/status-page", r#"{"targets": ["job"]}"#);
+    node.wait("only the job is left", || names(&node) == ["job"]);
+}
+
 #[test]
 fn the_self_check_goes_with_the_first_target_and_stays_away() {
     if !testkit::enter_network() {
         return;
     }
     let mut node = Node::new(Client::at(([127, 0, 0, 1], 7717)));
-    let start = |node: &mut Node| {
-        let mut command = Command::new(testkit::roundsman!());
-        command.arg("run").current_dir(node.directory.path());
-        node.spawn_command(command);
-        node.wait_ready();
-    };
-    let names = |node: &Node| column(&node.targets(), "name");
-    start(&mut node);
+    start_without_config(&mut node);
     node.wait_shows(
         "/targets/roundsman%20itself",
         "built in, until you add a target",
     );
-    let read_token =
-        || std::fs::read_to_string(node.path("roundsman-data/token")).unwrap_or_default();
-    node.wait("the target is added", || {
-        let bearer = format!("Bearer {}", read_token().trim());
-        let headers = [("authorization", bearer.as_str())];
-        request(
-            "PUT",
-            &node.url("/v1/targets/job"),
-            &headers,
-            r#"{"push": "1d"}"#,
-        )
-        .status
-            < 300
-    });
+    put(&node, "/v1/targets/job", r#"{"push": "1d"}"#);
     node.wait("only the job is left", || names(&node) == ["job"]);
     roundsman(&["reload"]).success();
     assert_eq!(names(&node), ["job"]);
 
     node.stop();
-    start(&mut node);
+    start_without_config(&mut node);
     assert_eq!(names(&node), ["job"]);
     assert_eq!(node.get("/v1/incidents")["items"], serde_json::json!([]));
     assert!(!node.log().contains("targets_missing"));

@@ -143,7 +143,7 @@ impl Driver {
     }
 }
 
-fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
+pub(in crate::driver) fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
     let stored = handle.items.load();
     let mut pages = Vec::new();
     for section in SECTIONS {
