@@ -50,13 +50,13 @@ fn targets_from_the_file_are_paused_and_resumed_on_any_node() {
 }
 
 #[test]
-fn resume_first_ends_a_pause_and_then_clears_the_key_of_an_api_target() {
+fn resume_leaves_an_api_target_with_the_key_paused() {
     let node = Node::start("targets: []");
     node.create("job", r#"{"push": "1d", "paused": true}"#);
     node.cli(&["pause", "job"]).success();
-    node.cli(&["resume", "job"])
-        .assert_error(1, "resume it by name");
-    assert_eq!(node.count("paused"), 1);
-    node.cli(&["resume", "job"]).success();
-    node.wait("the job is resumed", || node.count("paused") == 0);
+    for _ in 0..2 {
+        node.cli(&["resume", "job"])
+            .assert_error(1, "remove 'paused: true'");
+        assert_eq!(node.count("paused"), 1);
+    }
 }

@@ -116,6 +116,29 @@ impl Editor {
     /// Pausing and then resuming must leave a target as it was. So labels change no definition, and neither does a
     /// name that has a pause of its own.
     pub async fn resume(&self, selectors: &[Selector], role: Role) -> Result<PauseResult, Error> {
+        let view = self.handle().view.load_full();
+        let with_pause = BTreeSet::from_iter(view.pauses().iter().map(|(of, _)| of));
+        let mut without_pause = selectors.to_vec();
+        without_pause.retain(|of| !with_pause.contains(of));
+        self.resume_and_clear(selectors, &without_pause, role).await
+    }
+
+    /// Only ends pauses, so that a script that resumes every target leaves those with `paused: true` alone.
+    pub async fn resume_without_edits(
+        &self,
+        selectors: &[Selector],
+        role: Role,
+    ) -> Result<PauseResult, Error> {
+        self.resume_and_clear(selectors, &[], role).await
+    }
+
+    /// Ends the pauses of `selectors`, and clears `paused: true` of the targets that `to_clear` names.
+    async fn resume_and_clear(
+        &self,
+        selectors: &[Selector],
+        to_clear: &[Selector],
+        role: Role,
+    ) -> Result<PauseResult, Error> {
         let handle = self.handle();
         let view = handle.view.load_full();
         // A pause outlives its target, and can then still be removed.
@@ -127,10 +150,7 @@ impl Editor {
         }
 
         let ended = end_pauses(handle, selectors, self.by()).await?;
-        let with_pause = BTreeSet::from_iter(view.pauses().iter().map(|(of, _)| of));
-        let mut without_pause = selectors.to_vec();
-        without_pause.retain(|of| !with_pause.contains(of));
-        let cleared = self.clear_paused(&without_pause, role).await?;
+        let cleared = self.clear_paused(to_clear, role).await?;
         let Some(version) = cleared.or(ended) else {
             let cause = still_paused(&view, selectors, role).next();
             let none = || format!("no pause applies to {}", describe(selectors));
@@ -261,7 +281,7 @@ fn still_paused<'a>(
         match obstacle(row, role) {
             Some(why) => format!("'{title}' is {why}"),
             None if row.definition().paused => format!(
-                "'{title}' is paused {}; resume it by name once more to change that",
+                "'{title}' is paused {}; remove 'paused: true', or choose Resume on its page",
                 cause(view, row)
             ),
             None => format!("'{title}' is paused {}", cause(view, row)),

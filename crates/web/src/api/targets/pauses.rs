@@ -79,5 +79,6 @@ pub(crate) async fn end(
     }
     let selectors = selectors(&app.handle.view.load(), &posted)?;
     let editor = caller.edit(&app).await;
-    Ok(Json(editor.resume(&selectors, caller.role()).await?))
+    let result = editor.resume_without_edits(&selectors, caller.role());
+    Ok(Json(result.await?))
 }
