@@ -21,7 +21,7 @@ fn origin(handle: &NodeHandle, row: &OpenRow) -> String {
         (Some(list), _) => format!("discovered by {list}"),
         (None, Source::Api) => "added through the UI or API".to_owned(),
         (None, Source::File) if is_built_in => {
-            "built in, until you add a target and no status page lists this one".to_owned()
+            "built in, until you add a target; it stays while a status page lists it".to_owned()
         }
         (None, Source::File) => "defined in the config file".to_owned(),
     }
