@@ -179,7 +179,8 @@ http {{
 
 fn roundsman(hosts: &[String], folder: &Path) -> Result<Running> {
     let mut config = format!("defaults: {{ interval: {INTERVAL:?} }}\ntargets:\n");
-    let tls = "{ ca_file: root.pem, server_name: bench.test }";
+    let here = folder.display();
+    let tls = format!("{{ ca_file: '{here}/root.pem', server_name: bench.test }}");
     for (index, host) in hosts.iter().enumerate() {
         let probe = format!("{{ url: 'https://{host}/roundsman', tls: {tls} }}");
         writeln!(config, "  - {{ name: t{index}, http: {probe} }}")?;
