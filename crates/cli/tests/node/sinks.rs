@@ -93,10 +93,10 @@ fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
     };
     let ambiguous = [
         ("whole", "a=1&{{ items[0].labels.query }}", "without '='"),
-        ("firm", "a={{ 'R&D' }}", "without '='"),
+        ("firm", "a={{ 'R&D' }}", "is sent as %26"),
         ("names", "a={{ items | join(' & ') }}", "is sent as %26"),
         ("phone", "a={{ '+49' }}", "%2B"),
-        ("query", "a={{ '/?b=1&c=2' }}", "| urlencode"),
+        ("query", "a={{ '/?b=1&c=2' }}", "is sent as %26"),
     ];
     let mut sinks = sink("kept", "{{ ['a=1', 'b=' ~ sink] | join('&') }}");
     sinks.extend(ambiguous.map(|(name, body, _)| sink(name, body)));
@@ -117,6 +117,8 @@ fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
     assert_eq!(server.last().body, "a=1&b=kept");
     assert_eq!(node.post("/v1/alerts/firm/test"), Some(200));
     node.wait_log("template_ambiguous");
+    assert_eq!(node.post("/v1/alerts/phone/test"), Some(200));
+    assert_eq!(server.last().body, "a=%2B49");
 }
 
 #[test]

@@ -10,13 +10,12 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value as Json;
 
 use super::protect::{
-    self, MARK, SERIALIZED, TEXT_AMPERSAND, is_protected, map_text, plain_text, printable, protect,
+    self, MARK, SERIALIZED, as_text, is_protected, map_text, plain_text, printable, protect,
     protected, unprotect, unprotected,
 };
+use super::punctuation::{is_entity, is_form_text};
 
 const FORM_SPECIAL: &str = "\t\n\r !\"#$%&'()*+,/:;<=>?@[\\]^`{|}";
-/// The longest name of an HTML entity, with its semicolon.
-const ENTITY_MAX: usize = 32;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'-')
     .remove(b'.')
@@ -64,10 +63,11 @@ impl Escape {
             return text.to_owned();
         }
         let final_backslashes = text.len() - text.trim_end_matches('\\').len();
+        let has_fields = text.contains('=');
         let converted = text.char_indices().map(|(at, c)| {
             let rest = &text[at + c.len_utf8()..];
             match (self, c) {
-                (Self::Form, '&') if rest.starts_with(' ') || is_entity(rest) => TEXT_AMPERSAND,
+                (Self::Form, _) if is_form_text(&text[..at], c, rest, has_fields) => as_text(c),
                 (Self::Form, '%') if !starts_with_hex_byte(rest) => c,
                 (Self::Xml, '&') if !is_entity(rest) && rest != "#" && rest != "#x" => c,
                 // Data may follow these, and must not become a tag or an escape sequence.
@@ -204,13 +204,6 @@ impl Escape {
 fn is_json_syntax(text: &str) -> bool {
     let unescaped = serde_json::from_str::<String>(&format!("\"{text}\""));
     unescaped.is_ok_and(|it| it != text) || text.matches('"').count() > 1
-}
-
-/// Whether the text after an `&` completes an entity or a character reference.
-fn is_entity(rest: &str) -> bool {
-    let mut start = rest.chars().take(ENTITY_MAX);
-    let end = start.find(|c| !c.is_ascii_alphanumeric() && *c != '#');
-    end == Some(';') && !rest.starts_with(';')
 }
 
 /// Whether the text after a `<` leaves the name of a start or end tag to the data.

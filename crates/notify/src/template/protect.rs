@@ -16,24 +16,29 @@ const PROTECTED: u32 = 0x10_FF00;
 pub(super) const MARK: char = '\u{10FF80}';
 /// Precedes a value that is JSON already.
 pub(super) const SERIALIZED: char = '\u{10FF81}';
-/// An `&` of the template that is escaped like data, because no field of a form follows it.
-pub(super) const TEXT_AMPERSAND: char = '\u{10FF82}';
+/// Like [`PROTECTED`], for the result of [`as_text`]. Control characters have no such form.
+const TEXT: u32 = 0x10_FF80;
 
 pub(super) fn protected(c: char) -> char {
     let moved = char::from_u32(PROTECTED + u32::from(c));
     moved.filter(|_| c.is_ascii()).unwrap_or(c)
 }
 
+/// Marks punctuation of the template that is escaped like data, because the author meant it as text.
+pub(super) fn as_text(c: char) -> char {
+    let moved = char::from_u32(TEXT + u32::from(c));
+    moved.filter(|_| c.is_ascii_punctuation()).unwrap_or(c)
+}
+
 pub(super) fn unprotected(c: char) -> char {
-    if c == TEXT_AMPERSAND {
-        return '&';
-    }
-    let moved = u32::from(c).checked_sub(PROTECTED).and_then(char::from_u32);
-    moved.filter(char::is_ascii).unwrap_or(c)
+    let below = |start| u32::from(c).checked_sub(start).and_then(char::from_u32);
+    let text = below(TEXT).filter(char::is_ascii_punctuation);
+    let syntax = below(PROTECTED).filter(char::is_ascii);
+    text.or(syntax).unwrap_or(c)
 }
 
 pub(super) fn is_protected(c: char) -> bool {
-    c != TEXT_AMPERSAND && unprotected(c) != c
+    (PROTECTED..TEXT).contains(&u32::from(c))
 }
 
 /// Protects the characters of `text` that are in `special`.

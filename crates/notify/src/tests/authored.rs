@@ -35,6 +35,8 @@ const FORMS: &[(&str, &str)] = &[
     ("a={{ x | replace('%', '%25') | replace('&', '%26') | replace(' ', '+') }}", "a=0007"),
     ("a={{ x | replace('+', '+') | replace('=', '=') }}", "a=0007"),
     ("{{ items[0].labels.none | default('a=1&b=' ~ x) }}", "a=1&b=0007"),
+    ("{{ ['a=/?c=1', 'b=' ~ x] | join('&') }}", "a=/?c=1&b=0007"),
+    ("a={{ ['why?', x] | join('&b=') }}", "a=why?&b=0007"),
     ("{{ '' or 'a=1&' }}b={{ x | default('&') }}", "a=1&b=0007"),
     ("{{ 'a=1&b=' ~ x if state == 'down' else 'a=0' }}", "a=1&b=0007"),
     ("{{ {'down': 'a=1&b=2'}[state] }}", "a=1&b=2"),
@@ -140,6 +142,7 @@ fn xml_is_sent_as_written_and_data_adds_no_tag() {
         "{{ '<b a=\"' ~ x ~ '\"/>' }}",
         "{{ '<b>%s</b>' | format(x) }}",
         "<b>{{ [x, x] | join('</b><b>') }}</b>",
+        "{{ '<b' }} a='{{ x }}'/>{{ '<!-- a <b> -->' }}",
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
     ] {
         let expected = render(source, None, HARMLESS).replace(HARMLESS, "&lt;b&gt;&amp;amp;");
@@ -167,6 +170,8 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
         (Escape::Xml, "<a>{{ 'R&D < ' ~ x }}</a>", "<a>R&amp;D &lt; &amp;</a>"),
         (Escape::Xml, "<a>{{ '<' ~ state ~ '>1</' ~ state ~ '>' }}</a>", "<a>&lt;down>1&lt;/down></a>"),
         (Escape::Xml, "<a>{{ '<%s>1</%s>' | format(state, state) }}</a>", "<a>&lt;down>1&lt;/down></a>"),
+        (Escape::Xml, "<a>{{ '<limit' }}{{ x }}</a>", "<a>&lt;limit&amp;</a>"),
+        (Escape::Xml, "<a>{{ 'R&D;' }}</a>", "<a>R&amp;D;</a>"),
         (Escape::Xml, "<a b = '{{ \"it's\" }}'/>", "<a b = 'it&#39;s'/>"),
         (Escape::Xml, "<a b='{{ \"it's\" }}'/>", "<a b='it&#39;s'/>"),
         (Escape::Json, r#"{# #}["{{ '"' ~ x ~ '"\n' }}"]"#, r#"["\"&\"\n"]"#),
@@ -179,9 +184,36 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
 }
 
 #[test]
+fn punctuation_that_is_meant_as_text_arrives_as_it_did_with_0_3_0() {
+    for expression in [
+        "items[0].labels.none | default('+49')",
+        "'+' ~ x",
+        "'tel:+' ~ x",
+        "'UTC+1'",
+        "'C++ (a + b)'",
+        "'ops+alerts@example.com'",
+        "'Q&A: ' ~ state",
+        "'R&D'",
+        "[x, x] | join('; ')",
+        "'/?b=1&c=2'",
+        "'https://example.com/?b=' ~ x ~ '&c=' ~ state",
+    ] {
+        let text = render(&format!("{{{{ {expression} }}}}"), None, HARMLESS);
+        let source = format!("a={{{{ {expression} }}}}&z=1");
+        let body = render(&source, Some(Escape::Form), HARMLESS);
+        let fields = Vec::from_iter(url::form_urlencoded::parse(body.as_bytes()).into_owned());
+        assert_eq!(fields, [("a".into(), text), ("z".into(), "1".into())]);
+        assert!(!body.contains(';'), "{body}");
+    }
+}
+
+#[test]
 fn an_ampersand_that_starts_no_field_stays_text() {
     let source = "a={{ [x, x | replace('&', '&amp;')] | join(' & ') }}";
-    assert_eq!(render(source, Some(Escape::Form), "&"), "a=%26 %26 %26amp;");
+    assert_eq!(
+        render(source, Some(Escape::Form), "&"),
+        "a=%26 %26 %26amp%3B"
+    );
 }
 
 #[test]
