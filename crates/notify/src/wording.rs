@@ -47,7 +47,7 @@ pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Va
         Act::Ends => "recovery",
     };
     let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
-    json!({
+    let mut context = json!({
         "event": event,
         "incident": if is_uniform { incident(first) } else { "mixed" },
         "state": state(first),
@@ -62,8 +62,10 @@ pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Va
         "sink": &*message.sink,
         "time": rfc3339(origin.now),
         "local_time": format_time(origin.now, zone),
-        "items": items.collect::<Vec<Value>>(),
-    })
+    });
+    // The macro would copy the items, which take tens of megabytes in a mass outage.
+    context["items"] = items.collect();
+    context
 }
 
 fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {

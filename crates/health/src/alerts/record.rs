@@ -158,7 +158,11 @@ impl DeliveryRecord {
                         record.at = record.at.max(one.at);
                         record.times = record.times.max(one.times);
                     }
-                    None => all.push(one),
+                    None => {
+                        // Every node keeps this list for each open incident, and it rarely grows.
+                        all.reserve_exact(1);
+                        all.push(one);
+                    }
                 }
             }
         }

@@ -91,6 +91,8 @@ impl SinkKind for Webhook {
                 endpoint.json(&context)
             }
         };
+        // The variables are several times as large as the body, and the response may be slow.
+        drop(context);
         let mut secrets = endpoint.secrets();
         template.add_secrets(&mut secrets);
         endpoint::send(delivery.client, &request, &secrets, |_| None).await
