@@ -89,11 +89,7 @@ impl TestCounts {
                 self.flaky
             );
         }
-        // The shared cases are not part of the repository.
-        let unexpected = skipped
-            .iter()
-            .find(|why| !why.starts_with("needs ../shared"));
-        if let Some(why) = unexpected.filter(|_| strict) {
+        if let Some(why) = skipped.first().filter(|_| strict) {
             bail!("a test was skipped ({why}); provide what it needs, or omit --strict");
         }
         Ok(())
@@ -210,13 +206,12 @@ mod tests {
     }
 
     #[test]
-    fn a_retry_or_an_unexpected_skip_fails_the_run() {
+    fn a_retry_or_a_skip_fails_the_run() {
         let totals = TestCounts {
             passed: 10,
             ..TestCounts::default()
         };
         assert!(totals.verify(&[], true).is_ok());
-        assert!(totals.verify(&["needs ../shared"], true).is_ok());
         assert!(totals.verify(&["needs etcd"], false).is_ok());
         assert!(totals.verify(&["needs etcd"], true).is_err());
         assert!(

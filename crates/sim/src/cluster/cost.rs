@@ -1,6 +1,4 @@
 //! How long a node's work takes, in proportion to the items that it processes.
-//!
-//! `docs/internals/simulator.md` compares these constants with measurements of real nodes.
 
 use base::Duration;
 use health::{Input, Output};

@@ -1,4 +1,4 @@
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use base::{Rng, Wall};
 use config::Config;
@@ -93,32 +93,6 @@ fn generated(seed: u64) -> Builder {
 fn sharing_defaults_changes_no_generated_target() {
     let changed = (0..300).filter(|&seed| assert_same_targets(&|| generated(seed)));
     assert!(changed.count() > 150);
-}
-
-#[test]
-fn sharing_defaults_changes_no_target_of_the_corpus() {
-    let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/corpus");
-    if !corpus.is_dir() {
-        return testkit::skip("needs ../shared/corpus");
-    }
-    let mut changed = 0;
-    for (source, folder) in [
-        (Source::Gatus, "gatus"),
-        (Source::Kuma, "kuma"),
-        (Source::Prometheus, "file_sd"),
-    ] {
-        for entry in std::fs::read_dir(corpus.join(folder)).unwrap() {
-            let path = entry.unwrap().path();
-            let files = match path.is_dir() {
-                true => [path.join("prometheus.yml")],
-                false => [path],
-            };
-            changed += usize::from(assert_same_targets(&|| {
-                build(source, &files, crate::Options::default()).unwrap()
-            }));
-        }
-    }
-    assert!(changed > 5, "{changed}");
 }
 
 #[test]
