@@ -30,11 +30,25 @@ impl<'a, T> Cursor<'a, T> {
     /// The value of `key`, which must be greater than the key of the previous call.
     pub(super) fn get(&mut self, key: &str) -> Option<&'a T> {
         if **self.rest.peek()?.0 < *key {
-            self.rest = self
-                .map
-                .range::<str, _>((Included(key), Unbounded))
-                .peekable();
+            self.seek(key);
         }
+        self.next_if(key)
+    }
+
+    /// The value of any key. Unlike [`Self::get`], this searches the map for each key that is missing.
+    pub(super) fn find(&mut self, key: &str) -> Option<&'a T> {
+        self.next_if(key).or_else(|| {
+            self.seek(key);
+            self.next_if(key)
+        })
+    }
+
+    fn seek(&mut self, key: &str) {
+        let rest = self.map.range::<str, _>((Included(key), Unbounded));
+        self.rest = rest.peekable();
+    }
+
+    fn next_if(&mut self, key: &str) -> Option<&'a T> {
         Some(self.rest.next_if(|it| **it.0 == *key)?.1)
     }
 }
@@ -52,6 +66,12 @@ mod tests {
                 let mut cursor = Cursor::new(&map);
                 for key in subset(wanted).map(|it| it.to_string()) {
                     assert_eq!(cursor.get(&key), map.get(&*key), "{stored:b}, {wanted:b}");
+                }
+                for key in subset(wanted)
+                    .chain(subset(wanted))
+                    .map(|it| it.to_string())
+                {
+                    assert_eq!(cursor.find(&key), map.get(&*key), "{stored:b}, {wanted:b}");
                 }
             }
         }

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use base::{Duration, Wall};
 use model::State;
 
+use super::cursor::Cursor;
 use super::delivery::{Alert, Delivery};
 use super::dispatch::group_key;
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
@@ -148,8 +149,9 @@ impl Groups {
         if self.all.is_empty() || sink.repeat.is_some() {
             return None;
         }
+        let mut cursor = Cursor::new(subjects);
         let changes = alerts.extract_if(.., |alert| {
-            let Some(subject) = subjects.get(&alert.id) else {
+            let Some(subject) = cursor.find(&alert.id) else {
                 return false;
             };
             if alert.record.kind != Kind::Outage || !delivery.is_unattempted(alert) {
@@ -196,10 +198,9 @@ impl Groups {
         } else {
             failing_from = subject.onset?.passed_at;
         }
-        let mut causes = ties(subject);
-        causes.retain(|tie| tie.may_be_cause(subjects));
-        causes.iter().find_map(|tie| {
-            let (_, id) = *self.by_tie.get(tie)?;
+        ties(subject).iter().find_map(|tie| {
+            let latest = self.by_tie.get(tie);
+            let (_, id) = *latest.filter(|_| tie.may_be_cause(subjects))?;
             let group = &self.all[&id];
             let opened = group.opened.filter(|_| group.has_founder)?;
             let is_recent = opened <= after(wall, CLOCK_TOLERANCE)

@@ -2,18 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use model::{Network, Reason, Scope, Zones};
 
 use crate::alerts::{Kind, SILENT_NETWORK, Subject};
 
-/// The failures that can affect all names of a domain, wherever they are served.
-const DOMAIN_FAILURES: [Reason; 3] = [
-    Reason::NameNotFound,
-    Reason::NameServer,
-    Reason::CertExpired,
-];
+/// The descriptions of the failures that can affect all names of a domain, wherever they are served.
+static DOMAIN_FAILURES: LazyLock<[String; 3]> = LazyLock::new(|| {
+    [
+        Reason::NameNotFound,
+        Reason::NameServer,
+        Reason::CertExpired,
+    ]
+    .map(Reason::description)
+});
 
 /// A possible cause of a target's failure.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -68,7 +71,8 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
         return vec![Tie::Gap(Arc::clone(&subject.reason), detail)];
     }
 
-    let mut ties = vec![Tie::Target(Arc::clone(&subject.name))];
+    let mut ties = Vec::with_capacity(subject.depends_on.len() + 4);
+    ties.push(Tie::Target(Arc::clone(&subject.name)));
     ties.extend(subject.depends_on.iter().cloned().map(Tie::Target));
     if let Some(address) = subject.onset.and_then(|it| it.address) {
         let is_public = Scope::of(address) == Scope::Public;
@@ -79,9 +83,7 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
         // Without a scheme or a port, the address may be a plugin that checks many hosts.
         ties.push(Tie::Host(host.into(), subject.zones.clone()));
     }
-    if DOMAIN_FAILURES
-        .iter()
-        .any(|it| it.description() == *subject.reason)
+    if DOMAIN_FAILURES.iter().any(|it| *it == *subject.reason)
         && let Some(host) = subject.host()
     {
         ties.push(Tie::Domain(
