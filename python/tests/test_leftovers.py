@@ -400,6 +400,55 @@ def test_a_task_that_refers_to_another_work_ends_with_its_starter(
     assert sandbox.events("cancelled")
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "asyncio.create_task(application.handle())",
+        "await asyncio.create_task(application.forward())",
+        "asyncio.get_running_loop().run_in_executor(None, application.block)",
+        "await asyncio.create_task(application.submit())",
+    ],
+)
+def test_a_handler_that_refers_to_another_work_and_starts_in_the_grace_period_is_awaited(
+    trial: Trial, sandbox: Sandbox, statement: str
+) -> None:
+    source = f"""
+        class Application:
+            handle = handle
+
+            async def forward(self):
+                asyncio.create_task(handle())
+
+            async def submit(self):
+                asyncio.get_running_loop().run_in_executor(None, self.block)
+
+            def block(self):
+                gate("finish")
+                note("handled")
+
+        application = Application()
+
+        async def read(work):
+            await passed("deliver")
+            {statement}
+            note("delivered")
+
+        async def begin(work):
+            if work.resource == "b":
+                application.newest = work
+            else:
+                asyncio.create_task(read(work))
+    """
+    worker = trial.run(source, "b", "a")
+    trial.stop()
+    sandbox.open_gate("deliver")
+    until(lambda: sandbox.events("delivered"))
+    trial.expect_no_release_or_restart()
+    sandbox.open_gate("finish")
+    assert worker.receive() == stopped()
+    assert sandbox.events("handled")
+
+
 #: A client without a task, whose callback has the context of the first resource or of none.
 CALLBACK = """
     listeners = []

@@ -13,7 +13,7 @@ from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import TypeVar
 
 from ._job import current_job
-from ._tasks import admit
+from ._tasks import admit, other_jobs
 
 _T = TypeVar("_T")
 
@@ -59,8 +59,9 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
             call = executor.submit(run)
         else:
             call = executor.submit(func, *args)
-        job.calls.add(call)
-        call.add_done_callback(job.calls.remove)
+        for user in (job, *other_jobs(starter, job)):
+            user.calls.add(call)
+            call.add_done_callback(user.calls.remove)
         return asyncio.wrap_future(call, loop=loop)
 
     vars(loop)["run_in_executor"] = run_in_executor

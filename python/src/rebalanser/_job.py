@@ -69,7 +69,7 @@ class Job:
         self.tasks_serving_others: WeakSet[asyncio.Task[Any]] = WeakSet()
         #: The tasks of no job that were given the work. They are awaited, but never cancelled.
         self.shared_handlers: set[asyncio.Task[Any]] = set()
-        #: The tasks that were started while its function ran, but refer to another work. They outlive neither.
+        #: The tasks that it has started, also indirectly, but that refer to another work. They outlive neither.
         self.tasks_given_away: set[asyncio.Task[Any]] = set()
         #: The unfinished calls in executors and starts of subprocesses.
         self.calls: set[object] = set()

@@ -20,6 +20,10 @@ _T = TypeVar("_T")
 
 # The loop keeps only weak references to tasks.
 _shared_tasks: set[asyncio.Task[Any]] = set()
+#: The jobs that have given this task, or one of its ancestors, to another job.
+_earlier_jobs: contextvars.ContextVar[frozenset[Job]] = contextvars.ContextVar(
+    "rebalanser_earlier_jobs", default=frozenset()
+)
 
 
 def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None = None) -> asyncio.Task[_T]:
@@ -33,9 +37,12 @@ def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None =
     return task
 
 
-def context_for(job: Job | None, base: contextvars.Context | None = None) -> contextvars.Context:
+def context_for(
+    job: Job | None, base: contextvars.Context | None = None, earlier: frozenset[Job] = frozenset()
+) -> contextvars.Context:
     context = contextvars.copy_context() if base is None else base.copy()
     context.run(current_job.set, job)
+    context.run(_earlier_jobs.set, earlier)
     return context
 
 
@@ -56,6 +63,21 @@ def admit(starter: Job, function: object, inputs: list[object]) -> Job | None:
     return None
 
 
+def other_jobs(starter: Job, job: Job, context: contextvars.Context | None = None) -> frozenset[Job]:
+    """The jobs besides `job` that must wait for a task or call that `admit` has given to it.
+
+    The reference to another work may be incidental, such as an attribute of the application object. The task then
+    still uses the resource of its starter.
+    """
+    jobs = _earlier_jobs.get() if context is None else context.get(_earlier_jobs, frozenset())
+    loop = asyncio._get_running_loop()
+    is_in_task = loop is not None and asyncio.current_task(loop) is not None
+    # A callback that outlives the function belongs to a shared connection, which must not hold the resource.
+    if is_in_task or starter.finished_at == float("inf"):
+        jobs |= {starter}
+    return frozenset(it for it in jobs if it is not job and not it.is_closed)
+
+
 def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
     """Gives each new task its job. Cancels those that a callback starts for a closed job, before their first step."""
     original = loop.create_task
@@ -72,15 +94,16 @@ def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
             return task
 
         job = admit(starter, coro, inputs)
-        if job is starter:
-            return original(coro, **options)
         if job is not None:
-            options.pop("context", None)
-            task = context_for(job, context).run(lambda: original(coro, **options))
-            # The reference may be incidental, such as an attribute of the application object.
-            if starter.finished_at == float("inf"):
-                starter.tasks_given_away.add(task)
-                task.add_done_callback(starter.tasks_given_away.discard)
+            others = other_jobs(starter, job, context)
+            if job is starter:
+                task = original(coro, **options)
+            else:
+                options.pop("context", None)
+                task = context_for(job, context, others).run(lambda: original(coro, **options))
+            for other in others:
+                other.tasks_given_away.add(task)
+                task.add_done_callback(other.tasks_given_away.discard)
             return task
         # The loop's factory might start the task eagerly.
         task = asyncio.Task(coro, loop=loop)
