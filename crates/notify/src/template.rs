@@ -208,14 +208,9 @@ fn render_for(escape: Escape, source: &str, context: &Value) -> Result<String, S
     let items = context["items"].as_array().map_or(0, Vec::len);
     let context = with_labels(&protect::without_private(context));
     let sandbox = Sandbox::new(Budget::new(items), AutoEscape::None);
-    let rendered = sandbox
+    sandbox
         .render_for(escape, source, &context)
-        .map_err(describe)?;
-    Ok(match escape {
-        Escape::Form => punctuation::mark_text_in_form(&rendered),
-        Escape::Xml => punctuation::mark_text_in_xml(&rendered),
-        Escape::Json | Escape::JsonText => rendered,
-    })
+        .map_err(describe)
 }
 
 /// A part of a rendered template.

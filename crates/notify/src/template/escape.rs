@@ -13,7 +13,9 @@ use super::protect::{
     self, MARK, SERIALIZED, as_text, is_protected, map_text, plain_text, printable, protect,
     protected, unprotect, unprotected,
 };
-use super::punctuation::{is_entity, is_form_text};
+use super::punctuation::{
+    is_entity, is_form_syntax, lacks_tag_name, starts_open_tag, starts_with_hex_byte,
+};
 
 const FORM_SPECIAL: &str = "\t\n\r !\"#$%&'()*+,/:;<=>?@[\\]^`{|}";
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC
@@ -63,13 +65,20 @@ impl Escape {
             return text.to_owned();
         }
         let final_backslashes = text.len() - text.trim_end_matches('\\').len();
-        let has_fields = text.contains('=');
+        let is_form_text = !is_form_syntax(text);
+        let last_tag_end = text.rfind('>');
         let converted = text.char_indices().map(|(at, c)| {
             let rest = &text[at + c.len_utf8()..];
             match (self, c) {
-                (Self::Form, _) if is_form_text(&text[..at], c, rest, has_fields) => as_text(c),
+                (Self::Form, '&' | '+' | ';') if is_form_text => as_text(c),
+                (Self::Form, '&') if rest.starts_with(' ') || is_entity(rest) => as_text(c),
                 (Self::Form, '%') if !starts_with_hex_byte(rest) => c,
                 (Self::Xml, '&') if !is_entity(rest) && rest != "#" && rest != "#x" => c,
+                (Self::Xml, '<')
+                    if last_tag_end < Some(at) && !starts_open_tag(&text[..at], rest) =>
+                {
+                    c
+                }
                 // Data may follow these, and must not become a tag or an escape sequence.
                 (Self::Xml, '<') if lacks_tag_name(rest) => c,
                 (Self::Json, '\\') if rest.is_empty() && final_backslashes % 2 == 1 => c,
@@ -204,17 +213,6 @@ impl Escape {
 fn is_json_syntax(text: &str) -> bool {
     let unescaped = serde_json::from_str::<String>(&format!("\"{text}\""));
     unescaped.is_ok_and(|it| it != text) || text.matches('"').count() > 1
-}
-
-/// Whether the text after a `<` leaves the name of a start or end tag to the data.
-fn lacks_tag_name(rest: &str) -> bool {
-    let name = rest.strip_prefix('/').unwrap_or(rest);
-    name.is_empty() || name.starts_with('%')
-}
-
-fn starts_with_hex_byte(text: &str) -> bool {
-    let digits = text.as_bytes().get(..2);
-    digits.is_some_and(|it| it.iter().all(u8::is_ascii_hexdigit))
 }
 
 struct Body {

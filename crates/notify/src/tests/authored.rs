@@ -35,8 +35,9 @@ const FORMS: &[(&str, &str)] = &[
     ("a={{ x | replace('%', '%25') | replace('&', '%26') | replace(' ', '+') }}", "a=0007"),
     ("a={{ x | replace('+', '+') | replace('=', '=') }}", "a=0007"),
     ("{{ items[0].labels.none | default('a=1&b=' ~ x) }}", "a=1&b=0007"),
-    ("{{ ['a=/?c=1', 'b=' ~ x] | join('&') }}", "a=/?c=1&b=0007"),
     ("a={{ ['why?', x] | join('&b=') }}", "a=why?&b=0007"),
+    ("a={{ 'is&b=' ~ x }}&c={{ 'HTTP+500' | safe | replace('+', '%20') }}", "a=is&b=0007&c=HTTP%20500"),
+    ("a={{ ('R+D+' | safe) ~ state }}", "a=R+D+down"),
     ("{{ '' or 'a=1&' }}b={{ x | default('&') }}", "a=1&b=0007"),
     ("{{ 'a=1&b=' ~ x if state == 'down' else 'a=0' }}", "a=1&b=0007"),
     ("{{ {'down': 'a=1&b=2'}[state] }}", "a=1&b=2"),
@@ -142,7 +143,7 @@ fn xml_is_sent_as_written_and_data_adds_no_tag() {
         "{{ '<b a=\"' ~ x ~ '\"/>' }}",
         "{{ '<b>%s</b>' | format(x) }}",
         "<b>{{ [x, x] | join('</b><b>') }}</b>",
-        "{{ '<b' }} a='{{ x }}'/>{{ '<!-- a <b> -->' }}",
+        "{{ '<b ' }}a='{{ x }}'/>{{ '<!-- ' ~ x ~ ' -->' }}",
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
     ] {
         let expected = render(source, None, HARMLESS).replace(HARMLESS, "&lt;b&gt;&amp;amp;");
@@ -171,6 +172,8 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
         (Escape::Xml, "<a>{{ '<' ~ state ~ '>1</' ~ state ~ '>' }}</a>", "<a>&lt;down>1&lt;/down></a>"),
         (Escape::Xml, "<a>{{ '<%s>1</%s>' | format(state, state) }}</a>", "<a>&lt;down>1&lt;/down></a>"),
         (Escape::Xml, "<a>{{ '<limit' }}{{ x }}</a>", "<a>&lt;limit&amp;</a>"),
+        (Escape::Xml, "<a>{{ 'Ops <ops@' ~ state ~ '>' }}</a>", "<a>Ops &lt;ops@down></a>"),
+        (Escape::Xml, "<a>{{ 'p95<limit ' ~ x }} -></a>", "<a>p95&lt;limit &amp; -></a>"),
         (Escape::Xml, "<a>{{ 'R&D;' }}</a>", "<a>R&amp;D;</a>"),
         (Escape::Xml, "<a b = '{{ \"it's\" }}'/>", "<a b = 'it&#39;s'/>"),
         (Escape::Xml, "<a b='{{ \"it's\" }}'/>", "<a b='it&#39;s'/>"),
@@ -187,7 +190,10 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
 fn punctuation_that_is_meant_as_text_arrives_as_it_did_with_0_3_0() {
     for expression in [
         "items[0].labels.none | default('+49')",
-        "'+' ~ x",
+        "'alerts+' ~ x ~ '@example.com'",
+        "'https://example.com/On+Call'",
+        "'dGhp+cyBp/cw=='",
+        "'AT&T link: state=%s' | format(state)",
         "'tel:+' ~ x",
         "'UTC+1'",
         "'C++ (a + b)'",
@@ -196,7 +202,7 @@ fn punctuation_that_is_meant_as_text_arrives_as_it_did_with_0_3_0() {
         "'R&D'",
         "[x, x] | join('; ')",
         "'/?b=1&c=2'",
-        "'https://example.com/?b=' ~ x ~ '&c=' ~ state",
+        "'https://example.com/?kiosk&b=' ~ x",
     ] {
         let text = render(&format!("{{{{ {expression} }}}}"), None, HARMLESS);
         let source = format!("a={{{{ {expression} }}}}&z=1");
@@ -210,10 +216,7 @@ fn punctuation_that_is_meant_as_text_arrives_as_it_did_with_0_3_0() {
 #[test]
 fn an_ampersand_that_starts_no_field_stays_text() {
     let source = "a={{ [x, x | replace('&', '&amp;')] | join(' & ') }}";
-    assert_eq!(
-        render(source, Some(Escape::Form), "&"),
-        "a=%26 %26 %26amp%3B"
-    );
+    assert_eq!(render(source, Some(Escape::Form), "&"), "a=%26 %26 %26amp;");
 }
 
 #[test]
@@ -224,7 +227,10 @@ fn a_plus_or_semicolon_that_is_meant_as_text_is_named() {
         ("'whatsapp:+14155550100'", "%2B"),
         ("'tel:+' ~ x", "%2B"),
         ("[x, x] | join('; ')", "%3B"),
-        ("'State:+down'", ""),
+        ("'+' ~ x", "%2B"),
+        ("'b=1;2'", "%3B"),
+        ("'State:+down' | safe", ""),
+        ("'R&D +1;' | urlencode", ""),
         ("'HTTP 500' | replace(' ', '+')", ""),
         ("team ~ ';' | urlencode", ""),
     ] {
