@@ -96,7 +96,7 @@ fn a_form_keeps_its_separators_and_ambiguous_ones_are_named() {
         ("firm", "a={{ 'R&D' }}", "is sent as %26"),
         ("names", "a={{ items | join(' & ') }}", "is sent as %26"),
         ("phone", "a={{ '+49' }}", "%2B"),
-        ("query", "a={{ '/?b=1' ~ '&c=2' }}", "| urlencode"),
+        ("query", "a={{ '/?b=' ~ sink ~ '&c=2' }}", "with a link"),
     ];
     let mut sinks = sink("kept", "{{ ['a=1', 'b=' ~ sink] | join('&') }}");
     sinks.extend(ambiguous.map(|(name, body, _)| sink(name, body)));

@@ -38,7 +38,9 @@ pub(super) fn lacks_tag_name(after: &str) -> bool {
 pub(super) fn starts_open_tag(before: &str, after: &str) -> bool {
     let is_in_name = |c: char| c.is_alphanumeric() || "-_.:".contains(c);
     let attributes = after.trim_start_matches(is_in_name);
+    let has_ended = attributes.is_empty() || attributes.starts_with(char::is_whitespace);
     let follows_name = attributes.trim_start().trim_start_matches(is_in_name);
-    let has_attributes = follows_name.starts_with('=') || before.is_empty();
-    after.starts_with(['!', '?']) || attributes.starts_with(char::is_whitespace) && has_attributes
+    // After other text, as in `'p95<limit'`, only an attribute proves a tag.
+    let is_likely = before.is_empty() || before.ends_with('>') || follows_name.starts_with('=');
+    after.starts_with(['/', '!', '?']) || has_ended && is_likely
 }

@@ -143,6 +143,7 @@ fn xml_is_sent_as_written_and_data_adds_no_tag() {
         "{{ '<b a=\"' ~ x ~ '\"/>' }}",
         "{{ '<b>%s</b>' | format(x) }}",
         "<b>{{ [x, x] | join('</b><b>') }}</b>",
+        "{{ '<b_' ~ state ~ '>' ~ x ~ '.</b_' ~ state ~ '>' }}",
         "{{ '<b ' }}a='{{ x }}'/>{{ '<!-- ' ~ x ~ ' -->' }}",
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
     ] {
@@ -171,7 +172,7 @@ fn templates_that_rely_on_the_escaping_of_0_3_0_keep_their_bodies() {
         (Escape::Xml, "<a>{{ 'R&D < ' ~ x }}</a>", "<a>R&amp;D &lt; &amp;</a>"),
         (Escape::Xml, "<a>{{ '<' ~ state ~ '>1</' ~ state ~ '>' }}</a>", "<a>&lt;down>1&lt;/down></a>"),
         (Escape::Xml, "<a>{{ '<%s>1</%s>' | format(state, state) }}</a>", "<a>&lt;down>1&lt;/down></a>"),
-        (Escape::Xml, "<a>{{ '<limit' }}{{ x }}</a>", "<a>&lt;limit&amp;</a>"),
+        (Escape::Xml, "<a>{{ 'is <limit' }}{{ x }}</a>", "<a>is &lt;limit&amp;</a>"),
         (Escape::Xml, "<a>{{ 'Ops <ops@' ~ state ~ '>' }}</a>", "<a>Ops &lt;ops@down></a>"),
         (Escape::Xml, "<a>{{ 'p95<limit ' ~ x }} -></a>", "<a>p95&lt;limit &amp; -></a>"),
         (Escape::Xml, "<a>{{ 'R&D;' }}</a>", "<a>R&amp;D;</a>"),
