@@ -405,8 +405,11 @@ def test_a_task_that_refers_to_another_work_ends_with_its_starter(
     [
         "asyncio.create_task(application.handle())",
         "await asyncio.create_task(application.forward())",
-        "asyncio.get_running_loop().run_in_executor(None, application.block)",
+        "loop.run_in_executor(None, application.block)",
         "await asyncio.create_task(application.submit())",
+        "await asyncio.create_task(application.spawn())",
+        "await loop.run_in_executor(None, application.bridge, loop)",
+        "await asyncio.to_thread(lambda: asyncio.run_coroutine_threadsafe(application.forward(), loop).result())",
     ],
 )
 def test_a_handler_that_refers_to_another_work_and_starts_in_the_grace_period_is_awaited(
@@ -422,6 +425,14 @@ def test_a_handler_that_refers_to_another_work_and_starts_in_the_grace_period_is
             async def submit(self):
                 asyncio.get_running_loop().run_in_executor(None, self.block)
 
+            async def spawn(self):
+                await asyncio.create_subprocess_shell(
+                    "until [ -e finish ]; do sleep 0.02; done; echo handled - 0 ann >> events"
+                )
+
+            def bridge(self, loop):
+                asyncio.run_coroutine_threadsafe(handle(), loop)
+
             def block(self):
                 gate("finish")
                 note("handled")
@@ -429,6 +440,7 @@ def test_a_handler_that_refers_to_another_work_and_starts_in_the_grace_period_is
         application = Application()
 
         async def read(work):
+            loop = asyncio.get_running_loop()
             await passed("deliver")
             {statement}
             note("delivered")
@@ -493,6 +505,26 @@ def test_a_handler_of_a_shared_client_is_awaited_beyond_the_grace_period(trial: 
     sandbox.open_gate("finish")
     assert worker.receive() == stopped()
     assert sandbox.events("handled")
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["asyncio.create_task(endless(work))", 'asyncio.get_running_loop().run_in_executor(None, gate, "finish")'],
+)
+def test_the_opener_of_a_shared_client_does_not_wait_for_what_a_handler_has_left(
+    trial: Trial, sandbox: Sandbox, statement: str
+) -> None:
+    handler = f"""
+    async def handle(work):
+        {statement}
+        note("handled")
+    """
+    worker = trial.run(CALLBACK.format(argument="work", opener="") + handler, "a", "b")
+    sandbox.open_gate("deliver")
+    until(lambda: sandbox.events("handled"))
+    worker.stop()
+    assert worker.receive() == stopped()
+    trial.expect_no_release_or_restart()
 
 
 def test_a_late_task_of_an_unknown_resource_restarts_the_process(trial: Trial, sandbox: Sandbox) -> None:

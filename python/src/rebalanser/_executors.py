@@ -13,7 +13,7 @@ from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import TypeVar
 
 from ._job import current_job
-from ._tasks import admit, other_jobs
+from ._tasks import admit, earlier_jobs, other_jobs
 
 _T = TypeVar("_T")
 
@@ -45,12 +45,16 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
             refused.cancel()
             return refused
 
+        others = other_jobs(starter, job)
+
         # Unlike `to_thread`, this method passes no context, but the thread may start tasks.
         def run() -> _T:
             token = current_job.set(job)
+            earlier_token = earlier_jobs.set(others)
             try:
                 return func(*args)
             finally:
+                earlier_jobs.reset(earlier_token)
                 current_job.reset(token)
 
         if executor is None:
@@ -59,7 +63,7 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
             call = executor.submit(run)
         else:
             call = executor.submit(func, *args)
-        for user in (job, *other_jobs(starter, job)):
+        for user in (job, *others):
             user.calls.add(call)
             call.add_done_callback(user.calls.remove)
         return asyncio.wrap_future(call, loop=loop)

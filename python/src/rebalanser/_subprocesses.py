@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import os
 import signal
 import sys
@@ -11,7 +12,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 from ._job import Job, current_job
-from ._tasks import create_shared_task
+from ._tasks import create_shared_task, other_jobs
 
 _Started = tuple[asyncio.SubprocessTransport, Any]
 _Spawn = Callable[..., Coroutine[Any, Any, _Started]]
@@ -56,8 +57,9 @@ def _tracking(original: _Spawn) -> _Spawn:
             options["start_new_session"] = True
         # A start that is cancelled halfway would not reveal the process id.
         starting = create_shared_task(original(*arguments, **options))
-        job.calls.add(starting)
-        starting.add_done_callback(lambda _: _record(job, starting, arguments))
+        for user in (job, *other_jobs(job, job)):
+            user.calls.add(starting)
+            starting.add_done_callback(functools.partial(_record, user, arguments))
         try:
             return await asyncio.shield(starting)
         except asyncio.CancelledError:
@@ -72,7 +74,7 @@ def _abandon(starting: asyncio.Task[_Started]) -> None:
         starting.result()[0].close()
 
 
-def _record(job: Job, starting: asyncio.Task[_Started], arguments: tuple[object, ...]) -> None:
+def _record(job: Job, arguments: tuple[object, ...], starting: asyncio.Task[_Started]) -> None:
     job.calls.remove(starting)
     if starting.cancelled() or starting.exception() is not None:
         return

@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 # The loop keeps only weak references to tasks.
 _shared_tasks: set[asyncio.Task[Any]] = set()
 #: The jobs that have given this task, or one of its ancestors, to another job.
-_earlier_jobs: contextvars.ContextVar[frozenset[Job]] = contextvars.ContextVar(
+earlier_jobs: contextvars.ContextVar[frozenset[Job]] = contextvars.ContextVar(
     "rebalanser_earlier_jobs", default=frozenset()
 )
 
@@ -42,7 +42,7 @@ def context_for(
 ) -> contextvars.Context:
     context = contextvars.copy_context() if base is None else base.copy()
     context.run(current_job.set, job)
-    context.run(_earlier_jobs.set, earlier)
+    context.run(earlier_jobs.set, earlier)
     return context
 
 
@@ -69,11 +69,11 @@ def other_jobs(starter: Job, job: Job, context: contextvars.Context | None = Non
     The reference to another work may be incidental, such as an attribute of the application object. The task then
     still uses the resource of its starter.
     """
-    jobs = _earlier_jobs.get() if context is None else context.get(_earlier_jobs, frozenset())
+    jobs = earlier_jobs.get() if context is None else context.get(earlier_jobs, frozenset())
     loop = asyncio._get_running_loop()
     is_in_task = loop is not None and asyncio.current_task(loop) is not None
-    # A callback that outlives the function belongs to a shared connection, which must not hold the resource.
-    if is_in_task or starter.finished_at == float("inf"):
+    # A plain callback belongs to a shared connection, unless one of the starter's threads may have scheduled it.
+    if is_in_task or starter.calls:
         jobs |= {starter}
     return frozenset(it for it in jobs if it is not job and not it.is_closed)
 
@@ -101,6 +101,8 @@ def track_tasks(loop: asyncio.AbstractEventLoop) -> None:
             else:
                 options.pop("context", None)
                 task = context_for(job, context, others).run(lambda: original(coro, **options))
+                if starter.finished_at == float("inf"):
+                    others |= {starter}
             for other in others:
                 other.tasks_given_away.add(task)
                 task.add_done_callback(other.tasks_given_away.discard)
