@@ -8,7 +8,7 @@ use super::protect::{MARK, as_text, protected};
 const WHOLE_FIELD: &str = "an expression produces a form field without '='; write NAME={{ value }}, \
     %26 for an '&' that is text, or '| safe' after data that is a form already, in the body of";
 const TEXT: &str = "an '&', '+' or ';' in a string of text, as in 'R&D' or default('+49'), is sent as \
-    %26, %2B or %3B; add '| urlencode' to the string, or '| safe' if it is encoded already, in the body of";
+    %26, %2B or %3B; add '| urlencode' to the string, or '| safe' if the '&' or '+' is syntax, in the body of";
 const PLUS: &str = "a '+' in a piece of a form, as in 'to=+49', is sent as written and means a space; \
     write %2B for a plus or %20 for a space in the body of";
 const SEMICOLON: &str = "a ';' in a piece of a form, as in 'a=1;2', is sent as written, and some receivers \

@@ -11,9 +11,15 @@ pub(super) fn is_form_syntax(text: &str) -> bool {
     let name = text.split_once('=').map(|(name, _)| name);
     // A sentence, a link or a base64 key may contain an `=` too.
     let has_field = name.is_some_and(|it| !it.contains([' ', '?', '+']));
-    let is_encoded = text.split('%').skip(1).any(starts_with_hex_byte);
+    let mut after_percent = text.split('%').skip(1);
+    let is_encoded = after_percent.any(|it| starts_with_hex_byte(it) && !is_padded_number(it));
     let has_separator = text.starts_with('&') || text.ends_with('&');
     text == "+" || has_field || is_encoded || has_separator
+}
+
+/// Whether the text after a `%` is a specifier of the filter `format`, as in `%02d`.
+fn is_padded_number(after: &str) -> bool {
+    matches!(after.as_bytes(), [b'0', b'1'..=b'9', b'd', ..])
 }
 
 pub(super) fn starts_with_hex_byte(text: &str) -> bool {
@@ -41,6 +47,7 @@ pub(super) fn starts_open_tag(before: &str, after: &str) -> bool {
     let has_ended = attributes.is_empty() || attributes.starts_with(char::is_whitespace);
     let follows_name = attributes.trim_start().trim_start_matches(is_in_name);
     // After other text, as in `'p95<limit'`, only an attribute proves a tag.
+    let before = before.trim_end();
     let is_likely = before.is_empty() || before.ends_with('>') || follows_name.starts_with('=');
     after.starts_with(['/', '!', '?']) || has_ended && is_likely
 }

@@ -143,7 +143,7 @@ fn xml_is_sent_as_written_and_data_adds_no_tag() {
         "{{ '<b a=\"' ~ x ~ '\"/>' }}",
         "{{ '<b>%s</b>' | format(x) }}",
         "<b>{{ [x, x] | join('</b><b>') }}</b>",
-        "{{ '<b_' ~ state ~ '>' ~ x ~ '.</b_' ~ state ~ '>' }}",
+        "{{ '  <b_' ~ state ~ '>' ~ x ~ '.</b_' ~ state ~ '>' }}",
         "{{ '<b ' }}a='{{ x }}'/>{{ '<!-- ' ~ x ~ ' -->' }}",
         "{% autoescape true %}{{ [x, x] | join('<b>' | safe) }}{% endautoescape %}",
     ] {
@@ -197,6 +197,7 @@ fn punctuation_that_is_meant_as_text_arrives_as_it_did_with_0_3_0() {
         "'AT&T link: state=%s' | format(state)",
         "'tel:+' ~ x",
         "'UTC+1'",
+        "'UTC+%02d:00' | format(1)",
         "'C++ (a + b)'",
         "'ops+alerts@example.com'",
         "'Q&A: ' ~ state",
