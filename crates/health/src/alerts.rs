@@ -6,7 +6,7 @@
 //! request) and what was delivered (written after the response). An *evaluation* compares these records with
 //! the current state to find the alerts that are due (`due.rs`). One node sends to a sink, and the next takes
 //! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
-//! `dispatch.rs`, `outcome.rs` and `retry.rs`.
+//! `dispatch.rs`, `message.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
@@ -24,6 +24,7 @@ mod faults;
 mod groups;
 pub(crate) mod incidents;
 mod long_pauses;
+mod message;
 mod open;
 mod outcome;
 mod record;
@@ -33,6 +34,7 @@ mod sender;
 mod silences;
 #[cfg(test)]
 mod tests;
+mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
@@ -287,6 +289,19 @@ impl Alerts {
         let records = self.deliveries.values().flat_map(|it| it.records(id));
         let outages = records.filter(|record| record.kind == Kind::Outage);
         outages.map(|record| record.began).max()
+    }
+
+    /// When the target `id` must be checked next after `checked_at`, because a ring that it shared has ended.
+    pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
+        let latest = self.deliveries.values().filter_map(|delivery| {
+            let outages = delivery
+                .records(id)
+                .iter()
+                .filter(|it| it.kind == Kind::Outage);
+            outages.max_by_key(|record| record.began)
+        });
+        let times = latest.filter_map(DeliveryRecord::recheck_at);
+        times.filter(|at| Some(*at) > checked_at).min()
     }
 
     /// The ids of the nodes and zones that have an incident. This includes any node or zone that appears only

@@ -110,6 +110,10 @@ pub enum Defect {
     EveryNodeYields,
     /// A new node chooses a config without waiting until its first sync is on disk and applied.
     ChoosesBeforeSync,
+    /// An outage joins the group of a related one, whenever the two began.
+    JoinsWithoutTest,
+    /// An outage that has joined a group never gets a key of its own.
+    SharingNeverEnds,
 }
 
 impl Defect {

@@ -1,6 +1,6 @@
 //! The durations that decide a verdict or a notification, each with its reason.
 //!
-//! The bounds T and B in docs/guides/alerts.md rest on these. Before adding one, use one that has the same
+//! The bounds T and B in docs/reference/alerting.md rest on these. Before adding one, use one that has the same
 //! reason, or derive it from those that it must outlast. Durations that pace work, such as joining or the
 //! relaying of watermarks, stay with that work.
 
@@ -191,8 +191,12 @@ pub(crate) const PEER_VERDICT_WAIT: Duration = Duration::from_millis(500);
 pub(crate) const DEPENDENCY_WAIT: Duration = BATCH_WAIT_MAX.saturating_mul(2);
 /// The changes of a notified group are sent once no further one has come for this long, for the same reason.
 pub(crate) const GROUP_QUIET: Duration = DEPENDENCY_WAIT;
-/// How long a group accepts further targets. One with an interval of five minutes is down by then.
-pub(crate) const JOIN_WITHIN: Duration = Duration::from_mins(20);
+/// The longest time for which later outages share a ring. A target with an interval of five minutes is down by then.
+pub(crate) const SHARING_MAX: Duration = Duration::from_mins(20);
+/// The wait for booting machines after the sharing has ended. With the next check, it stays within a minute.
+pub(crate) const BOOT_WAIT: Duration = Duration::from_secs(45);
+/// The longest time that a warning waits for others of its kind.
+pub(crate) const WARNING_WAIT_MAX: Duration = Duration::from_mins(5);
 /// The longest time that a recovery waits while others of its group keep recovering, as when a rack boots.
 pub(crate) const RECOVERIES_WAIT_MAX: Duration = Duration::from_mins(5);
 /// How often a delayed message is examined again.

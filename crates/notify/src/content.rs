@@ -5,11 +5,12 @@ mod custom;
 use base::Wall;
 use model::alerting::{Act, Item, Kind, Message};
 
+use crate::description::{Description, Scope};
 use crate::kind::Delivery;
-use crate::layout::{TEXT_MAX, fitted};
+use crate::layout::TEXT_MAX;
 use crate::markup::Markup;
 use crate::style::Style;
-use crate::wording::{Origin, context, link, title};
+use crate::wording::{Origin, link, scoped_context};
 pub(crate) use custom::Failure;
 
 /// The longest link to a target's page, in bytes. It is Pushover's limit, and leaves space for
@@ -20,6 +21,7 @@ const LINK_MAX: usize = 512;
 #[derive(Clone, Copy)]
 pub(crate) struct Format {
     pub(crate) layout: Layout,
+    pub(crate) scope: Scope,
     pub(crate) markup: Markup,
     /// Replaces `markup` if the sink has a template, whose author may want formatting.
     pub(crate) template_markup: Markup,
@@ -33,6 +35,7 @@ impl Format {
     /// Plain text for a service without a limit of its own.
     pub(crate) const PLAIN: Self = Self {
         layout: Layout::Fields,
+        scope: Scope::Change,
         markup: Markup::Plain,
         template_markup: Markup::Plain,
         emphasis: "",
@@ -118,8 +121,9 @@ impl<'m> Content<'m> {
             true => format.template_markup,
             false => format.markup,
         };
-        let variables = || context(message, origin, &style.zone);
-        let default_title = title(content.items, content.now).replace(char::is_control, " ");
+        let variables = || scoped_context(message, format.scope, origin, &style.zone);
+        let description = Description::new(message, format.scope, content.now);
+        let default_title = description.title().replace(char::is_control, " ");
         let escaped = markup.escape("", &default_title);
         content.title = match &style.title {
             Some(source) => custom::title(source, variables(), markup)?,
@@ -129,12 +133,13 @@ impl<'m> Content<'m> {
         let body = match &style.body {
             Some(source) => custom::body(source, variables(), markup, &|it| fits(it.to_owned()))?,
             None => {
-                let shown = content.title.contains(&escaped).then_some(&*default_title);
+                let headline = description.headline().replace(char::is_control, " ");
+                let shown = content.title.contains(&escaped).then_some(&*headline);
                 let body = |text: &str| {
                     markup.escape("", &format.layout.arrange(text, shown, &content.url))
                 };
                 let fits = |text: &str| fits(body(text));
-                body(&fitted(content.items, content.now, &style.zone, fits))
+                body(&description.fitted(&style.zone, fits))
             }
         };
         Ok(Self { body, ..content })

@@ -160,7 +160,7 @@ macro_rules! sink_kinds {
                 }
                 // As with a recovery, an address that does not exist is not tried again.
                 let act = model::alerting::Act::Ends;
-                let message = &model::alerting::Message { id: bulletin.id, sink, act, items: Vec::new(), reached };
+                let message = &model::alerting::Message { reached, ..model::alerting::Message::new(bulletin.id, sink, act, Vec::new()) };
                 let style = &self.1;
                 let bulletin = Some(bulletin);
                 self.send(crate::kind::Delivery { message, origin, client, style, bulletin }).await

@@ -24,12 +24,13 @@ pub(crate) const TEXT_MAX: usize = 60 << 10;
 
 /// The text for a receiver without a limit of its own.
 pub(crate) fn text(items: &[Item], now: Wall, zone: &TimeZone) -> String {
-    fitted(items, now, zone, |text| text.len() <= TEXT_MAX)
+    fitted(items, &[], now, zone, |text| text.len() <= TEXT_MAX)
 }
 
-/// The most detailed text that `fits` accepts.
+/// The most detailed text that `fits` accepts. It ends with the lines in `closing`.
 pub(crate) fn fitted(
     items: &[Item],
+    closing: &[String],
     now: Wall,
     zone: &TimeZone,
     fits: impl Fn(&str) -> bool,
@@ -78,6 +79,7 @@ pub(crate) fn fitted(
             ));
         }
         lines.extend_from_slice(&notes);
+        lines.extend_from_slice(closing);
         let lines = lines.iter().map(|line| line.replace(char::is_control, " "));
         text = lines.collect::<Vec<_>>().join("\n");
         if fits(&text) {

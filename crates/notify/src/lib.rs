@@ -8,6 +8,7 @@ mod bulletin;
 mod cause;
 pub mod config;
 mod content;
+mod description;
 mod endpoint;
 mod hours;
 mod kind;

@@ -123,13 +123,7 @@ pub(crate) fn zone(name: &str) -> Subject {
 }
 
 pub(crate) fn message(sink: &str, act: Act, items: Vec<Item>) -> Message {
-    Message {
-        id: 0,
-        reached: Vec::new(),
-        sink: sink.into(),
-        act,
-        items,
-    }
+    Message::new(0, sink.into(), act, items)
 }
 
 pub(crate) fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> Item {
@@ -144,6 +138,8 @@ pub(crate) fn item(subject: Subject, kind: Kind, ended: Option<(Wall, End)>) -> 
         closes_group: ended.is_some(),
         ended,
         joins_group: false,
+        shares_ring: false,
+        rings_again: false,
         held_by: None,
     }
 }

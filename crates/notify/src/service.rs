@@ -3,10 +3,11 @@
 use base::Duration;
 use config_reader::secret::Secret;
 use config_reader::yaml::{self, Node};
-use model::alerting::Answer;
+use model::alerting::{Act, Answer};
 use net::http_client::HttpRequest;
 
 use crate::content::{Content, Format};
+use crate::description::{Scope, whole_incident};
 use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
 use crate::kind::{Delivery, Parser, SinkKind};
 
@@ -21,6 +22,8 @@ pub(crate) trait Service: Sized {
     const FROM_KEY: Option<fn(Secret) -> Self> = None;
     /// See [`crate::Channel::keeps_open`].
     const KEEPS_OPEN: bool = false;
+    /// See [`model::alerting::Sink::takes_acknowledgements`]. Such a service overrides [`Self::acknowledgement`].
+    const TAKES_ACKNOWLEDGEMENTS: bool = false;
     /// The time that the service requires between a server error and the next request.
     const PAUSE_AFTER_ERROR: Duration = Duration::ZERO;
 
@@ -29,6 +32,11 @@ pub(crate) trait Service: Sized {
 
     /// Builds the request, or returns `None` if the service needs none for this notification.
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest>;
+
+    /// Builds the request that acknowledges the incident of this alert group.
+    fn acknowledgement(&self, _endpoint: &Endpoint, _group: u64) -> Option<HttpRequest> {
+        None
+    }
 
     /// The effective status of a response whose status line is misleading.
     fn error(_response: &Response) -> Option<u16> {
@@ -40,6 +48,30 @@ pub(crate) trait Service: Sized {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct ServiceSink<S>(Endpoint, S);
 
+impl<S: Service> ServiceSink<S> {
+    fn request(&self, delivery: Delivery<'_>) -> Option<HttpRequest> {
+        let Self(endpoint, service) = self;
+        let message = delivery.message;
+        if message.act == Act::Acknowledges {
+            return service.acknowledgement(endpoint, message.items.first()?.group);
+        }
+
+        let whole = match S::FORMAT.scope {
+            Scope::Incident => whole_incident(message),
+            Scope::Change => None,
+        };
+        let message = whole.as_ref().unwrap_or(message);
+        let content = Content::of(
+            &Delivery {
+                message,
+                ..delivery
+            },
+            S::FORMAT,
+        );
+        service.request(endpoint, &content)
+    }
+}
+
 impl<S: Service> SinkKind for ServiceSink<S> {
     const NAME: &'static str = S::NAME;
     const KEEPS_OPEN: bool = S::KEEPS_OPEN;
@@ -47,6 +79,7 @@ impl<S: Service> SinkKind for ServiceSink<S> {
 
     fn parse(parser: &mut Parser<'_, '_>, node: Node<'_>) -> Option<Self> {
         parser.sink.is_keyed = S::KEEPS_OPEN;
+        parser.sink.takes_acknowledgements = S::TAKES_ACKNOWLEDGEMENTS;
         let url = S::DEFAULT_URL.map(|url| url.parse().expect("the default URL is valid"));
         if let (Some(from_key), yaml::Kind::Scalar { text, .. }) = (S::FROM_KEY, &node.kind)
             && !text.contains("://")
@@ -63,8 +96,7 @@ impl<S: Service> SinkKind for ServiceSink<S> {
     }
 
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
-        let content = Content::of(&delivery, S::FORMAT);
-        let Some(request) = self.1.request(&self.0, &content) else {
+        let Some(request) = self.request(delivery) else {
             return Answer::Delivered;
         };
         let mut has_failed = false;

@@ -12,7 +12,8 @@ use model::{ByZone, Detail, State};
 use serde_json::{Value, json};
 
 use crate::cause::cause;
-use crate::layout::{by_reason, shortened, text};
+use crate::description::{Description, Scope};
+use crate::layout::{by_reason, shortened};
 use crate::samples::is_test;
 use crate::shared::{common, shared};
 
@@ -37,13 +38,24 @@ pub struct Origin {
 
 /// The variables of a template, which are also the default body of a webhook.
 pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Value {
+    scoped_context(message, Scope::Change, origin, zone)
+}
+
+/// The same for a sink whose `title` and `text` have this scope.
+pub(crate) fn scoped_context(
+    message: &Message,
+    scope: Scope,
+    origin: &Origin,
+    zone: &TimeZone,
+) -> Value {
+    let description = Description::new(message, scope, origin.now);
     let items = message
         .items
         .iter()
         .map(|item| context_of(item, origin, zone));
     let first = &message.items[0];
     let event = match message.act {
-        Act::Begins | Act::Repeats => "problem",
+        Act::Begins | Act::Repeats | Act::Acknowledges => "problem",
         Act::Ends => "recovery",
     };
     let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
@@ -51,8 +63,8 @@ pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Va
         "event": event,
         "incident": if is_uniform { incident(first) } else { "mixed" },
         "state": state(first),
-        "title": title(&message.items, origin.now),
-        "text": text(&message.items, origin.now, zone),
+        "title": description.title(),
+        "text": description.text(zone),
         "count": message.items.len(),
         "cause": cause(&message.items),
         "key": format!("{:016x}", first.group),

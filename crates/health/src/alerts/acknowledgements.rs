@@ -15,8 +15,9 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
+use super::delivery::{Alert, Delivery};
 use super::silences::Acknowledged;
-use super::{Alerts, Key, Kind, OpenAlert, Silence};
+use super::{Act, Alerts, DeliveryRecord, Key, Kind, OpenAlert, Silence, Sink};
 pub use stored::{AlertId, AlertKind, Scope};
 
 /// The unexpired acknowledgements at one moment.
@@ -130,6 +131,45 @@ impl Alerts {
             self.stored((now, wall), key.clone(), &[silence.encode()]);
             self.write(key, Some(silence.encode()));
         }
+    }
+
+    /// The alerts that acknowledge a group at its sink, because all of its open alerts are acknowledged here.
+    pub(super) fn due_acknowledgements(
+        &self,
+        sink: &Sink,
+        delivery: &Delivery,
+        (now, wall): (Time, Wall),
+    ) -> Vec<Alert> {
+        let mut alerts = Vec::new();
+        if !sink.takes_acknowledgements || delivery.members.is_empty() {
+            return alerts;
+        }
+
+        let all = Acknowledgements::new(self, now, wall);
+        if all.by_name.is_empty() {
+            return alerts;
+        }
+
+        let is_covered = |(id, record): (&Arc<str>, &DeliveryRecord)| {
+            let alert = self.alert_of(id, record.kind, wall);
+            alert.is_some_and(|alert| all.cover(&alert))
+        };
+        for &group in delivery.members.keys() {
+            if !delivery.members(group).all(is_covered) {
+                continue;
+            }
+
+            let unsent = delivery
+                .members(group)
+                .filter(|(_, record)| !record.is_acknowledged);
+            alerts.extend(unsent.map(|(id, record)| Alert {
+                id: Arc::clone(id),
+                act: Act::Acknowledges,
+                record: record.clone(),
+                is_first: false,
+            }));
+        }
+        alerts
     }
 
     /// Whether this node is the sender of an alert whose incident it knows to be over.

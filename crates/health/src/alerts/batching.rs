@@ -17,12 +17,11 @@ use super::silences::Coverage;
 use super::{Act, Alerts, Hours, Kind, SLICE_EVERY, Sink, after};
 use crate::defect::Defect;
 use crate::timing::{
-    BACKLOG, BATCH_WAIT_MAX, GATHER, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK,
-    SETTLE,
+    BACKLOG, BATCH_WAIT_MAX, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK, SETTLE,
 };
 
 /// The most alerts in one message.
-const ITEMS_MAX: usize = 10_000;
+pub(super) const ITEMS_MAX: usize = 10_000;
 
 impl Alerts {
     /// Begins to rebuild a sink's queue from the current state.
@@ -85,7 +84,8 @@ impl Alerts {
         self.defer_to_peers(sink, delivery, (now, wall));
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
-            delivery.faults_since = None;
+            delivery.warnings_since.clear();
+            delivery.rechecks.clear();
             (delivery.repeat_at, delivery.postponed) = (now, None);
             delivery.explained.clear();
             return;
@@ -101,6 +101,7 @@ impl Alerts {
             self.wake_at(now, wall, Hours::next_minute(wall));
         }
         delivery.groups.clear();
+        delivery.members.clear();
         delivery.evaluation = Some(Due::new(sink, delivery, wall));
     }
 
@@ -125,7 +126,13 @@ impl Alerts {
             defect: self.defect,
             due: &mut due,
         };
-        if !evaluation.compare(delivery, self.slice) {
+        let is_finished = evaluation.compare(delivery, self.slice);
+        for (id, record) in due.rechecks.drain(..) {
+            delivery.outdated.insert(Arc::clone(&id));
+            delivery.put(&id, record);
+            self.write_records(sink, delivery, &id);
+        }
+        if !is_finished {
             (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
             return;
         }
@@ -158,6 +165,8 @@ impl Alerts {
         let left_open = delivery.left_open.iter();
         let emptied = left_open.filter(|(group, _)| !delivery.groups.contains_key(group));
         due.alerts.extend(emptied.map(|(_, alert)| alert.clone()));
+        due.alerts
+            .extend(self.due_acknowledgements(sink, delivery, (now, wall)));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         if !due.is_incomplete && delivery.outdated.is_empty() {
@@ -170,6 +179,8 @@ impl Alerts {
         if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
             self.wake_at(now, wall, next);
         }
+        self.is_dirty |= !delivery.rechecks.is_empty();
+        self.collect_warnings(sink, delivery, &mut due.alerts, now);
         self.enqueue(sink, delivery, due, (now, wall), fails);
     }
 
@@ -281,13 +292,19 @@ impl Alerts {
             let is_new = |a: &&Alert| a.act == act && delivery.is_unattempted(a);
             due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
         };
-        let begins = new(Act::Begins);
-        let ends = new(Act::Ends);
-        // Batch warnings about faults on their own timer, so that their wait does not delay outage alerts.
-        let (faults, begins): (Vec<_>, Vec<_>) =
-            begins.into_iter().partition(|a| a.record.kind.is_fault());
-        let faults_wait = waited(&mut delivery.faults_since, &faults, now)
-            .is_some_and(|waited| self.members.is_some() && waited < GATHER);
+        let mut begins = new(Act::Begins);
+        let mut ends = new(Act::Ends);
+        // If a target or node has recovered and failed again, hold the new alert until the recovery has been
+        // attempted, so that the sink receives them in order.
+        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
+        let ending: BTreeSet<_> = ends.iter().copied().map(incident).collect();
+        let blocked = begins.iter().copied().map(incident);
+        let blocked: BTreeSet<_> = blocked.filter(|one| ending.contains(one)).collect();
+
+        // Warnings have been collected already.
+        let is_outage = |alert: &Alert| alert.record.kind == Kind::Outage;
+        begins.retain(|alert| is_outage(alert));
+        ends.retain(|alert| is_outage(alert));
         let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
             // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
             let is_soon =
@@ -298,13 +315,13 @@ impl Alerts {
                 let Some(subject) = self.subjects.get(id) else {
                     return false;
                 };
-                // An outage that continues a gap has the gap's start, but is due only since its verdict.
+                // An outage that follows a gap has the gap's start, but is due only since its verdict.
                 let due = after(record.began, sink.after).max(subject.since);
-                let is_verdict =
-                    record.kind == Kind::Outage && !subject.is_unchecked && !subject.is_node;
+                let is_verdict = !subject.is_unchecked && !subject.is_node;
                 is_verdict && after(due, OVERDUE) <= wall
             };
             due.is_incomplete
+                || due.awaits_rechecks
                 || due.awaits_checks && waited < RECHECK
                 || due.next.is_some_and(is_soon)
                 || !(self.members.is_some() && begins.iter().any(is_overdue))
@@ -312,26 +329,16 @@ impl Alerts {
         });
         let ends_wait = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
             ends.iter().any(|end| {
-                let is_open = delivery
-                    .groups
-                    .get(&end.record.group)
-                    .is_some_and(Option::is_some);
-                is_open
+                delivery.is_open(end.record.group)
                     && self
                         .subjects
                         .get(&end.id)
                         .is_some_and(|s| waited < s.rises_in)
             })
         });
-        if begins_wait || ends_wait || faults_wait {
+        if begins_wait || ends_wait {
             self.wake(now + POLL_EVERY);
         }
-        // If a target or node has recovered and failed again, hold the new alert until the recovery has been
-        // attempted, so that the sink receives them in order.
-        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
-        let ending: BTreeSet<_> = ends.into_iter().map(incident).collect();
-        let blocked = begins.into_iter().map(incident);
-        let blocked: BTreeSet<_> = blocked.filter(|one| ending.contains(one)).collect();
 
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         let mut batches: BTreeMap<_, Vec<Alert>> = BTreeMap::new();
@@ -349,13 +356,9 @@ impl Alerts {
             }
             let is_new = delivery.is_unattempted(&alert);
             let is_blocked = is_new && blocked.contains(&incident(&alert));
-            let waits = if record.kind.is_fault() {
-                faults_wait
-            } else {
-                begins_wait
-            };
+            let may_wait = is_new && is_outage(&alert);
             let priority = match alert.act {
-                Act::Begins if is_blocked || is_new && waits => continue,
+                Act::Begins if is_blocked || may_wait && begins_wait => continue,
                 Act::Begins
                     if record.kind == Kind::Outage
                         && (record.times == 0 || !record.is_delivered) =>
@@ -363,9 +366,9 @@ impl Alerts {
                     Priority::Outage
                 }
                 Act::Ends if is_blocked => Priority::BlockingRecovery,
-                Act::Ends if is_new && ends_wait => continue,
+                Act::Ends if may_wait && ends_wait => continue,
                 Act::Ends => Priority::Recovery,
-                Act::Begins | Act::Repeats => Priority::Routine,
+                Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
             };
             let attempt = (!is_new, retry.map(|retry| retry.batch));
             let content = (
@@ -411,10 +414,15 @@ impl Alerts {
         (now, wall): (Time, Wall),
         fails: &dyn Fn() -> bool,
     ) -> bool {
-        let fresh = begins.iter().filter(|Alert { record, .. }| {
-            record.kind == Kind::Outage && after(record.began, BATCH_WAIT_MAX) > wall
+        let mut fresh = begins.iter().filter_map(|alert| {
+            let subject = self.subjects.get(&alert.id)?;
+            // An outage that follows a gap has the gap's start.
+            let began = alert
+                .record
+                .began
+                .max(subject.outages.starts().next().unwrap_or(Wall(i64::MIN)));
+            (after(began, BATCH_WAIT_MAX) > wall).then_some(subject)
         });
-        let mut fresh = fresh.filter_map(|alert| self.subjects.get(&alert.id));
         if fresh.clone().nth(1).is_some() && fresh.any(|subject| waited < subject.falls_in) {
             return true;
         }

@@ -10,6 +10,7 @@ use super::due::Due;
 use super::record::DeliveryRecord;
 use super::retry::Retries;
 use super::sender::{Failure, Failures};
+use super::warnings::Collection;
 use super::{Act, Kind, Message, Sink};
 
 /// The delivery state of one sink on this node.
@@ -49,6 +50,11 @@ pub(super) struct Delivery {
     /// Incidents that were first sent in one message form a *group*. This maps each group id to the most
     /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
+    /// The targets and nodes whose alerts keep each group open. An id may appear twice.
+    pub(super) members: BTreeMap<u64, Vec<Arc<str>>>,
+    /// The groups whose sharing has ended, each with the time of its recheck. The next evaluation stores that
+    /// time in their records, slice by slice.
+    pub(super) rechecks: BTreeMap<u64, Wall>,
     /// The last recovery that was sent for each open group of incidents. During a partition, each side may
     /// end some of a group's incidents, so that neither side closes the group. Once the group has no delivery
     /// records left, this recovery is sent again to close the group.
@@ -63,7 +69,7 @@ pub(super) struct Delivery {
     pub(super) explained: BTreeSet<Arc<str>>,
     /// When this node first saw that a target can be checked again, while that recovery waits for its group.
     pub(super) gaps_ended: BTreeMap<Arc<str>, Wall>,
-    /// Since when new alerts have waited for others to be batched with them.
+    /// Since when new outage alerts have waited for others to be batched with them.
     pub(super) begins_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.
     pub(super) avoided_since: Option<Time>,
@@ -72,9 +78,10 @@ pub(super) struct Delivery {
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
     pub(super) settled_at: Time,
-    /// Since when recoveries have waited to be batched. `faults_since` is the same for warnings about faults.
+    /// Since when their recoveries have waited to be batched.
     pub(super) ends_since: Option<Time>,
-    pub(super) faults_since: Option<Time>,
+    /// The same for each kind of warning.
+    pub(super) warnings_since: BTreeMap<Collection, Time>,
     /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
@@ -130,7 +137,7 @@ pub(super) enum Priority {
     /// The recovery of a target or node that has failed again. Its new alert waits for this recovery.
     BlockingRecovery,
     Recovery,
-    /// Warnings, reminders and repeats.
+    /// Warnings, reminders, repeats and acknowledgements.
     Routine,
 }
 
@@ -160,6 +167,23 @@ pub(super) struct Attempt {
 impl Delivery {
     pub(super) fn records(&self, id: &str) -> &[DeliveryRecord] {
         self.records.get(id).map_or(&[], Vec::as_slice)
+    }
+
+    /// Whether a group has an alert that was delivered and has not ended.
+    pub(super) fn is_open(&self, group: u64) -> bool {
+        self.groups.get(&group).is_some_and(Option::is_some)
+    }
+
+    /// The records that keep a group open, with their targets or nodes.
+    pub(super) fn members(&self, group: u64) -> impl Iterator<Item = (&Arc<str>, &DeliveryRecord)> {
+        let ids = self.members.get(&group).into_iter().flatten();
+        ids.filter_map(move |id| {
+            let record = self
+                .records(id)
+                .iter()
+                .find(|record| record.group == group)?;
+            Some((id, record))
+        })
     }
 
     pub(super) fn failing_since(&self) -> Option<Wall> {

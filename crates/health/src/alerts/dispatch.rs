@@ -7,10 +7,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Time, Wall, hash64};
-use model::State;
 
 use super::delivery::{Alert, Attempt, Batch, Delivery, Priority};
-use super::{Act, Alerts, Answer, DeliveryRecord, End, Item, Kind, Message, Output, Sink, Subject};
+use super::{Act, Alerts, Answer, DeliveryRecord, Kind, Output, Sink};
 use crate::defect::Defect;
 use crate::timing::{RESULT_GRACE, SAFE_AFTER, SLOW_SINK, SPREAD};
 
@@ -113,16 +112,9 @@ impl Alerts {
         (now, wall): (Time, Wall),
         mut batch: Batch,
     ) {
-        let act = batch.alerts[0].act;
         delivery.retries.started(&batch);
-        let is_new = |batch: &Batch| batch.failures.is_none() && batch.alerts[0].act == act;
-        if is_new(&batch) && !delivery.queue.iter().any(is_new) {
-            match act {
-                Act::Begins => delivery.begins_since = None,
-                Act::Ends => delivery.ends_since = None,
-                Act::Repeats => {}
-            }
-        }
+        restart_wait(delivery, &batch);
+
         let mut waits = BTreeSet::new();
         let mut group = None;
         // Give the new incidents a shared `group` id, which identifies the message that first reported them.
@@ -140,20 +132,7 @@ impl Alerts {
             }
         }
 
-        let items = batch
-            .alerts
-            .iter()
-            .map(|alert| self.item(delivery, alert, wall));
-        let mut items: Vec<Item> = items.collect();
-        items.sort_by_key(|item| item.began);
-        self.last += 1;
-        let message = Message {
-            id: self.last,
-            sink: Arc::clone(&sink.name),
-            act,
-            items,
-            reached: batch.alerts[0].record.reached.clone(),
-        };
+        let message = self.message(sink, delivery, &batch, wall);
         delivery.attempts.push(Attempt {
             id: message.id,
             unsent: Some(Box::new(message)),
@@ -163,62 +142,20 @@ impl Alerts {
             until: now + SAFE_AFTER,
         });
     }
+}
 
-    fn item(
-        &self,
-        delivery: &mut Delivery,
-        Alert {
-            id,
-            act,
-            record,
-            is_first,
-        }: &Alert,
-        wall: Wall,
-    ) -> Item {
-        let known = self.subjects.get(id).cloned();
-        let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
-        let end = match subject.state {
-            _ if subject.is_gone => End::Gone,
-            State::Paused => End::Paused,
-            _ => End::Well,
-        };
-        let is_outage = record.kind == Kind::Outage;
-        // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
-        // but ends without a state change, so use the time at which this node noticed its end.
-        let start = subject.outage_start(record.began, record.level);
-        let is_gap = is_outage && start.is_none();
-        let has_turned = is_outage && !is_gap && subject.since >= record.began;
-        let at = match subject.incident(Kind::Outage) {
-            _ if !has_turned => delivery
-                .gaps_ended
-                .get(id)
-                .copied()
-                .filter(|_| is_gap)
-                .unwrap_or(wall),
-            // The target has failed again while its recovery was waiting.
-            Some(next) if next.floor > record.began => next.floor,
-            _ => subject.since,
-        };
-        // Incidents that were first sent in one message form a group, and the last recovery closes the group.
-        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
-        // such a group, even if the warnings have not ended.
-        let open = delivery.groups.get(&record.group).copied().flatten();
-        let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
-        Item {
-            kind: record.kind,
-            began: record.began,
-            since: start.filter(|_| is_outage).unwrap_or(record.began),
-            is_gap,
-            times: record.times,
-            group: record.group,
-            joins_group: *is_first && open.is_some(),
-            closes_group: *act == Act::Ends && is_last,
-            ended: (*act == Act::Ends).then_some((at, end)),
-            held_by: (*act == Act::Begins)
-                .then(|| delivery.held.remove(id))
-                .flatten(),
-            subject,
-        }
+/// Lets the next alerts of the same kind wait again, once the last new message of that kind has started.
+fn restart_wait(delivery: &mut Delivery, batch: &Batch) {
+    let content = |batch: &Batch| (batch.alerts[0].act, batch.alerts[0].record.kind);
+    let is_new = |other: &Batch| other.failures.is_none() && content(other) == content(batch);
+    if !is_new(batch) || delivery.queue.iter().any(is_new) {
+        return;
+    }
+
+    match content(batch) {
+        (Act::Begins, Kind::Outage) => delivery.begins_since = None,
+        (Act::Ends, Kind::Outage) => delivery.ends_since = None,
+        collection => drop(delivery.warnings_since.remove(&collection)),
     }
 }
 
@@ -234,7 +171,7 @@ const fn in_flight_max(batch: &Batch) -> usize {
 
 /// The id shared by the incidents that are first sent in one message, derived from its first alert. Two nodes
 /// that send the same message compute the same id.
-pub(super) fn group_key(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
+fn group_key(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
     let text = format!(
         "{}\0{id}\0{}\0{}",
         sink.name,

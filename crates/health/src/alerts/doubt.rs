@@ -42,7 +42,7 @@ impl Alert {
     const fn doubt_level(&self) -> u8 {
         match self.act {
             Act::Ends => RECOVERY,
-            Act::Begins | Act::Repeats => self.record.level,
+            Act::Begins | Act::Repeats | Act::Acknowledges => self.record.level,
         }
     }
 

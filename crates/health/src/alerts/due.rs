@@ -12,14 +12,14 @@ use model::{Reason, State};
 use super::cursor::{Cursor, following};
 use super::delivery::{Alert, Delivery};
 use super::groups::Groups;
-use super::record::DeliveryRecord;
+use super::record::{DeliveryRecord, Ring};
 use super::silences::{Coverage, Silences};
 use super::{
     Act, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject,
     after, is_node,
 };
 use crate::defect::Defect;
-use crate::timing::{CLOCK_AHEAD, DEPENDENCY_WAIT, RESTORED_AFTER};
+use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTER};
 
 /// The inputs for working out which alerts are due for one sink.
 pub(super) struct Evaluation<'a> {
@@ -48,6 +48,10 @@ pub(super) struct Due {
     pub(super) has_pending: bool,
     /// Some alert waits for a check; see [`Subject::awaits_check`].
     pub(super) awaits_checks: bool,
+    /// Some target that has shared a ring is being checked, and would get its new key with the others.
+    pub(super) awaits_rechecks: bool,
+    /// The records of the current slice that have received the time of their recheck, and must be stored.
+    pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
     /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
     /// `Delivery::records`. The next slice of the search continues after these ids.
     subject: Option<Arc<str>>,
@@ -93,6 +97,7 @@ impl Evaluation<'_> {
                 }
                 self.due.has_dependents |= !subject.depends_on.is_empty();
                 self.due.awaits_checks |= subject.awaits_check;
+                self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
                 last = Some(id);
             }
             self.due.subject = last.cloned();
@@ -102,7 +107,7 @@ impl Evaluation<'_> {
             }
             self.due.has_all_problems = true;
             self.suppress_dependents(delivery);
-            self.due.groups = Groups::new(&self.due.alerts);
+            self.due.groups = Groups::new(&self.due.alerts, self.defect);
         }
         self.recoveries_and_repeats(delivery, slice)
     }
@@ -116,6 +121,15 @@ impl Evaluation<'_> {
             record,
             is_first,
         });
+    }
+
+    fn awaits_recheck(&self, subject: &Subject, records: &[DeliveryRecord]) -> bool {
+        let soon = after(self.wall, CLOCK_TOLERANCE);
+        records.iter().any(|record| {
+            let is_due = record.recheck_at().is_some_and(|at| at <= soon);
+            let is_open = subject.awaits_check || !record.has_outlasted_sharing(subject);
+            is_due && is_open && subject.incident(Kind::Outage).is_some()
+        })
     }
 
     /// Whether the time `at` has come. If not, schedules another evaluation for that time.
@@ -177,21 +191,33 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
-        // the most severe, then the latest.
-        let known = records.iter().filter(|record| record.is(subject, incident));
-        let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         if incident.level == PENDING || !self.is_for_sink(subject, incident) {
-            let is_sent = known.is_some_and(|it| it.is_delivered);
+            let is_sent = records
+                .iter()
+                .any(|it| it.is_delivered && it.is(subject, incident));
             self.due.has_pending |= incident.level == PENDING && !is_sent && !subject.is_node;
             return None;
         }
-        let may_begin = !self.due.is_closed || self.is_retry(delivery, id, incident, known);
+
+        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
+        // the most severe, then the latest.
+        let known = records
+            .iter()
+            .filter(|record| record.covers(subject, incident));
+        let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
+        let is_open = !self.due.is_closed;
         let record = match known {
-            Some(known) => self.again(known, incident, may_begin)?,
-            None if !may_begin => return None,
-            None => self.first(id, subject, incident)?,
+            Some(known) => {
+                let may_begin = is_open || self.is_retry(delivery, id, known);
+                self.again(known, incident, may_begin)?
+            }
+            None => {
+                let record = self.new_record(records, subject, incident);
+                let may_begin = is_open || self.is_retry(delivery, id, &record);
+                (may_begin && self.is_first_due(id, subject, incident)).then_some(record)?
+            }
         };
+
         let is_withheld = match incident.kind {
             Kind::Flapping => !self.flaps(delivery, id, subject),
             Kind::Certificate | Kind::Domain => {
@@ -214,27 +240,36 @@ impl Evaluation<'_> {
 
     /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
     /// record, so a new sender infers this from the stored failures.
-    fn is_retry(
-        &self,
-        delivery: &Delivery,
-        id: &Arc<str>,
-        incident: &Incident,
-        known: Option<&DeliveryRecord>,
-    ) -> bool {
-        let began = known.map_or(incident.began, |it| it.began);
-        let was_due = |end| known.is_none() && after(began, self.sink.after) < end;
+    fn is_retry(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        let was_due = |end| record.group == 0 && after(record.began, self.sink.after) < end;
         self.due.closed_failing_at.is_some_and(was_due)
-            || delivery.retries.has_alert(id, incident.kind, began)
+            || delivery.retries.has_alert(id, record.kind, record.began)
     }
 
-    fn first(
-        &mut self,
-        id: &Arc<str>,
+    /// The record for an incident that none of the target's `records` covers.
+    fn new_record(
+        &self,
+        records: &[DeliveryRecord],
         subject: &Subject,
         incident: &Incident,
-    ) -> Option<DeliveryRecord> {
+    ) -> DeliveryRecord {
+        let mut record = DeliveryRecord::new(incident, self.wall);
+        // Alertmanager has no keys, and sees one alert for a gap and its outage.
+        record.is_gap =
+            incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
+
+        // The keys are derived from the start. All senders find the same new one without reading a clock.
+        let outgrown = records.iter().filter(|it| it.is(subject, incident));
+        if let Some(began) = outgrown.map(|it| it.began).max() {
+            record.began = after(began.max(incident.floor), Duration::from_millis(1));
+        }
+        record
+    }
+
+    /// Whether the sink's `after` has passed.
+    fn is_first_due(&mut self, id: &Arc<str>, subject: &Subject, incident: &Incident) -> bool {
         let delay = self.sink.after;
-        let is_due = match incident.kind {
+        match incident.kind {
             Kind::Certificate | Kind::Domain => {
                 delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
             }
@@ -242,11 +277,10 @@ impl Evaluation<'_> {
             Kind::Flapping | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => {
                 self.has_lasted(incident.began, delay)
             }
-        };
-        is_due.then(|| DeliveryRecord::new(incident, self.wall))
+        }
     }
 
-    /// Whether the sink's `after` has passed. The outages of a flapping target add up.
+    /// The same for an outage. The outages of a flapping target add up.
     fn is_outage_due(&mut self, id: &Arc<str>, subject: &Subject, outage: &Incident) -> bool {
         let mut delay = self.sink.after;
         if !subject.is_unchecked
@@ -421,7 +455,7 @@ impl Evaluation<'_> {
             last = Some(id);
             for record in records {
                 if let Some(subject) = subject.filter(|_| record.kind == Kind::Outage) {
-                    self.due.groups.add(self.sink, id, record, subject);
+                    self.add_to_group(id, record, subject, &delivery.rechecks);
                 }
                 let open: &mut Option<Kind> = groups.entry(record.group).or_default();
                 if !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record) {
@@ -436,6 +470,8 @@ impl Evaluation<'_> {
                 // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
+                    let members = delivery.members.entry(record.group).or_default();
+                    members.push(Arc::clone(id));
                 }
                 let repeats = self.sink.repeat.is_some() && record.is_delivered;
                 if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
@@ -445,6 +481,27 @@ impl Evaluation<'_> {
         }
         self.due.record = last.cloned();
         all.next().is_none()
+    }
+
+    /// Adds an outage to its group. If its sharing has ended, it gets the time of its recheck first.
+    fn add_to_group(
+        &mut self,
+        id: &Arc<str>,
+        record: &DeliveryRecord,
+        subject: &Subject,
+        rechecks: &BTreeMap<u64, Wall>,
+    ) {
+        let recheck_at = rechecks.get(&record.group);
+        let Some(at) = recheck_at.filter(|_| record.ring == Ring::Shared) else {
+            return self.due.groups.add(record, subject);
+        };
+
+        let record = DeliveryRecord {
+            ring: Ring::Recheck(*at),
+            ..record.clone()
+        };
+        self.due.groups.add(&record, subject);
+        self.due.rechecks.push((Arc::clone(id), record));
     }
 
     /// Whether the incident of a record is still open.

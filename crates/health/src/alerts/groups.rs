@@ -1,15 +1,15 @@
 //! Keeps failures with one cause in one group, and reports the changes of a group in few messages.
 //!
 //! Targets with a long interval go down minutes after their cause was notified. Such a target joins the
-//! open group, so that a pager does not ring again. An unrelated failure that joined would wake nobody,
-//! so any doubt opens a new group.
+//! open group, so that a pager does not ring again; `sharing.rs` has the test, and the end of that.
 //!
 //! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
 //! where the last one stopped. Start reading at [`Groups::arrange`].
 
+mod sharing;
 mod ties;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::{Duration, Wall};
@@ -17,13 +17,12 @@ use model::State;
 
 use super::cursor::Cursor;
 use super::delivery::{Alert, Delivery};
-use super::dispatch::group_key;
 use super::{Act, CERTAIN, DeliveryRecord, Kind, Sink, Subject, after};
+use crate::defect::Defect;
 use crate::timing::{
-    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GAP_GRACE, GATHER, GROUP_QUIET, JOIN_WITHIN, OVERDUE,
-    RECOVERIES_WAIT_MAX,
+    BATCH_WAIT_MAX, CLOCK_TOLERANCE, GATHER, GROUP_QUIET, OVERDUE, RECOVERIES_WAIT_MAX,
 };
-use ties::{Tie, ties};
+use sharing::{Causes, Sharing};
 
 /// A smaller group causes few messages even if its targets recover one by one.
 const LARGE_GROUP: usize = 5;
@@ -32,25 +31,21 @@ const LARGE_GROUP: usize = 5;
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     all: BTreeMap<u64, Group>,
-    /// The latest alert about each possible cause, with its group.
-    by_tie: BTreeMap<Tie, (Wall, u64)>,
-    /// Whether any alert could join a group. If not, `by_tie` is not needed.
+    causes: Causes,
+    /// Whether any alert could join a group. If not, `causes` is not needed.
     has_candidates: bool,
+    defect: Option<Defect>,
 }
 
 #[derive(Debug, Default)]
 struct Group {
     size: usize,
-    /// When the first alert was sent, or would have been without the sink's `after` and `hours`.
-    opened: Option<Wall>,
-    /// The record from which the key is derived still exists. Otherwise, all remaining members may have
-    /// joined later, and `opened` would be too late.
-    has_founder: bool,
+    sharing: Sharing,
     /// The first failed check of any member.
     failed_at: Option<Wall>,
     /// The last passed check of any member.
     passed_at: Option<Wall>,
-    /// Some member has a gap or an unconfirmed outage, and may still go down.
+    /// Some member has an unconfirmed outage, and may still go down.
     has_undecided: bool,
     /// The waiting alerts of targets that have joined, or that prove to be down.
     alerts: Option<Wait>,
@@ -85,47 +80,29 @@ impl Wait {
 }
 
 impl Groups {
-    pub(super) fn new(due: &[Alert]) -> Self {
+    pub(super) fn new(due: &[Alert], defect: Option<Defect>) -> Self {
         Self {
             has_candidates: due
                 .iter()
                 .any(|it| it.is_first && it.record.kind == Kind::Outage),
+            defect,
             ..Self::default()
         }
     }
 
     /// Adds the delivery record of an outage.
-    pub(super) fn add(
-        &mut self,
-        sink: &Sink,
-        id: &str,
-        record: &DeliveryRecord,
-        subject: &Subject,
-    ) {
-        let began = subject
-            .outage_start(record.began, record.level)
-            .unwrap_or(record.began);
-        let mut due = subject.resumed.map_or(began, |at| at.max(began));
-        if subject.is_unchecked {
-            due = after(due, subject.down_within + GAP_GRACE);
-        }
-        let sent = record.at.min(after(due, BATCH_WAIT_MAX));
-
+    pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         let group = self.all.entry(record.group).or_default();
         group.size += 1;
-        group.opened = earlier(group.opened, Some(sent));
+        group.sharing.add(record, subject);
         group.failed_at = earlier(group.failed_at, subject.onset.map(|it| it.failed_at));
         group.passed_at = group.passed_at.max(subject.onset.map(|it| it.passed_at));
         group.has_undecided |= subject
             .incident(Kind::Outage)
             .is_some_and(|it| it.level.max(record.level) < CERTAIN);
+
         if self.has_candidates {
-            group.has_founder = group.has_founder || record.group == group_key(sink, id, record);
-            let alert = (sent, record.group);
-            for tie in ties(subject) {
-                let latest = self.by_tie.entry(tie).or_insert(alert);
-                *latest = alert.max(*latest);
-            }
+            self.causes.add(record, subject);
         }
     }
 
@@ -145,36 +122,41 @@ impl Groups {
                     .get(id)
                     .is_some_and(|it| it.incident(Kind::Outage).is_none())
         });
+        delivery.rechecks.clear();
         // Alertmanager groups alerts by its own rules.
         if self.all.is_empty() || sink.repeat.is_some() {
             return None;
         }
+
+        self.index_causes(delivery, alerts, wall);
         let mut cursor = Cursor::new(subjects);
         let changes = alerts.extract_if(.., |alert| {
-            let Some(subject) = cursor.find(&alert.id) else {
+            let subject = cursor.find(&alert.id);
+            let Some(subject) = subject.filter(|_| alert.record.kind == Kind::Outage) else {
                 return false;
             };
-            if alert.record.kind != Kind::Outage || !delivery.is_unattempted(alert) {
+            if alert.record.group == 0 {
+                self.join(alert, subject, subjects, delivery, wall);
+            }
+            if !delivery.is_unattempted(alert) {
                 return false;
             }
-            if alert.is_first {
-                alert.record.group = self.find(subject, subjects, sink.after, wall).unwrap_or(0);
-            }
+
             let group = self.all.get_mut(&alert.record.group);
             group.is_some_and(|group| match alert.act {
                 Act::Ends => recovered_at(alert, subject, delivery, wall)
                     .map(|at| group.collect_recovery(subject, at))
                     .is_some(),
-                Act::Begins | Act::Repeats => group.collect(alert, subject, sink.after),
+                Act::Begins => group.collect(alert, subject, sink.after),
+                Act::Repeats | Act::Acknowledges => false,
             })
         });
         let changes: Vec<Alert> = changes.collect();
 
-        let mut next = None;
+        let mut next = self.end_sharing(delivery, wall);
         for alert in changes {
             let id = alert.record.group;
-            let is_open = delivery.groups.get(&id).is_some_and(Option::is_some);
-            match self.all[&id].wait_until(alert.act, is_open, wall) {
+            match self.all[&id].wait_until(alert.act, delivery.is_open(id), wall) {
                 Some(end) => next = earlier(next, Some(end)),
                 None => alerts.push(alert),
             }
@@ -182,35 +164,65 @@ impl Groups {
         next
     }
 
-    /// The group that a target joins: it shares a possible cause, and has not passed since the first alert.
-    fn find(
+    fn index_causes(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
+        if !self.has_candidates {
+            return;
+        }
+
+        // The sink may already have closed these groups, and a key is never opened twice.
+        let retries = alerts
+            .iter()
+            .filter(|alert| !delivery.is_unattempted(alert));
+        let attempted = retries.chain(delivery.in_flight());
+        let recoveries = attempted.filter(|alert| alert.act == Act::Ends);
+        let groups = recoveries.map(|alert| alert.record.group);
+        let closing: BTreeSet<u64> = groups.filter(|id| !delivery.is_open(*id)).collect();
+
+        self.causes
+            .index(|id| !closing.contains(&id) && self.all[&id].sharing.ring(wall).is_some());
+    }
+
+    /// Gives a first alert the key of a group whose ring it may share, if there is one.
+    fn join(
         &self,
+        alert: &mut Alert,
         subject: &Subject,
         subjects: &BTreeMap<Arc<str>, Arc<Subject>>,
-        delay: Duration,
+        delivery: &Delivery,
         wall: Wall,
-    ) -> Option<u64> {
-        let mut failing_from = subject.since;
-        let mut margin = Duration::ZERO;
-        if subject.is_unchecked {
-            // A gap is found by the first check after its cause.
-            margin = subject.falls_in;
-        } else {
-            failing_from = subject.onset?.passed_at;
+    ) {
+        let own = delivery.records(&alert.id);
+        let found = self.causes.find(subject, subjects, self.defect).find(|id| {
+            let is_member = own.iter().any(|record| record.group == *id);
+            !is_member && !self.all[id].sharing.is_outlasted_by(subject)
+        });
+
+        if let Some(id) = found
+            && let Some(ring) = self.all[&id].sharing.ring(wall)
+        {
+            alert.record.group = id;
+            alert.record.ring = ring;
         }
-        ties(subject).iter().find_map(|tie| {
-            let latest = self.by_tie.get(tie);
-            let (_, id) = *latest.filter(|_| tie.may_be_cause(subjects))?;
-            let group = &self.all[&id];
-            let opened = group.opened.filter(|_| group.has_founder)?;
-            let is_recent = opened <= after(wall, CLOCK_TOLERANCE)
-                && wall <= after(opened, delay + JOIN_WITHIN);
-            let is_resumed = subject.resumed > Some(opened);
-            // A database and the applications behind it fail together, unlike two mere neighbours.
-            let is_too_late = tie.is_weak(subject) && Some(failing_from) > group.failed_at;
-            let has_passed = failing_from > after(opened, margin);
-            (is_recent && !is_resumed && !has_passed && !is_too_late).then_some(id)
-        })
+    }
+
+    /// Notes the groups whose sharing has ended. Returns when that of another ends, or its recheck is due.
+    fn end_sharing(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
+        let mut next = None;
+        for (id, group) in &self.all {
+            let sharing = &group.sharing;
+            let is_awaited = sharing.is_shared() || group.alerts.is_some();
+            if !is_awaited || Defect::SharingNeverEnds.is_in(self.defect) {
+                continue;
+            }
+
+            let recheck_at = sharing.recheck_at(wall);
+            if let Some(at) = recheck_at.filter(|_| sharing.is_shared()) {
+                delivery.rechecks.insert(*id, at);
+            }
+            let change = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));
+            next = earlier(next, Some(change).filter(|at| *at > wall));
+        }
+        next
     }
 }
 
@@ -291,7 +303,7 @@ impl Group {
             Act::Ends if is_open && self.size >= LARGE_GROUP => self.recoveries?.end(wall),
             // These recoveries would close the group, so the targets that have joined it go first.
             Act::Ends if !is_open && self.alerts.is_some() => self.recoveries?.end(wall),
-            Act::Begins | Act::Ends | Act::Repeats => None,
+            Act::Begins | Act::Ends | Act::Repeats | Act::Acknowledges => None,
         }
     }
 }

@@ -7,6 +7,7 @@
 
 pub(crate) mod absences;
 mod condition;
+mod dependents;
 mod faults;
 mod findings;
 pub(crate) mod gaps;
@@ -31,6 +32,7 @@ use crate::defect::Defect;
 use crate::heartbeats::Heartbeats;
 use crate::targets::Pauses;
 use crate::verdicts::{Verdicts, Warnings};
+use dependents::Dependents;
 use findings::Findings;
 use gaps::{Gaps, zone_loss};
 use holds::{Holds, Sources};
@@ -81,6 +83,7 @@ pub(crate) struct Incidents {
     waiting_dependents: BTreeSet<Slot>,
     warnings: Warnings,
     thresholds: Thresholds,
+    dependents: Dependents,
     pending_writes: PendingWrites<Vec<u8>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
     unconfirmed: BTreeMap<Version, u64>,
@@ -311,6 +314,7 @@ impl Incidents {
                 }
                 alerts::Output::Send(mut message) => {
                     self.findings.date_gaps(cx, &mut message);
+                    message.dependents = self.dependents.count(&message);
                     self.effects.push_back(Effect::Send(message));
                 }
                 alerts::Output::AlertStatus(status) => {
@@ -464,7 +468,15 @@ impl Incidents {
             | Key::Silence(_)
             | Key::Gaps(_) => {}
         }
+
+        let notified = match &key {
+            Key::Delivery(_, subject) if !live.is_empty() => Some(Arc::clone(subject)),
+            _ => None,
+        };
         self.handle(cx, alerts::Input::Stored(key, live));
+        if let Some(name) = notified.filter(|name| self.core.next_recheck(name, None).is_some()) {
+            self.holds.expect_recheck(name);
+        }
     }
 
     fn touch_named(&mut self, cx: &mut Context<'_>, name: &str) {

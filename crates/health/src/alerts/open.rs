@@ -158,7 +158,7 @@ impl Alerts {
             .filter(|it| it.id == *id)
     }
 
-    fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
+    pub(super) fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
         let subject = self.subjects.get(id)?;
         let mut alert =
             OpenAlert::of(subject, kind, wall).or_else(|| self.alert_of_peer(id, subject, kind))?;

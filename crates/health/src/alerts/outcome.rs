@@ -58,6 +58,13 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
+        // A service that imitates PagerDuty may not know acknowledgements, but it still receives alerts.
+        let is_optional = batch.alerts[0].act == Act::Acknowledges;
+        let answer = match answer {
+            Answer::Rejected(_) if is_optional => &Answer::Delivered,
+            other => other,
+        };
+
         self.record(sink, delivery, wall, batch, answer);
         if delivery.retries.streak > 0 || *answer != Answer::Delivered {
             // Both a failure and the first success after a failure change which alerts are retried together.
@@ -188,6 +195,8 @@ impl Alerts {
                     .entry(alert.record.group)
                     .or_default()
                     .get_or_insert(alert.record.kind);
+                let members = delivery.members.entry(alert.record.group).or_default();
+                members.push(Arc::clone(&alert.id));
             }
             match updated {
                 Some(record) => delivery.put(&alert.id, record),
@@ -211,7 +220,7 @@ impl Alerts {
             && sink.is_keyed
         {
             let group = alert.record.group;
-            if delivery.groups.get(&group).is_some_and(Option::is_some) {
+            if delivery.is_open(group) {
                 delivery.left_open.insert(group, alert.clone());
                 let key = Key::OpenGroup(Arc::clone(&sink.name), group);
                 self.write(key, Some(alert.encode_recovery()));
@@ -315,6 +324,10 @@ fn delivered(
             is_ending: true,
             ..record
         }),
+        Act::Acknowledges => known.map(|known| DeliveryRecord {
+            is_acknowledged: true,
+            ..known.clone()
+        }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if known.is_some() => known.cloned(),
         // Return a record even if none is stored (`known` is `None`). In that case, this alert reached the
@@ -341,6 +354,7 @@ fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<D
             is_delivered: false,
             ..record.clone()
         }),
+        Act::Acknowledges => known.cloned(),
         Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.record).clone()),
     }
 }

@@ -9,6 +9,23 @@ use base::wire::{DecodeError, Reader, Writer};
 use super::doubt::Doubt;
 use super::{Incident, Kind, Subject};
 
+/// The tag of a record. Releases up to 0.4.0 skip all other fields.
+const RECORD_TAG: u64 = 1;
+/// The tag of the ring and the flags of the preceding record.
+const RING_TAG: u64 = 2;
+
+/// Which message has made the sink ring for an outage. Of two concurrent values, the later variant wins,
+/// because it leads to another ring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Ring {
+    /// The outage was in the first message of its group, which was sent at this time.
+    Own(Wall),
+    /// The outage has joined its group later.
+    Shared,
+    /// The sharing has ended. The target is checked at this time, and gets a new key if it fails.
+    Recheck(Wall),
+}
+
 /// The delivery record of one incident.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DeliveryRecord {
@@ -32,6 +49,11 @@ pub(crate) struct DeliveryRecord {
     pub(crate) is_ending: bool,
     /// Set if the last message may have reached only some recipients.
     pub(crate) doubt: Option<Doubt>,
+    pub(crate) ring: Ring,
+    /// The first alert said that the target cannot be checked, so an outage needs a key of its own.
+    pub(crate) is_gap: bool,
+    /// The sink was notified that the record's group is acknowledged.
+    pub(crate) is_acknowledged: bool,
 }
 
 impl DeliveryRecord {
@@ -49,6 +71,9 @@ impl DeliveryRecord {
             reached: Vec::new(),
             is_ending: false,
             doubt: None,
+            ring: Ring::Own(at),
+            is_gap: false,
+            is_acknowledged: false,
         }
     }
 
@@ -63,10 +88,46 @@ impl DeliveryRecord {
         self.kind == incident.kind && self.began >= subject.floor(incident)
     }
 
+    /// Whether the sink needs no new key for `incident`, because it has this record's.
+    ///
+    /// An outage outgrows the alert about a gap, the ring that it has shared, and the alert about its target's
+    /// flapping ([`Subject::floor`]). It then gets a second record, and both end when the target recovers.
+    pub(crate) fn covers(&self, subject: &Subject, incident: &Incident) -> bool {
+        let has_left_gap = self.is_gap && !subject.is_unchecked;
+        self.is(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
+    }
+
+    pub(crate) const fn recheck_at(&self) -> Option<Wall> {
+        match self.ring {
+            Ring::Recheck(at) => Some(at),
+            Ring::Own(_) | Ring::Shared => None,
+        }
+    }
+
+    /// Whether the target has failed after its recheck was due. The outage is pending during that check.
+    pub(crate) fn has_outlasted_sharing(&self, subject: &Subject) -> bool {
+        let failed_at = subject
+            .resumed
+            .map_or(subject.since, |at| at.max(subject.since));
+        self.recheck_at().is_some_and(|at| at <= failed_at)
+    }
+
+    /// Whether this record is about the target's current gap or its latest outage, which may have ended.
+    pub(crate) fn is_about_latest_outage(&self, subject: &Subject) -> bool {
+        if self.is_gap || subject.is_unchecked {
+            let gap = subject.incident(Kind::Outage);
+            return self.is_gap
+                && gap.is_some_and(|gap| self.is(subject, gap))
+                && subject.is_unchecked;
+        }
+
+        subject.outages.starts().next() <= subject.outage_start(self.began, self.level)
+    }
+
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
-            w.field(1, |w| {
+            w.field(RECORD_TAG, |w| {
                 w.number(record.kind.number());
                 w.signed(record.began.0);
                 w.number(u64::from(record.level));
@@ -88,8 +149,35 @@ impl DeliveryRecord {
                     w.number(doubt.level.into());
                 }
             });
+            w.field(RING_TAG, |w| record.encode_ring(w));
         }
         w.finish()
+    }
+
+    fn encode_ring(&self, w: &mut Writer) {
+        let (variant, at) = match self.ring {
+            Ring::Own(at) => (0, at),
+            Ring::Shared => (1, self.began),
+            Ring::Recheck(at) => (2, at),
+        };
+        w.number(variant);
+        w.signed(at.0.wrapping_sub(self.began.0));
+        w.number(u64::from(self.is_gap) | u64::from(self.is_acknowledged) << 1);
+    }
+
+    fn decode_ring(&mut self, mut r: Reader<'_>) -> Result<(), DecodeError> {
+        let variant = r.number()?;
+        let at = Wall(self.began.0.wrapping_add(r.signed()?));
+        let flags = r.number()?;
+
+        self.ring = match variant {
+            0 => Ring::Own(at),
+            2 => Ring::Recheck(at),
+            _ => Ring::Shared,
+        };
+        self.is_gap = flags & 1 != 0;
+        self.is_acknowledged = flags & 2 != 0;
+        Ok(())
     }
 
     fn decode(mut r: Reader<'_>) -> Result<Option<Self>, DecodeError> {
@@ -124,7 +212,47 @@ impl DeliveryRecord {
                     level: r.small("level")?,
                 }),
             },
+            // An older sender does not say which outages have joined, so its alerts do not ring again.
+            ring: Ring::Own(began),
+            is_gap: false,
+            is_acknowledged: false,
         }))
+    }
+
+    /// Decodes the records of one value, and skips those that are damaged or unknown.
+    fn decode_value(value: &[u8]) -> impl Iterator<Item = Self> {
+        let mut r = Reader::new(value);
+        let mut fields = std::iter::from_fn(move || r.field().ok()?).peekable();
+        std::iter::from_fn(move || {
+            loop {
+                let (_, field) = fields.find(|(tag, _)| *tag == RECORD_TAG)?;
+                let Ok(Some(mut record)) = Self::decode(field) else {
+                    continue;
+                };
+                if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
+                    && record.decode_ring(field).is_err()
+                {
+                    record.ring = Ring::Shared;
+                }
+                return Some(record);
+            }
+        })
+    }
+
+    /// Adds what a concurrently written record with the same key knows.
+    fn absorb(&mut self, other: &Self) {
+        self.level = self.level.max(other.level);
+        self.is_delivered |= other.is_delivered;
+        if (&self.reached, self.is_ending) != (&other.reached, other.is_ending) {
+            // The values disagree on which recipients were reached, so send to all again.
+            (self.reached, self.is_ending, self.is_delivered) = (Vec::new(), false, false);
+        }
+        self.doubt = self.doubt.max(other.doubt);
+        self.at = self.at.max(other.at);
+        self.times = self.times.max(other.times);
+        self.ring = self.ring.max(other.ring);
+        self.is_gap |= other.is_gap;
+        self.is_acknowledged |= other.is_acknowledged;
     }
 
     /// Merges concurrently written values of a key into one value.
@@ -135,34 +263,13 @@ impl DeliveryRecord {
     /// Decodes and merges concurrently written values, keeping every record that any of them has.
     pub(crate) fn decode_all<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
-        for entry in entries {
-            let mut r = Reader::new(entry);
-            while let Ok(Some((tag, field))) = r.field() {
-                if tag != 1 {
-                    continue;
-                }
-                let Ok(Some(one)) = Self::decode(field) else {
-                    continue;
-                };
-                let same = all.iter_mut().find(|record| record.key() == one.key());
-                match same {
-                    Some(record) => {
-                        record.level = record.level.max(one.level);
-                        record.is_delivered |= one.is_delivered;
-                        if (&record.reached, record.is_ending) != (&one.reached, one.is_ending) {
-                            // The values disagree on which recipients were reached, so send to all again.
-                            (record.reached, record.is_ending, record.is_delivered) =
-                                (Vec::new(), false, false);
-                        }
-                        record.doubt = record.doubt.max(one.doubt);
-                        record.at = record.at.max(one.at);
-                        record.times = record.times.max(one.times);
-                    }
-                    None => {
-                        // Every node keeps this list for each open incident, and it rarely grows.
-                        all.reserve_exact(1);
-                        all.push(one);
-                    }
+        for one in entries.into_iter().flat_map(Self::decode_value) {
+            match all.iter_mut().find(|record| record.key() == one.key()) {
+                Some(record) => record.absorb(&one),
+                None => {
+                    // Every node keeps this list for each open incident, and it rarely grows.
+                    all.reserve_exact(1);
+                    all.push(one);
                 }
             }
         }
@@ -186,7 +293,44 @@ mod tests {
         reached: Vec::new(),
         is_ending: false,
         doubt: None,
+        ring: Ring::Own(Wall(8)),
+        is_gap: false,
+        is_acknowledged: false,
     };
+
+    #[test]
+    fn the_ring_and_the_flags_are_stored() {
+        for ring in [
+            Ring::Own(Wall(i64::MIN)),
+            Ring::Shared,
+            Ring::Recheck(Wall(70)),
+        ] {
+            for (is_gap, is_acknowledged) in [(true, false), (false, true)] {
+                let record = DeliveryRecord {
+                    ring,
+                    is_gap,
+                    is_acknowledged,
+                    ..RECORD
+                };
+                let value = DeliveryRecord::encode_all(std::slice::from_ref(&record));
+                assert_eq!(DeliveryRecord::decode_all([&*value]), [record]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_record_of_release_0_4_0_is_read_as_one_that_has_rung() {
+        let value = DeliveryRecord::encode_all(&[RECORD]);
+        let (tag, mut field) = Reader::new(&value).field().unwrap().unwrap();
+        let mut old = Writer::new();
+        old.field_bytes(tag, field.raw(field.left()).unwrap());
+
+        let expected = DeliveryRecord {
+            ring: Ring::Own(RECORD.began),
+            ..RECORD
+        };
+        assert_eq!(DeliveryRecord::decode_all([&*old.finish()]), [expected]);
+    }
 
     #[test]
     fn merging_concurrent_values_keeps_every_record_and_every_delivery() {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, AlertKey, Batch, Priority};
+use super::record::Ring;
 use super::{Act, Answer, Kind, Sink};
 use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
 
@@ -33,6 +34,7 @@ pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
     /// The `DeliveryRecord::group` of the first attempt. Kept here because a failure may delete the record.
+    /// Zero if the alert was to join a group, because the sharing may end before the retry.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
@@ -213,7 +215,10 @@ impl Retries {
             self.last_batch += 1;
             retry.batch = self.last_batch;
             for alert in part {
-                let group = alert.record.group;
+                let group = match alert.record.ring {
+                    Ring::Own(_) => alert.record.group,
+                    Ring::Shared | Ring::Recheck(_) => 0,
+                };
                 self.alerts.insert(alert.key(), Retry { group, ..retry });
             }
         }

@@ -139,9 +139,9 @@ fn get_onset(mut r: Reader<'_>) -> Result<Onset, DecodeError> {
 fn put_flapping(w: &mut Writer, flapping: &Flapping) {
     w.signed(flapping.floor.0);
     w.signed(flapping.changed_at.0);
-    for span in [flapping.downtime, flapping.longest] {
-        w.number(u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
-    }
+    w.number(u64::try_from(flapping.downtime.as_millis()).unwrap_or(u64::MAX));
+    // Release 0.4.0 expects the length of the longest outage. With zero, it uses our threshold of two minutes.
+    w.number(0);
 }
 
 fn get_flapping(mut r: Reader<'_>) -> Result<Flapping, DecodeError> {
@@ -149,7 +149,6 @@ fn get_flapping(mut r: Reader<'_>) -> Result<Flapping, DecodeError> {
         floor: Wall(r.signed()?),
         changed_at: Wall(r.signed()?),
         downtime: Duration::from_millis(r.number()?),
-        longest: Duration::from_millis(r.number()?),
     })
 }
 

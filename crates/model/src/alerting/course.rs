@@ -1,7 +1,7 @@
 //! Distinguishes the incidents that share the alert kind [`Kind::Outage`](super::Kind::Outage).
 //!
-//! One alert covers a gap and the outage that follows it. Its wording depends on the target's status alone,
-//! so it is the same whichever node sends it.
+//! The alert about a gap stays open during the outage that follows it. Its wording depends on the target's
+//! status alone, so it is the same whichever node sends it.
 
 use base::{Duration, Wall};
 

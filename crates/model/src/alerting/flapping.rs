@@ -11,8 +11,8 @@ use super::warning::{FLAPS_FOR, flaps};
 use crate::between;
 use crate::status::{State, Status};
 
-/// No shorter outage ends the flapping, however short the earlier ones were.
-const LASTING_MIN: Duration = Duration::from_mins(2);
+/// An outage of this length ends the flapping, and is notified on its own.
+pub(super) const LASTING: Duration = Duration::from_mins(2);
 
 /// The outages since a target began to flap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,22 +23,9 @@ pub struct Flapping {
     pub changed_at: Wall,
     /// The total length of the outages that have ended, including those that led to the flapping.
     pub downtime: Duration,
-    /// The longest of those outages.
-    pub longest: Duration,
 }
 
 impl Flapping {
-    /// The length from which an outage no longer fits the pattern. It ends the flapping, and is notified on
-    /// its own. A fixed length would be late for a fast crash loop, or ring at each turn of a slow one.
-    pub(super) fn lasting(self) -> Duration {
-        self.longest.saturating_mul(2).clamp(LASTING_MIN, FLAPS_FOR)
-    }
-
-    fn add(&mut self, outage: Duration) {
-        self.downtime = self.downtime.saturating_add(outage);
-        self.longest = self.longest.max(outage);
-    }
-
     /// The summary after a transition from `before` to `next` at the time `at`.
     pub(crate) fn after(before: &Status, next: &Status, at: Wall) -> Option<Self> {
         if next.state == State::Paused {
@@ -62,10 +49,10 @@ impl Flapping {
         if next.is_outage() {
             return Some(self);
         }
-        if lasted >= self.lasting() {
+        if lasted >= LASTING {
             return None;
         }
-        self.add(lasted);
+        self.downtime = self.downtime.saturating_add(lasted);
         Some(self)
     }
 
@@ -75,15 +62,12 @@ impl Flapping {
         }
         let first_down = *flaps(&status.recent, at)?.first()?;
         let current = outage(status)?;
-        let mut flapping = Self {
+        let outages = RecentOutages::of(status);
+        let lengths = outages.lengths(first_down, current.began);
+        Some(Self {
             floor: current.floor,
             changed_at: current.began,
-            downtime: Duration::ZERO,
-            longest: Duration::ZERO,
-        };
-        for length in RecentOutages::of(status).lengths(first_down, current.began) {
-            flapping.add(length);
-        }
-        Some(flapping)
+            downtime: lengths.fold(Duration::ZERO, Duration::saturating_add),
+        })
     }
 }

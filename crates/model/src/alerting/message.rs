@@ -21,6 +21,30 @@ pub struct Message {
     pub items: Vec<Item>,
     /// The recipients that an earlier attempt to send this message reached; see [`Answer::Partial`].
     pub reached: Vec<u64>,
+    /// The other open alerts of the items' groups, beginning with those of a first message. The list is
+    /// bounded, so it may be shorter than `other_count`.
+    pub others: Vec<Item>,
+    /// How many other alerts are open in the items' groups.
+    pub other_count: usize,
+    /// How many further targets depend on the failing ones. Zero for warnings and recoveries.
+    pub dependents: usize,
+}
+
+impl Message {
+    /// A message about `items` alone, which has not been attempted yet.
+    #[must_use]
+    pub const fn new(id: u64, sink: Arc<str>, act: Act, items: Vec<Item>) -> Self {
+        Self {
+            id,
+            sink,
+            act,
+            items,
+            reached: Vec::new(),
+            others: Vec::new(),
+            other_count: 0,
+            dependents: 0,
+        }
+    }
 }
 
 /// Whether a message reports problems or recoveries.
@@ -32,6 +56,8 @@ pub enum Act {
     Ends,
     /// All current incidents, for a sink that expires alerts unless they are repeated.
     Repeats,
+    /// All open alerts of a group are acknowledged; see [`Sink::takes_acknowledgements`](super::Sink).
+    Acknowledges,
 }
 
 /// One incident of one subject.
@@ -43,7 +69,7 @@ pub struct Item {
     pub kind: Kind,
     /// When the incident began; for a certificate or domain, when it expires. This is part of the key.
     pub began: Wall,
-    /// The start to show. It differs from `began` for an outage that has continued a gap's alert.
+    /// The start to show. It differs from `began` for an outage that follows a gap, or that rings again.
     pub since: Wall,
     /// Whether the target could not be checked, and has had no outage during this alert.
     pub is_gap: bool,
@@ -53,6 +79,10 @@ pub struct Item {
     pub group: u64,
     /// Whether this alert adds its target to a group that the sink already knows.
     pub joins_group: bool,
+    /// Whether the target was not in the first message of its group.
+    pub shares_ring: bool,
+    /// Whether this alert gives a new key to an outage that has outlasted the ring that it shared.
+    pub rings_again: bool,
     /// Whether this recovery ends the last open incident with this `group`.
     pub closes_group: bool,
     /// When the incident ended, and how.

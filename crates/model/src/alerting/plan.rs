@@ -51,6 +51,8 @@ pub struct Sink {
     /// Whether the receiving service tracks incidents by [`Item::group`](super::Item::group). If so, all
     /// items of a message must have the same `group`.
     pub is_keyed: bool,
+    /// Whether the receiving service is notified once all open alerts of a group are acknowledged.
+    pub takes_acknowledgements: bool,
     /// The servers that receive the sink's requests.
     pub servers: Vec<crate::Server>,
 }
@@ -84,6 +86,7 @@ impl Sink {
             repeat: None,
             deadline: Duration::from_secs(10),
             is_keyed: false,
+            takes_acknowledgements: false,
             servers: Vec::new(),
         }
     }

@@ -8,7 +8,7 @@ use base::zone::node_of_zone;
 use base::{Duration, Wall};
 
 use super::course::RecentOutages;
-use super::flapping::Flapping;
+use super::flapping::{Flapping, LASTING};
 use super::kind::{Fault, Kind};
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::{Definition, Locations, ProbeKinds, Zones};
@@ -37,9 +37,10 @@ pub struct Subject {
     /// Whether the alert waits for a check: of a dependency, or of the target after a silence has ended or a
     /// dependency has recovered.
     pub awaits_check: bool,
-    /// See [`Status::resumed`].
+    /// The latest end of a suppression or of a shared ring that the outage has outlasted, or is being checked
+    /// for. See [`Status::resumed`].
     pub resumed: Option<Wall>,
-    /// When and where the last outage began.
+    /// When and where the last outage or gap began.
     pub onset: Option<Onset>,
     /// The zones of the target's `from`, unless each checks it separately.
     pub zones: Option<Zones>,
@@ -180,7 +181,7 @@ impl Subject {
             Some(Locations::Only(zones)) => Some(Arc::clone(zones)),
             Some(Locations::Each(..)) | None => None,
         };
-        let lasts_from = status.flapping.map(|it| after(it.changed_at, it.lasting()));
+        let lasts_from = status.flapping.map(|it| after(it.changed_at, LASTING));
         Self {
             name: Arc::clone(&definition.name),
             title: definition.title.clone(),

@@ -24,6 +24,10 @@ pub(super) fn notes(items: &[&Item], zone: &TimeZone) -> Vec<String> {
         &|it| it.joins_group,
         "Part of an incident that is already open",
     );
+    add(
+        &|it| it.rings_again,
+        "Has outlasted the incident that it was part of",
+    );
 
     let stable = format_duration(FLAPS_FOR);
     add(

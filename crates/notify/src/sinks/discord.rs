@@ -4,6 +4,7 @@ use net::http_client::HttpRequest;
 use serde_json::json;
 
 use crate::content::{Content, Format, Layout};
+use crate::description::Scope;
 use crate::endpoint::{Endpoint, Keys};
 use crate::markup::Markup;
 use crate::service::{Service, utf16_len};
@@ -17,6 +18,7 @@ pub(crate) struct Discord;
 impl Service for Discord {
     const NAME: &'static str = "discord";
     const FORMAT: Format = Format {
+        scope: Scope::Change,
         layout: Layout::Chat,
         markup: Markup::Markdown,
         template_markup: Markup::Discord,

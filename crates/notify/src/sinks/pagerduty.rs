@@ -1,13 +1,14 @@
 //! PagerDuty's Events API v2. Alerts that were first sent together are one incident.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use config_reader::secret::Secret;
 use config_reader::text::rfc3339;
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
-use crate::content::{Content, Urgency};
+use crate::content::{Content, Format, Urgency};
+use crate::description::Scope;
 use crate::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED};
 use crate::layout::{links, shortened};
 use crate::service::Service;
@@ -27,7 +28,13 @@ impl Service for PagerDuty {
     const NAME: &'static str = "pagerduty";
     const DEFAULT_URL: Option<&'static str> = Some("https://events.pagerduty.com/v2/enqueue");
     const FROM_KEY: Option<fn(Secret) -> Self> = Some(Self);
+    /// Each event replaces the summary, the details and the links of the alert.
+    const FORMAT: Format = Format {
+        scope: Scope::Incident,
+        ..Format::PLAIN
+    };
     const KEEPS_OPEN: bool = true;
+    const TAKES_ACKNOWLEDGEMENTS: bool = true;
 
     fn parse(keys: &mut Keys<'_, '_, '_>) -> Result<Self, &'static str> {
         let key = keys.required_secret("key", "key_file").map(Self);
@@ -47,13 +54,16 @@ impl Service for PagerDuty {
         };
         let labels = items.iter().flat_map(|item| links(&item.subject));
         let labels = labels.filter(|(name, url)| name.len() + url.len() <= LINK_BYTES_MAX);
-        let labels: BTreeMap<&str, &str> = labels.map(|(name, url)| (url, name)).collect();
+        // The links keep the order of the alerts, so that later targets cannot displace the cause's runbook.
+        let mut seen = BTreeSet::new();
+        let labels = labels.map(|(name, url)| (url, name));
+        let labels = labels.filter(|(url, _)| seen.insert(*url));
         let links = [(&*content.url, "roundsman")].into_iter().chain(labels);
         let links = links.map(|(url, name)| json!({ "href": url, "text": name }));
         Some(endpoint.json(&json!({
             "routing_key": self.0.expose(),
             "event_action": action,
-            "dedup_key": format!("roundsman-{:016x}", first.group),
+            "dedup_key": dedup_key(first.group),
             "links": links.take(LINKS_MAX).collect::<Value>(),
             "payload": {
                 "summary": shortened(&content.title, SUMMARY_MAX),
@@ -62,6 +72,14 @@ impl Service for PagerDuty {
                 "timestamp": rfc3339(since(first, content.now)),
                 "custom_details": { "text": content.body },
             },
+        })))
+    }
+
+    fn acknowledgement(&self, endpoint: &Endpoint, group: u64) -> Option<HttpRequest> {
+        Some(endpoint.json(&json!({
+            "routing_key": self.0.expose(),
+            "event_action": "acknowledge",
+            "dedup_key": dedup_key(group),
         })))
     }
 
@@ -75,4 +93,8 @@ impl Service for PagerDuty {
             _ => None,
         }
     }
+}
+
+fn dedup_key(group: u64) -> String {
+    format!("roundsman-{group:016x}")
 }

@@ -1,7 +1,6 @@
 //! What two failing targets must share to have one cause.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::{Arc, LazyLock};
 
 use model::{Network, Reason, Scope, Zones};
@@ -25,22 +24,17 @@ pub(super) enum Tie {
     Target(Arc<str>),
     /// The host in the probe's address, if the check has not resolved it.
     Host(Box<str>, Option<Zones>),
-    /// Two sites may use the same private addresses, so this includes the target's `from`.
-    Address(IpAddr, Option<Zones>),
-    /// The network of that address.
+    /// Two sites may use the same private addresses, so a private subnet includes the target's `from`.
     Subnet(Network, Option<Zones>),
     /// A domain, and one of the [`DOMAIN_FAILURES`].
     Domain(Box<str>, Arc<str>),
     /// The reason of a gap, and its detail unless that is about the target's own host.
     Gap(Arc<str>, Option<Arc<str>>),
+    /// The silent networks of one site. Those behind one lost VPN each have their own detail.
+    SilentNetworks(Option<Zones>),
 }
 
 impl Tie {
-    /// Whether the tie says little, because a host that responds proves that its subnet works.
-    pub(super) fn is_weak(&self, subject: &Subject) -> bool {
-        matches!(self, Self::Subnet(..)) && !subject.is_silent()
-    }
-
     /// A dependency explains nothing unless it is down, because all targets may depend on one router.
     pub(super) fn may_be_cause(&self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> bool {
         let Self::Target(name) = self else {
@@ -56,28 +50,21 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
     if subject.is_node || subject.is_job {
         return Vec::new();
     }
-    // The alert of a flapping target stays open while it is up, but it shares no cause with a lasting failure.
-    if subject.flapping.is_some() && subject.incident(Kind::Outage).is_none() {
-        return Vec::new();
+    if subject.is_unchecked && *subject.reason == *SILENT_NETWORK {
+        return vec![Tie::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
         let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
-        // The networks behind one lost VPN each have their own detail.
-        let is_network = *subject.reason == *SILENT_NETWORK;
-        let detail = subject
-            .detail
-            .clone()
-            .filter(|it| !is_network && !names_target(it));
+        let detail = subject.detail.clone().filter(|it| !names_target(it));
         return vec![Tie::Gap(Arc::clone(&subject.reason), detail)];
     }
 
-    let mut ties = Vec::with_capacity(subject.depends_on.len() + 4);
+    let mut ties = Vec::with_capacity(subject.depends_on.len() + 3);
     ties.push(Tie::Target(Arc::clone(&subject.name)));
     ties.extend(subject.depends_on.iter().cloned().map(Tie::Target));
     if let Some(address) = subject.onset.and_then(|it| it.address) {
         let is_public = Scope::of(address) == Scope::Public;
         let zones = subject.zones.clone().filter(|_| !is_public);
-        ties.push(Tie::Address(address, zones.clone()));
         ties.push(Tie::Subnet(Network::of(address), zones));
     } else if let Some(host) = subject.host().filter(|_| subject.address.contains(':')) {
         // Without a scheme or a port, the address may be a plugin that checks many hosts.

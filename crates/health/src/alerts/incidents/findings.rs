@@ -38,7 +38,8 @@ impl Findings {
         self.starts.entry(slot).or_insert(start);
     }
 
-    fn start(&self, slot: Slot, opened: Wall) -> Wall {
+    /// When the target of a gap that was `opened` at this time first had no result.
+    pub(super) fn start(&self, slot: Slot, opened: Wall) -> Wall {
         self.starts.get(&slot).map_or(opened, |it| opened.min(*it))
     }
 

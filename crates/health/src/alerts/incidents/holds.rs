@@ -1,6 +1,7 @@
-//! Holds a target's alert after a cover has ended or a dependency has recovered, until the target fails again.
+//! Holds a target's alert until it fails again, after a cover or a shared ring has ended or a dependency has
+//! recovered.
 //!
-//! Every node finds the same ends (`holds/covers.rs`), and puts the affected targets on hold here. The owner
+//! Every node finds the same ends (`holds/covers.rs`, and the delivery records for a shared ring), and puts the affected targets on hold here. The owner
 //! checks at once, or waits for a job's next run, and tells the other nodes through [`Status::resumed`]
 //! (`holds/release.rs`). Holds are kept even without sinks, because the time on hold after a maintenance
 //! window is not downtime. Start reading at [`Holds::advance`].
@@ -13,14 +14,14 @@ mod release;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, Slot, Wall};
-use model::{ProbeKinds, Push, split_zone};
+use base::{Duration, Slot, Time, Wall};
+use model::{ProbeKinds, Push, between, split_zone};
 
 use crate::alerts::{Alerts, Condition, Kind, PENDING, Silence, Subject, after};
 use crate::context::Context;
 use crate::heartbeats::{Heartbeats, Runs};
 use crate::targets::{OpenRow, Row};
-use crate::timing::NEWS_MAX;
+use crate::timing::{BOOT_WAIT, NEWS_MAX};
 use crate::verdicts::Verdicts;
 use covers::{Covers, End, is_window};
 use release::Hold;
@@ -60,6 +61,10 @@ struct Watched {
     seen: u64,
     /// A window has excused the job's run, but the job is still covered by another one.
     is_excused: bool,
+    /// The last recheck after a shared ring that has been applied.
+    rechecked_at: Option<Wall>,
+    /// When the next one is due. A wrong wall clock cannot postpone it.
+    recheck_due: Option<Time>,
 }
 
 /// The targets on hold, and the state that is needed to find them.
@@ -74,6 +79,10 @@ pub(crate) struct Holds {
     /// The start of each gap, as [`Self::apply`] has seen it.
     gaps: BTreeMap<Slot, Wall>,
     all: BTreeMap<Slot, Hold>,
+    /// When to examine each target whose recheck lies ahead.
+    rechecks: BTreeSet<(Time, Slot)>,
+    /// The names of the targets whose delivery records have received the time of a recheck.
+    announced: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
     /// How many covers have been matched in this turn.
@@ -95,6 +104,10 @@ impl Holds {
         if row.is_outage() || row.probe_tag() == Push::TAG || self.watched.contains_key(&row.slot) {
             self.queue.insert(row.slot);
         }
+    }
+
+    pub(super) fn expect_recheck(&mut self, name: Arc<str>) {
+        self.announced.push(name);
     }
 
     /// Forgets a deleted target. For its dependents, that is like a recovery.
@@ -134,6 +147,9 @@ impl Holds {
         let hold = self.all.get(&slot);
         // The owner releases an alert before it has written `resumed`.
         subject.resumed = subject.resumed.max(hold.map(|it| it.end));
+        // A hold may end without that write, as for a gap.
+        let rechecked_at = self.watched.get(&slot).and_then(|it| it.rechecked_at);
+        subject.resumed = subject.resumed.max(rechecked_at);
         match hold.filter(|it| it.is_active) {
             Some(hold) => Subject {
                 awaits_check: !hold.is_for_run(),
@@ -163,6 +179,13 @@ impl Holds {
         if self.covers.update(sources.alerts, cx.now, cx.wall()) {
             self.queue.extend(self.watched.keys());
         }
+        for name in std::mem::take(&mut self.announced) {
+            if let Some(target) = cx.known(&name) {
+                self.queue.insert(target.slot);
+                self.queue
+                    .extend(sources.verdicts.overalls().zone_checks(target.slot));
+            }
+        }
         self.matches = 0;
         while self.matches / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
@@ -178,6 +201,10 @@ impl Holds {
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
         (self.recoveries).retain(|_, (end, _)| wall < after(end.at, NEWS_MAX));
+        let due = self
+            .rechecks
+            .extract_if(..=(cx.now, Slot(u32::MAX)), |_| true);
+        self.queue.extend(due.map(|(_, slot)| slot));
         // A dead job keeps its hold until it succeeds, which changes its row.
         let is_idle =
             |slot, it: &Hold| it.is_for_run() && !it.is_active && cx.row(slot).is_outage();
@@ -260,7 +287,7 @@ impl Holds {
             Some(runs) if outage.is_some() || gap.is_none() => {
                 self.examine_job(cx, sources, (row, &subject), &mut watched, runs);
             }
-            _ => self.examine_probe(cx, row, &subject, &watched),
+            _ => self.examine_probe(cx, sources, (row, &subject), &mut watched),
         }
         let names = watched.dependencies.iter();
         self.dependents
@@ -274,14 +301,30 @@ impl Holds {
     fn examine_probe(
         &mut self,
         cx: &Context<'_>,
-        row: &OpenRow,
-        subject: &Subject,
-        watched: &Watched,
+        sources: &Sources<'_>,
+        (row, subject): (&OpenRow, &Subject),
+        watched: &mut Watched,
     ) {
         let Some(began) = watched.outage.or(watched.gap) else {
             return;
         };
-        let ends = self.new_ends(row, subject, watched, began);
+        let mut ends = self.new_ends(row, subject, watched, began);
+        while let Some(at) = sources
+            .alerts
+            .next_recheck(&subject.name, watched.rechecked_at)
+        {
+            let wait = between(cx.wall(), at).min(BOOT_WAIT);
+            let due = *watched.recheck_due.get_or_insert(cx.now + wait);
+            if cx.now < due {
+                self.rechecks.insert((due, row.slot));
+                break;
+            }
+
+            watched.recheck_due = None;
+            watched.rechecked_at = Some(at);
+            ends.extend((at > began).then(|| End::of_sharing(at)));
+        }
+
         if let Some(end) = ends.iter().max_by_key(|it| it.at) {
             let is_excused = ends.iter().any(|it| it.is_window) || self.is_excused(row.slot);
             // The owner's report about an earlier end must not be taken for one about this end.

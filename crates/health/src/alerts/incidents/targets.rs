@@ -4,8 +4,8 @@
 
 use std::sync::Arc;
 
-use base::{Slot, Time, Wall};
-use model::{InconclusiveReason, Reason, State, split_zone};
+use base::{Duration, Slot, Time, Wall};
+use model::{InconclusiveReason, Onset, Reason, State, split_zone};
 
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
 use super::gaps::{unseen_member, zone_loss};
@@ -227,6 +227,10 @@ impl Incidents {
                 // After a restart, keep the original start, so that the sinks' `after` delays do not reset.
                 let notified = facts.notified.filter(|_| !facts.has_changed);
                 let since = since.min(notified.unwrap_or(since));
+                subject.onset = Some(gap_onset(
+                    self.findings.start(slot, since),
+                    subject.falls_in,
+                ));
                 subject.unchecked((since, floor), why, zones.map_or(&[], |zones| zones))
             }
             Condition::AwaitingResult => subject.unchecked((wall, floor), why, &[]),
@@ -329,6 +333,16 @@ fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
         && active.interval > CONFIRM_MAX / 2
         && cx.now.since(active.last_start) >= CONFIRM_MAX / 4
         && (active.last_start < since || active.counters.successes > 0)
+}
+
+/// A gap's start counts as a failed check, and the check before it as passed.
+fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
+    let millis = i64::try_from(between_checks.as_millis()).unwrap_or(i64::MAX);
+    Onset {
+        passed_at: Wall(start.0.saturating_sub(millis)),
+        failed_at: start,
+        address: None,
+    }
 }
 
 /// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.

@@ -106,6 +106,7 @@ impl Incidents {
     /// Notes a slot's new definition, or its removal.
     pub(crate) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         self.thresholds.define(slot, definition);
+        self.dependents.define(slot, definition);
     }
 
     /// Updates a target's warnings from the outcome of its owner's check.

@@ -188,7 +188,7 @@ impl JournalWriter {
                 && match message.act {
                     Act::Begins => item.times <= REMINDERS_MAX,
                     Act::Ends => true,
-                    Act::Repeats => false,
+                    Act::Repeats | Act::Acknowledges => false,
                 }
         };
         let mut sending = Sending::default();

@@ -10,7 +10,7 @@ use base::{Time, Wall};
 
 use crate::alerts::{Alerts, Quiet, Silence, after};
 
-/// The end of a cover, or of a dependency's outage.
+/// The end of a cover, of a dependency's outage, or of the wait after a shared ring.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct End {
     /// Counts the ends in the order in which this node learned of them.
@@ -23,6 +23,20 @@ pub(super) struct End {
     pub(super) is_window: bool,
     /// A dependency has recovered.
     pub(super) is_recovery: bool,
+}
+
+impl End {
+    /// The delivery records announce this end, so it needs no number.
+    pub(super) const fn of_sharing(at: Wall) -> Self {
+        Self {
+            number: 0,
+            from: at,
+            at,
+            is_shared: true,
+            is_window: false,
+            is_recovery: false,
+        }
+    }
 }
 
 /// The covers that are active or have recently ended.

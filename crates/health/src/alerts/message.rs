@@ -1,0 +1,129 @@
+//! Turns a batch of alerts into a message, which also describes the rest of their incident.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use base::Wall;
+use model::State;
+
+use super::batching::ITEMS_MAX;
+use super::delivery::{Alert, Batch, Delivery};
+use super::record::{DeliveryRecord, Ring};
+use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
+
+impl Alerts {
+    pub(super) fn message(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        batch: &Batch,
+        wall: Wall,
+    ) -> Message {
+        let mut items = Vec::with_capacity(batch.alerts.len());
+        for alert in &batch.alerts {
+            let mut item = self.item(delivery, alert, wall);
+            if alert.act == Act::Begins {
+                item.held_by = delivery.held.remove(&alert.id);
+            }
+            items.push(item);
+        }
+        items.sort_by_key(|item| item.began);
+
+        self.last += 1;
+        let first = &batch.alerts[0];
+        let mut message = Message::new(self.last, Arc::clone(&sink.name), first.act, items);
+        message.reached.clone_from(&first.record.reached);
+        // Alertmanager keeps each alert by itself.
+        if sink.repeat.is_none() {
+            self.add_others(&mut message, delivery, batch, wall);
+        }
+        message
+    }
+
+    /// Adds the open alerts of the batch's groups that are not in the batch.
+    fn add_others(&self, message: &mut Message, delivery: &Delivery, batch: &Batch, wall: Wall) {
+        let groups: BTreeSet<u64> = batch
+            .alerts
+            .iter()
+            .map(|alert| alert.record.group)
+            .collect();
+        let members = groups.into_iter().flat_map(|group| delivery.members(group));
+        let mut others: BTreeMap<&Arc<str>, &DeliveryRecord> = members.collect();
+        for alert in &batch.alerts {
+            others.remove(&alert.id);
+        }
+        message.other_count = others.len();
+
+        let mut others = Vec::from_iter(others);
+        others.sort_by_key(|(_, record)| (!matches!(record.ring, Ring::Own(_)), record.began));
+        for (id, record) in others.into_iter().take(ITEMS_MAX) {
+            let alert = Alert {
+                id: Arc::clone(id),
+                act: Act::Repeats,
+                record: record.clone(),
+                is_first: false,
+            };
+            message.others.push(self.item(delivery, &alert, wall));
+        }
+    }
+
+    fn item(
+        &self,
+        delivery: &Delivery,
+        Alert {
+            id,
+            act,
+            record,
+            is_first,
+        }: &Alert,
+        wall: Wall,
+    ) -> Item {
+        let known = self.subjects.get(id).cloned();
+        let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
+        let end = match subject.state {
+            _ if subject.is_gone => End::Gone,
+            State::Paused => End::Paused,
+            _ => End::Well,
+        };
+        let is_outage = record.kind == Kind::Outage;
+        // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
+        // but ends without a state change, so use the time at which this node noticed its end.
+        let start = subject.outage_start(record.began, record.level);
+        let is_gap = is_outage && start.is_none();
+        let has_turned = is_outage && !is_gap && subject.since >= record.began;
+        let at = match subject.incident(Kind::Outage) {
+            _ if !has_turned => delivery
+                .gaps_ended
+                .get(id)
+                .copied()
+                .filter(|_| is_gap)
+                .unwrap_or(wall),
+            // The target has failed again while its recovery was waiting.
+            Some(next) if next.floor > record.began => next.floor,
+            _ => subject.since,
+        };
+        // Incidents that were first sent in one message form a group, and the last recovery closes the group.
+        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
+        // such a group, even if the warnings have not ended.
+        let open = delivery.groups.get(&record.group).copied().flatten();
+        let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
+        let was_shared = |earlier: &DeliveryRecord| {
+            earlier.began < record.began && earlier.has_outlasted_sharing(&subject)
+        };
+        Item {
+            kind: record.kind,
+            began: record.began,
+            since: start.filter(|_| is_outage).unwrap_or(record.began),
+            is_gap,
+            times: record.times,
+            group: record.group,
+            joins_group: *is_first && open.is_some(),
+            shares_ring: !matches!(record.ring, Ring::Own(_)),
+            rings_again: *is_first && is_outage && delivery.records(id).iter().any(was_shared),
+            closes_group: *act == Act::Ends && is_last,
+            ended: (*act == Act::Ends).then_some((at, end)),
+            held_by: None,
+            subject,
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Collects the warnings of one kind, so that one cause gives one message.
+//!
+//! Each target finds a shared cause, such as an expiring certificate, at its own next check. The first
+//! warning therefore waits for one interval, and all that are due by then are sent with it.
+
+use std::collections::BTreeMap;
+
+use base::{Duration, Time};
+
+use super::delivery::{Alert, Delivery};
+use super::{Act, Alerts, Kind, Sink};
+use crate::timing::{GATHER, WARNING_WAIT_MAX};
+
+/// The warnings, or their recoveries, that wait for each other.
+pub(super) type Collection = (Act, Kind);
+
+impl Alerts {
+    /// Removes the warnings that wait for others.
+    pub(super) fn collect_warnings(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        alerts: &mut Vec<Alert>,
+        now: Time,
+    ) {
+        // Alertmanager groups alerts by its own rules.
+        if sink.repeat.is_some() {
+            return;
+        }
+
+        let mut waits: BTreeMap<Collection, Duration> = BTreeMap::new();
+        for alert in alerts.iter() {
+            let Some(collection) = self.collection(delivery, alert) else {
+                continue;
+            };
+            if collection.0 == Act::Begins || delivery.is_open(alert.record.group) {
+                let wait = self.warning_wait(alert);
+                let shortest = waits.entry(collection).or_insert(wait);
+                *shortest = wait.min(*shortest);
+            }
+        }
+
+        let started = &mut delivery.warnings_since;
+        started.retain(|collection, _| waits.contains_key(collection));
+        waits.retain(|collection, wait| {
+            let until = *started.entry(*collection).or_insert(now) + *wait;
+            if now < until {
+                self.wake(until);
+            }
+            now < until
+        });
+
+        alerts.retain(|alert| {
+            let collection = self.collection(delivery, alert);
+            collection.is_none_or(|collection| !waits.contains_key(&collection))
+        });
+    }
+
+    /// `None` for outages, reminders and retries, which do not wait here.
+    fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
+        let kind = alert.record.kind;
+        if kind == Kind::Outage || !delivery.is_unattempted(alert) {
+            return None;
+        }
+
+        match alert.act {
+            Act::Begins => {
+                let sent_level = delivery.record(alert).map(|record| record.level);
+                (sent_level < Some(alert.record.level)).then_some((Act::Begins, kind))
+            }
+            Act::Ends => {
+                // If another warning replaces this one, both are sent at the same time.
+                let subject = self.subjects.get(&alert.id);
+                let successor = subject.and_then(|subject| subject.incident(kind));
+                Some((successor.map_or(Act::Ends, |_| Act::Begins), kind))
+            }
+            Act::Repeats | Act::Acknowledges => None,
+        }
+    }
+
+    fn warning_wait(&self, alert: &Alert) -> Duration {
+        if alert.record.kind.is_fault() {
+            return GATHER * u32::from(self.members.is_some());
+        }
+
+        let subject = self.subjects.get(&alert.id);
+        subject.map_or(Duration::ZERO, |subject| {
+            subject.falls_in.min(WARNING_WAIT_MAX)
+        })
+    }
+}
