@@ -5,6 +5,7 @@ mod authored;
 mod bodies;
 mod groups;
 mod hours;
+mod incidents;
 mod messages;
 mod services;
 mod templates;

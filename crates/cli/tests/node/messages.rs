@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use testkit::webhook::Webhook;
 
 use crate::cluster::{Cluster, config};
+use crate::support::node::Node;
 use crate::support::targets::{Mode, Targets};
 
 #[test]
@@ -47,5 +48,38 @@ fn a_recovery_has_the_whole_duration_after_a_takeover_and_a_restart() {
     assert!(
         recovery.contains(&format!("began at {since}")),
         "{recovery}"
+    );
+}
+
+#[test]
+fn pagerduty_learns_of_the_dependents_of_an_outage_and_of_its_acknowledgement() {
+    let targets = Targets::start();
+    let (pagerduty, address) = Webhook::start();
+    let dependent = |name: &str, dependency: &str| {
+        format!("  - {{ name: {name}, push: 1d, depends_on: [{dependency}] }}\n")
+    };
+    let sink =
+        format!("alerts: [{{ name: pd, pagerduty: {{ key: k, url: 'http://{address}/' }} }}]\n");
+    let dependents = dependent("backup", "t0") + &dependent("report", "backup");
+    let node = Node::start(&(sink + &config(&targets, 1) + &dependents));
+    let event = |number: usize| {
+        node.wait("an event", || pagerduty.messages().len() > number);
+        pagerduty.messages().swap_remove(number)
+    };
+
+    targets.set(0, Mode::Status503);
+    let trigger = event(0);
+    let text = trigger["payload"]["custom_details"]["text"].to_string();
+    assert!(text.contains("2 other targets depend on it"), "{text}");
+
+    node.cli(&["ack", "t0"]).success();
+    assert_eq!(event(1)["event_action"], "acknowledge");
+    targets.set(0, Mode::Up);
+    assert_eq!(event(2)["event_action"], "resolve");
+    assert!(
+        pagerduty
+            .messages()
+            .iter()
+            .all(|event| event["dedup_key"] == trigger["dedup_key"])
     );
 }

@@ -7,7 +7,9 @@ mod doubt;
 mod flapping;
 mod groups;
 mod hours;
+mod sharing;
 mod suppression;
+mod warnings;
 
 use super::*;
 use model::{Reason, State, Status};

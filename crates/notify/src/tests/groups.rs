@@ -232,7 +232,6 @@ fn each_stage_of_a_flapping_targets_alert_is_described() {
             floor: Wall(0),
             changed_at: Wall(60_000),
             downtime: Duration::ZERO,
-            longest: Duration::ZERO,
         });
     });
     assert!(body(&items).ends_with("and now stays down."));

@@ -41,7 +41,7 @@ impl Harness {
         self.run_minutes(1);
     }
 
-    fn acknowledge(&mut self, query: &AlertQuery) -> Vec<String> {
+    pub(super) fn acknowledge(&mut self, query: &AlertQuery) -> Vec<String> {
         let mut found = self.core.open_alerts(query, self.now, self.wall()).items;
         found.retain(|it| !it.is_acknowledged);
         for alert in &found {

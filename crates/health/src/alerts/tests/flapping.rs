@@ -93,3 +93,23 @@ fn flapping_does_not_resume_after_the_target_has_been_stable() {
     harness.crashes(&mut status, 1);
     assert!(harness.received.is_empty());
 }
+
+#[test]
+fn a_lasting_outage_rings_after_two_minutes_however_long_the_earlier_ones_were() {
+    let mut sink = Sink::new("pager");
+    sink.subscriptions.warning = false;
+    let mut harness = Harness::with(sink);
+    let mut status = Status::default();
+    harness.turns(&mut status, State::Down, 4);
+    harness.turns(&mut status, State::Up, 1);
+    harness.crashes(&mut status, 2);
+    let flapping = harness.received.pop().unwrap();
+    harness.received.clear();
+
+    harness.turns(&mut status, State::Down, 0);
+    harness.seconds(119);
+    assert!(harness.received.is_empty());
+    harness.seconds(2);
+    assert_ne!(harness.received[0].items[0].group, flapping.items[0].group);
+    assert_eq!(harness.received(), ["Begins 0 web"]);
+}

@@ -55,37 +55,6 @@ fn targets_without_an_ip_address_share_a_key_only_for_one_host_or_one_failing_do
 }
 
 #[test]
-fn the_recovery_of_its_first_target_does_not_renew_a_group() {
-    // The last target has passed since the first alert, or goes down too late.
-    for (has_passed, minutes) in [(true, 1), (false, 15)] {
-        let mut harness = Harness::new();
-        let start = harness.wall();
-        let fails_after = |passed_at| {
-            move |it: &mut Subject| {
-                it.onset = Some(Onset {
-                    passed_at,
-                    failed_at: passed_at,
-                    address: Some([10, 0, 0, 5].into()),
-                });
-            }
-        };
-        harness.set_state_with("first", State::Down, fails_after(start));
-        harness.run_minutes(9);
-        let passed_at = if has_passed { harness.wall() } else { start };
-        harness.run_minutes(1);
-        harness.set_state_with("slow", State::Down, fails_after(start));
-        harness.run_minutes(1);
-        assert!(harness.has_one_key());
-
-        harness.stays("first", State::Up, minutes);
-        harness.received.truncate(1);
-        harness.set_state_with("last", State::Down, fails_after(passed_at));
-        harness.run_minutes(1);
-        assert!(!harness.has_one_key(), "after {minutes} minutes");
-    }
-}
-
-#[test]
 fn a_shared_dependency_is_a_cause_only_while_it_is_down() {
     for (router, is_one_cause) in [(State::Up, false), (State::Down, true)] {
         let mut harness = Harness::with(Sink {
@@ -112,58 +81,6 @@ fn a_shared_dependency_is_a_cause_only_while_it_is_down() {
 }
 
 #[test]
-fn a_neighbour_that_responds_joins_only_if_it_has_not_passed_since_the_first_failure() {
-    for (host, reason, has_passed, is_one_cause) in [
-        (14, Reason::Status(503), true, false),
-        (14, Reason::Refused, true, false),
-        (14, Reason::Timeout(model::Phase::Processing), true, false),
-        (14, Reason::Refused, false, true),
-        (14, Reason::Timeout(model::Phase::Connect), true, true),
-        (13, Reason::Status(503), true, true),
-    ] {
-        let mut harness = Harness::new();
-        let start = harness.wall();
-        harness.run_minutes(1);
-        let passed_at = if has_passed { harness.wall() } else { start };
-        harness.run_minutes(1);
-        harness.set_state_with("mail", State::Down, |it| {
-            it.onset = Some(Onset {
-                passed_at: start,
-                failed_at: start,
-                address: Some([10, 0, 0, 13].into()),
-            });
-        });
-        harness.run_minutes(2);
-        let failed_at = harness.wall();
-        harness.set_state_with("wiki", State::Down, |it| {
-            it.reason = reason.description().into();
-            it.onset = Some(Onset {
-                passed_at,
-                failed_at,
-                address: Some([10, 0, 0, host].into()),
-            });
-        });
-        harness.run_minutes(2);
-        assert_eq!(harness.has_one_key(), is_one_cause, "{host} {reason:?}");
-    }
-}
-
-#[test]
-fn a_gap_joins_another_only_within_its_interval() {
-    for (minutes, is_one_cause) in [(1, true), (10, false)] {
-        let mut harness = Harness::new();
-        for name in ["first", "second"] {
-            harness.set_state_with(name, State::Down, |it| {
-                it.is_unchecked = true;
-                it.falls_in = Duration::from_mins(2);
-            });
-            harness.run_minutes(minutes);
-        }
-        assert_eq!(harness.has_one_key(), is_one_cause, "{minutes}");
-    }
-}
-
-#[test]
 fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
     let names = ["a", "b", "c", "d", "e"];
     let mut harness = Harness::new();
@@ -173,6 +90,11 @@ fn the_ends_of_gaps_in_a_large_group_are_sent_together_and_keep_their_times() {
         harness.set_state_with(name, State::Down, |it| {
             it.is_unchecked = true;
             it.incidents[0].level = UNCERTAIN;
+            it.onset = Some(Onset {
+                passed_at: up_since,
+                failed_at: it.since,
+                address: None,
+            });
         });
     }
     harness.run_minutes(3);
