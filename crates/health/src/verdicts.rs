@@ -25,7 +25,7 @@ mod yields;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Ticket, Time};
+use base::{Duration, NodeId, Slot, Ticket, Time, Wall};
 use model::alerting::Warning;
 use model::outcome::Probed;
 use model::{Check, CheckResult, Definition, Dial, Onset, Reason, Source, Status};
@@ -138,6 +138,8 @@ pub(crate) struct Verdicts {
     reasons: BTreeMap<Slot, (Reason, u16)>,
     /// How each failing target began to fail, until its status is written.
     onsets: BTreeMap<Slot, Onset>,
+    /// When a target passed as a witness, if it has had no regular result since.
+    witnessed: BTreeMap<Slot, Wall>,
     confirmation_probes: ConfirmationProbes,
     yields: Yields,
     overalls: Overalls,
@@ -185,6 +187,7 @@ impl Verdicts {
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.unproven.remove(&slot);
         self.onsets.remove(&slot);
+        self.witnessed.remove(&slot);
         self.yields.remove(slot);
     }
 

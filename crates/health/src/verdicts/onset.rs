@@ -16,6 +16,7 @@ impl Verdicts {
             CheckResult::Inconclusive(_) => return,
             CheckResult::Passed => {
                 self.onsets.remove(&slot);
+                self.witnessed.remove(&slot);
                 return;
             }
         };
@@ -30,13 +31,24 @@ impl Verdicts {
             self.onsets.remove(&slot);
         }
         let is_yielded = self.yields.nodes(row.name()).next().is_some();
-        let onset = self
-            .onsets
-            .entry(slot)
-            .or_insert_with(|| begin(cx, slot, is_yielded));
+        let witnessed_at = self.witnessed.remove(&slot);
+        let onset = self.onsets.entry(slot).or_insert_with(|| {
+            let onset = begin(cx, slot, is_yielded);
+            let passed_at = witnessed_at.map_or(onset.passed_at, |at| at.max(onset.passed_at));
+            Onset { passed_at, ..onset }
+        });
         // The address of a proxy or a resolver says nothing about the target.
         let is_direct = probed.transit.proxy.is_none() && !probed.transit.is_forwarded;
         onset.address = probed.address.filter(|_| is_direct);
+    }
+
+    /// Notes the result of a probe that tested a path. A neighbour's timeout causes such a probe, so a
+    /// pass is often the only proof that the two did not fail together.
+    pub(super) fn note_witness(&mut self, cx: &Context<'_>, probed: &Probed) {
+        if probed.result == CheckResult::Passed {
+            let started = cx.now - probed.latency.unwrap_or(probed.timeout);
+            self.witnessed.insert(probed.slot, cx.clock.wall(started));
+        }
     }
 
     /// The onset to store in a target's new status.
