@@ -21,7 +21,7 @@ use crate::timing::{
 };
 
 /// The most alerts in one message.
-pub(super) const ITEMS_MAX: usize = 10_000;
+const ITEMS_MAX: usize = 10_000;
 
 impl Alerts {
     /// Begins to rebuild a sink's queue from the current state.

@@ -7,7 +7,7 @@ use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
 use super::due::Due;
-use super::record::DeliveryRecord;
+use super::record::{DeliveryRecord, Ring};
 use super::retry::Retries;
 use super::sender::{Failure, Failures};
 use super::warnings::Collection;
@@ -50,8 +50,8 @@ pub(super) struct Delivery {
     /// Incidents that were first sent in one message form a *group*. This maps each group id to the most
     /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
-    /// The targets and nodes whose alerts keep each group open. An id may appear twice.
-    pub(super) members: BTreeMap<u64, Vec<Arc<str>>>,
+    /// The targets and nodes whose alerts keep each group open, beginning with those of its first message.
+    pub(super) members: Members,
     /// The groups whose sharing has ended, each with the time of its recheck. The next evaluation stores that
     /// time in their records, slice by slice.
     pub(super) rechecks: BTreeMap<u64, Wall>,
@@ -86,6 +86,18 @@ pub(super) struct Delivery {
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
+}
+
+/// The ids of targets and nodes, by group.
+pub(super) type Members = BTreeMap<u64, VecDeque<Arc<str>>>;
+
+/// Notes that the alert with this record keeps its group open.
+pub(super) fn add_member(members: &mut Members, id: &Arc<str>, record: &DeliveryRecord) {
+    let members = members.entry(record.group).or_default();
+    match record.ring {
+        Ring::Own(_) => members.push_front(Arc::clone(id)),
+        Ring::Shared | Ring::Recheck(_) => members.push_back(Arc::clone(id)),
+    }
 }
 
 /// One notification about one incident.
@@ -177,13 +189,11 @@ impl Delivery {
     /// The records that keep a group open, with their targets or nodes.
     pub(super) fn members(&self, group: u64) -> impl Iterator<Item = (&Arc<str>, &DeliveryRecord)> {
         let ids = self.members.get(&group).into_iter().flatten();
-        ids.filter_map(move |id| {
-            let record = self
-                .records(id)
-                .iter()
-                .find(|record| record.group == group)?;
-            Some((id, record))
-        })
+        ids.filter_map(move |id| Some((id, self.record_in(group, id)?)))
+    }
+
+    pub(super) fn record_in(&self, group: u64, id: &str) -> Option<&DeliveryRecord> {
+        self.records(id).iter().find(|record| record.group == group)
     }
 
     pub(super) fn failing_since(&self) -> Option<Wall> {

@@ -10,7 +10,7 @@ use base::{Duration, Time, Wall};
 use model::{Reason, State};
 
 use super::cursor::{Cursor, following};
-use super::delivery::{Alert, Delivery};
+use super::delivery::{Alert, Delivery, add_member};
 use super::groups::Groups;
 use super::record::{DeliveryRecord, Ring};
 use super::silences::{Coverage, Silences};
@@ -470,8 +470,7 @@ impl Evaluation<'_> {
                 // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
                 if record.times > 0 {
                     *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
-                    let members = delivery.members.entry(record.group).or_default();
-                    members.push(Arc::clone(id));
+                    add_member(&mut delivery.members, id, record);
                 }
                 let repeats = self.sink.repeat.is_some() && record.is_delivered;
                 if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {

@@ -1,15 +1,17 @@
 //! Turns a batch of alerts into a message, which also describes the rest of their incident.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Wall;
 use model::State;
 
-use super::batching::ITEMS_MAX;
 use super::delivery::{Alert, Batch, Delivery};
 use super::record::{DeliveryRecord, Ring};
 use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
+
+/// The most other alerts that a message describes. The rest is only counted.
+const OTHERS_MAX: usize = 1_000;
 
 impl Alerts {
     pub(super) fn message(
@@ -47,16 +49,19 @@ impl Alerts {
             .iter()
             .map(|alert| alert.record.group)
             .collect();
-        let members = groups.into_iter().flat_map(|group| delivery.members(group));
-        let mut others: BTreeMap<&Arc<str>, &DeliveryRecord> = members.collect();
-        for alert in &batch.alerts {
-            others.remove(&alert.id);
-        }
-        message.other_count = others.len();
+        let mut members = groups.into_iter().flat_map(|group| {
+            let ids = delivery.members.get(&group).into_iter().flatten();
+            ids.map(move |id| (id, group))
+        });
+        // A first alert is no member yet, and in a mass outage the search for it would be expensive.
+        let known = batch.alerts.iter().filter(|alert| !alert.is_first);
+        let mut listed: BTreeSet<&Arc<str>> = known.map(|alert| &alert.id).collect();
 
-        let mut others = Vec::from_iter(others);
-        others.sort_by_key(|(_, record)| (!matches!(record.ring, Ring::Own(_)), record.began));
-        for (id, record) in others.into_iter().take(ITEMS_MAX) {
+        let unlisted = members.by_ref().filter(|(id, _)| listed.insert(id));
+        for (id, group) in unlisted.take(OTHERS_MAX) {
+            let Some(record) = delivery.record_in(group, id) else {
+                continue;
+            };
             let alert = Alert {
                 id: Arc::clone(id),
                 act: Act::Repeats,
@@ -65,6 +70,12 @@ impl Alerts {
             };
             message.others.push(self.item(delivery, &alert, wall));
         }
+        message
+            .others
+            .sort_by(|one, other| order(one).cmp(&order(other)));
+
+        let further = members.filter(|(id, _)| !listed.contains(id));
+        message.other_count = message.others.len() + further.count();
     }
 
     fn item(
@@ -126,4 +137,9 @@ impl Alerts {
             subject,
         }
     }
+}
+
+/// Lists the targets of a first message first, because they show the cause.
+fn order(item: &Item) -> (bool, Wall, &str) {
+    (item.shares_ring, item.began, &item.subject.name)
 }

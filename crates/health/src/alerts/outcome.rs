@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use super::delivery::{Alert, Batch, Delivery};
+use super::delivery::{Alert, Batch, Delivery, add_member};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
@@ -187,6 +187,7 @@ impl Alerts {
                 record.doubt = Some(alert.next_doubt(wall));
             }
             let mut has_changed = updated.as_ref() != known;
+            let was_member = known.is_some_and(|record| record.times > 0);
             if alert.act == Act::Begins && *answer == Answer::Delivered {
                 // The alert has arrived, so mark its group (the incidents first sent together) as open. The
                 // queued recovery of another incident must not close the group too early.
@@ -195,8 +196,9 @@ impl Alerts {
                     .entry(alert.record.group)
                     .or_default()
                     .get_or_insert(alert.record.kind);
-                let members = delivery.members.entry(alert.record.group).or_default();
-                members.push(Arc::clone(&alert.id));
+                if !was_member {
+                    add_member(&mut delivery.members, &alert.id, &alert.record);
+                }
             }
             match updated {
                 Some(record) => delivery.put(&alert.id, record),
