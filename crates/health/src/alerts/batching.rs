@@ -136,6 +136,7 @@ impl Alerts {
             (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
             return;
         }
+        delivery.count_recoveries(&due.alerts);
         // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
         due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
         if due.are_silences_old {

@@ -52,6 +52,8 @@ pub(super) struct Delivery {
     pub(super) groups: BTreeMap<u64, Option<Kind>>,
     /// The targets and nodes whose alerts keep each group open, beginning with those of its first message.
     pub(super) members: Members,
+    /// How many recoveries of each group are due, but have not been attempted. The last of them closes the group.
+    pub(super) unsent_recoveries: BTreeMap<u64, usize>,
     /// The groups whose sharing has ended, each with the time of its recheck. The next evaluation stores that
     /// time in their records, slice by slice.
     pub(super) rechecks: BTreeMap<u64, Wall>,
@@ -184,6 +186,41 @@ impl Delivery {
     /// Whether a group has an alert that was delivered and has not ended.
     pub(super) fn is_open(&self, group: u64) -> bool {
         self.groups.get(&group).is_some_and(Option::is_some)
+    }
+
+    /// Whether a group needs a further recovery, after those that have been attempted.
+    pub(super) fn awaits_recovery(&self, group: u64) -> bool {
+        self.is_open(group)
+            || self
+                .unsent_recoveries
+                .get(&group)
+                .is_some_and(|count| *count > 0)
+    }
+
+    /// Counts the recoveries among the alerts that an evaluation has found to be due.
+    pub(super) fn count_recoveries(&mut self, due: &[Alert]) {
+        let in_flight: BTreeSet<AlertKey> = self
+            .in_flight()
+            .filter(|alert| alert.act == Act::Ends)
+            .map(Alert::key)
+            .collect();
+        let mut counts = BTreeMap::new();
+        for alert in due.iter().filter(|alert| alert.act == Act::Ends) {
+            if self.is_unattempted(alert) && !in_flight.contains(&alert.key()) {
+                *counts.entry(alert.record.group).or_default() += 1;
+            }
+        }
+        self.unsent_recoveries = counts;
+    }
+
+    /// Notes the first attempt to send the recoveries in `batch`.
+    pub(super) fn start_recoveries(&mut self, batch: &Batch) {
+        let alerts = batch.alerts.iter().filter(|_| batch.failures.is_none());
+        for alert in alerts.filter(|alert| alert.act == Act::Ends) {
+            if let Some(count) = self.unsent_recoveries.get_mut(&alert.record.group) {
+                *count = count.saturating_sub(1);
+            }
+        }
     }
 
     /// The records that keep a group open, with their targets or nodes.

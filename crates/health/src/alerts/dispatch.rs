@@ -113,6 +113,7 @@ impl Alerts {
         mut batch: Batch,
     ) {
         delivery.retries.started(&batch);
+        delivery.start_recoveries(&batch);
         restart_wait(delivery, &batch);
 
         let mut waits = BTreeSet::new();

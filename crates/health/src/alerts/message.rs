@@ -117,7 +117,10 @@ impl Alerts {
         // A group from an older release may mix outages and warnings. The recovery of its last outage closes
         // such a group, even if the warnings have not ended.
         let open = delivery.groups.get(&record.group).copied().flatten();
-        let is_last = open.is_none_or(|open| is_outage && open != Kind::Outage);
+        let is_last = match open {
+            Some(open) => is_outage && open != Kind::Outage,
+            None => !delivery.awaits_recovery(record.group),
+        };
         let was_shared = |earlier: &DeliveryRecord| {
             earlier.began < record.began && earlier.has_outlasted_sharing(&subject)
         };

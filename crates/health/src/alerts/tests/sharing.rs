@@ -325,3 +325,23 @@ fn silent_networks_and_private_subnets_of_two_sites_are_unrelated() {
         }
     }
 }
+
+#[test]
+fn each_key_is_closed_once_in_whichever_order_the_targets_recover() {
+    let orders = [
+        ["machine", "mail", "shop"],
+        ["mail", "machine", "shop"],
+        ["mail", "shop", "machine"],
+    ];
+    for order in orders {
+        let mut harness = shared_ring();
+        harness.keeps_failing(30 * 60);
+        for name in order {
+            harness.set_state(name, State::Up);
+            harness.seconds(1);
+        }
+        harness.run_minutes(1);
+        assert_eq!(harness.rings().len(), 2);
+        harness.assert_each_key_was_closed_once();
+    }
+}
