@@ -47,7 +47,6 @@ mod tests {
         Record {
             ns: ms * 1_000_000,
             address,
-            is_resumed: false,
         }
     }
 

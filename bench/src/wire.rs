@@ -34,32 +34,28 @@ pub struct Record {
     pub ns: u64,
     /// The target's address.
     pub address: u32,
-    /// Whether its connection resumed a TLS session.
-    pub is_resumed: bool,
 }
 
 impl Record {
     /// Bytes of one record.
-    pub const SIZE: usize = 16;
+    pub const SIZE: usize = 12;
 
     /// The record as bytes.
     #[must_use]
     pub fn to_bytes(self) -> [u8; Self::SIZE] {
         let mut bytes = [0; Self::SIZE];
         bytes[..8].copy_from_slice(&self.ns.to_le_bytes());
-        bytes[8..12].copy_from_slice(&self.address.to_le_bytes());
-        bytes[12] = self.is_resumed.into();
+        bytes[8..].copy_from_slice(&self.address.to_le_bytes());
         bytes
     }
 
     /// The record that was written as `bytes`.
     #[must_use]
     pub fn from_bytes(bytes: [u8; Self::SIZE]) -> Self {
-        let [a, b, c, d, e, f, g, h, i, j, k, l, resumed, ..] = bytes;
+        let [a, b, c, d, e, f, g, h, i, j, k, l] = bytes;
         Self {
             ns: u64::from_le_bytes([a, b, c, d, e, f, g, h]),
             address: u32::from_le_bytes([i, j, k, l]),
-            is_resumed: resumed != 0,
         }
     }
 }
@@ -73,7 +69,6 @@ mod tests {
         let record = Record {
             ns: 0x0102_0304_0506_0708,
             address: 0x7f01_0001,
-            is_resumed: true,
         };
         assert_eq!(Record::from_bytes(record.to_bytes()), record);
     }

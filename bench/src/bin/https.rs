@@ -1,7 +1,7 @@
 //! Compares the CPU time of a verified HTTPS check with HAProxy's and blackbox_exporter's, for the
 //! certificate chains that public sites have.
 //!
-//! The server resumes no session, because an interval of minutes rarely allows that. The three checkers
+//! The server resumes no session, so that every checker does the same work. The three checkers
 //! run at the same time on core 0, and nginx on core 1. Its access log counts their checks.
 #![expect(clippy::print_stdout, reason = "the figures are the result")]
 

@@ -37,15 +37,15 @@ struct Arguments {
     /// Measure roundsman's memory with 10,000 and 100,000 targets, checked every 10 s
     #[arg(long, conflicts_with_all = ["tls", "targets"])]
     memory: bool,
-    /// Compare plain connections with full and resumed TLS 1.3 handshakes
+    /// Compare plain connections with TLS 1.3 handshakes
     #[arg(long)]
     tls: bool,
 }
 
 const HEADER: &str = "\
 | Run | CPU ms per 1,000 checks | Share of due checks | Start delay p50, ms | p99, ms \
-| KiB per target | Core 0 busy | Share resumed |
-|---|---|---|---|---|---|---|---|";
+| KiB per target | Core 0 busy |
+|---|---|---|---|---|---|---|";
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
@@ -74,8 +74,6 @@ struct Window {
     /// The load of core 0 by all processes. If it exceeds the checker's own share, the machine was
     /// not quiet. Near 1, the delays and the share of due checks mean little.
     core_busy: f64,
-    /// The share of the checks that resumed a TLS session.
-    share_resumed: f64,
 }
 
 struct Bench<'a> {
@@ -133,11 +131,7 @@ impl Bench<'_> {
     fn tls(&self) -> Result<()> {
         let authority = self.folder.join("authority.pem");
         let tls = format!("--tls={}", authority.display());
-        let modes: [(&str, &[&str]); 3] = [
-            ("plain", &[]),
-            ("full handshake", &[&tls, "--no-resumption"]),
-            ("resumed", &[&tls]),
-        ];
+        let modes: [(&str, &[&str]); 2] = [("plain", &[]), ("TLS", &[&tls])];
         let mut job = self.job(1_000, 1_000);
         println!("{} targets, once a second\n\n{HEADER}", job.targets);
         for (name, flags) in modes {
@@ -180,7 +174,6 @@ impl Bench<'_> {
         let checks = records.len() as f64;
         let due = f64::from(job.targets) * seconds * 1_000.0 / job.interval_ms as f64;
         let delays = start_delays_ms(&records, job.interval_ms as f64);
-        let resumed = records.iter().filter(|record| record.is_resumed);
         Ok(Window {
             cpu_ms_per_1000: cpu * 1e6 / checks,
             share_of_due: checks / due,
@@ -188,7 +181,6 @@ impl Bench<'_> {
             delay_p99_ms: quantile(&delays, 0.99),
             kib_per_target: rss_kib(pid) as f64 / f64::from(job.targets),
             core_busy: core / seconds,
-            share_resumed: resumed.count() as f64 / checks,
         })
     }
 }
@@ -204,20 +196,18 @@ impl Window {
             delay_p99_ms: of(|it| it.delay_p99_ms),
             kib_per_target: of(|it| it.kib_per_target),
             core_busy: of(|it| it.core_busy),
-            share_resumed: of(|it| it.share_resumed),
         }
     }
 
     fn print(&self, name: &str) {
         println!(
-            "| {name} | {:.1} | {:.3} | {:.1} | {:.1} | {:.2} | {:.2} | {:.2} |",
+            "| {name} | {:.1} | {:.3} | {:.1} | {:.1} | {:.2} | {:.2} |",
             self.cpu_ms_per_1000,
             self.share_of_due,
             self.delay_p50_ms,
             self.delay_p99_ms,
             self.kib_per_target,
             self.core_busy,
-            self.share_resumed,
         );
     }
 }

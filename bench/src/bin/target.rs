@@ -17,8 +17,7 @@ use clap::Parser;
 use mio::net::{TcpListener, TcpStream, UdpSocket};
 use mio::{Events, Interest, Poll, Token};
 use roundsman_bench::wire::{CONTROL_PORT, Record, TARGET_PORT, address, is_in_tenths, now_ns};
-use rustls::server::NoServerSessionStorage;
-use rustls::{HandshakeKind, ServerConfig, ServerConnection};
+use rustls::{ServerConfig, ServerConnection};
 use socket2::{Domain, Socket, Type};
 use testkit::fixtures::Authority;
 
@@ -35,18 +34,11 @@ struct Arguments {
     /// Use TLS 1.3, and write the authority's certificate to this file
     #[arg(long)]
     tls: Option<PathBuf>,
-    /// Disable TLS session resumption
-    #[arg(long)]
-    no_resumption: bool,
 }
 
 fn main() -> Result<()> {
     let arguments = Arguments::parse();
-    let tls = arguments
-        .tls
-        .as_deref()
-        .map(|path| tls_config(path, arguments.no_resumption))
-        .transpose()?;
+    let tls = arguments.tls.as_deref().map(tls_config).transpose()?;
     Server::new(tls)?.run()
 }
 
@@ -188,11 +180,9 @@ impl Server {
     }
 
     fn respond_once(&mut self, connection: &mut Connection, closes: bool) -> bool {
-        let handshake = connection.tls.as_ref().and_then(|tls| tls.handshake_kind());
         self.log.push(Record {
             ns: now_ns(),
             address: connection.address,
-            is_resumed: handshake == Some(HandshakeKind::Resumed),
         });
         let index = connection.address.wrapping_sub(address(0).into());
         let is_failing = index < self.failing_among && is_in_tenths(index, self.failing_tenths);
@@ -283,16 +273,12 @@ fn has_close(head: &[u8]) -> bool {
 }
 
 /// A leaf for `bench.test` under an authority that is written to `path`.
-fn tls_config(path: &std::path::Path, no_resumption: bool) -> Result<Arc<ServerConfig>> {
+fn tls_config(path: &std::path::Path) -> Result<Arc<ServerConfig>> {
     let authority = Authority::new("bench authority", None);
     fs::write(path, &authority.pem).with_context(|| path.display().to_string())?;
     let leaf = authority.issue("bench.test");
     let mut config = leaf.config_with(&[&rustls::version::TLS13], None);
-    if no_resumption {
-        config.session_storage = Arc::new(NoServerSessionStorage {});
-        config.send_tls13_tickets = 0;
-    } else {
-        config.ticketer = rustls::crypto::ring::Ticketer::new()?;
-    }
+    // No check resumes a session.
+    config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }

@@ -2,7 +2,8 @@
 //!
 //! Every connection tries rustls first. If the server rejects it, the connection is opened again
 //! with OpenSSL. Nothing about this is remembered between checks, so the fallback ends as soon as
-//! the server is upgraded. Both libraries use the same certificate verifier.
+//! the server is upgraded. Both libraries use the same certificate verifier, and neither resumes
+//! a session, which would hide a replaced certificate.
 
 mod certificate;
 mod chain;
@@ -14,20 +15,16 @@ pub mod options;
 mod setup;
 mod signature;
 mod stream;
-mod tickets;
 pub mod trust;
 mod verified;
 
 use std::future::poll_fn;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use config_reader::duration_text;
 use model::{Phase, Reason};
-use rustls::HandshakeKind;
-use rustls::client::Resumption;
 use rustls::pki_types::{ServerName, UnixTime};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -70,8 +67,6 @@ impl TlsTarget {
 
 /// Why a handshake did not produce a usable connection.
 enum Failure {
-    /// A resumed session carries an expiring certificate, which may have been renewed since.
-    StaleSession,
     /// The server may accept a different offer.
     Rejected(ProbeError),
     Fatal(ProbeError),
@@ -105,7 +100,6 @@ pub(crate) async fn connect(
                 return Ok(Socket::Tls(stream));
             }
             Err(Failure::Fatal(error)) => return Err(error),
-            Err(Failure::StaleSession) => {}
             Err(Failure::Rejected(error)) => {
                 offer = match offer {
                     None => Some(Offer::Full),
@@ -161,38 +155,18 @@ async fn rustls_handshake(
     stream: TcpStream,
 ) -> Result<Box<TlsStream>, Failure> {
     connector.enter(Phase::Tls);
-    let address = connector.trace.address();
-    let unknown = SocketAddr::from(([0; 4], 0));
-    let tickets = target.setup.tickets.at(address.unwrap_or(unknown));
-    // The clone shares everything except the session store.
-    let mut config = target.setup.config.clone();
-    let is_deferred = target.setup.verifier.is_deferred;
-    config.resumption = match is_deferred {
-        // The session of a rejected certificate would outlast its replacement.
-        true => Resumption::disabled(),
-        false => Resumption::store(Arc::clone(&tickets) as _),
-    };
-    let handshake = TlsConnector::from(Arc::new(config)).connect(target.name.clone(), stream);
-    let stream = handshake
+    let config = Arc::clone(&target.setup.config);
+    let stream = TlsConnector::from(config)
+        .connect(target.name.clone(), stream)
         .await
         .map_err(|error| error::classify(connector, &error))?;
-    if is_deferred {
+    if target.setup.verifier.is_deferred {
         return verify_deferred(connector, target, Box::new(TlsStream::Rustls(stream)));
     }
+
     let (_, session) = stream.get_ref();
-    let validity = if session.handshake_kind() == Some(HandshakeKind::Resumed) {
-        let validity = tickets.resumed(&target.name);
-        if check_expiry(target, validity).is_err() {
-            tickets.forget(&target.name);
-            return Err(Failure::StaleSession);
-        }
-        validity
-    } else {
-        let leaf = session.peer_certificates().and_then(<[_]>::first);
-        let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
-        tickets.record_full_handshake(&target.name, validity);
-        validity
-    };
+    let leaf = session.peer_certificates().and_then(<[_]>::first);
+    let validity = leaf.and_then(|leaf| target.setup.verifier.ends.of(leaf));
     accept(
         connector,
         target,
@@ -262,8 +236,8 @@ fn check_requirements(
     )))
 }
 
-/// Checks that a chain remains valid for long enough. Resumed sessions and
-/// reused connections need this because no handshake verifies their chain again.
+/// Checks that a chain remains valid for long enough. Reused connections need this because no
+/// handshake verifies their chain again.
 pub fn check_expiry(target: &TlsTarget, validity: Option<Validity>) -> Result<(), ProbeError> {
     let Some(validity) = validity else {
         return Ok(());

@@ -22,7 +22,7 @@ use crate::pattern::Patterns;
 use crate::weak_map::WeakMap;
 use crate::{Prepared, PreparedKind, ProbeKind};
 
-/// State shared by all probes of a process: name cache, TLS sessions, patterns.
+/// State shared by all probes of a process: name cache, TLS configurations, patterns.
 #[derive(Default)]
 pub struct Shared {
     pub(crate) names: resolver::Resolver,

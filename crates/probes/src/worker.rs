@@ -284,7 +284,12 @@ impl Worker {
             pending.started,
             job.timeout,
         );
-        run.idle = Some((&self.idle, job.check.slot, &job.prepared));
+        if job.check.ticket.is_vote() && job.prepared.options.starts_secure {
+            // The owner may have failed a handshake, which an earlier connection cannot refute.
+            self.idle.forget(job.check.slot);
+        } else {
+            run.idle = Some((&self.idle, job.check.slot, &job.prepared));
+        }
         run.down_with = job.down_with;
         run.is_up = job.is_up;
         let found = {

@@ -60,7 +60,6 @@ mod tests {
         Record {
             ns: second * SECOND,
             address: address(index).into(),
-            is_resumed: false,
         }
     }
 

@@ -410,8 +410,7 @@ impl ServerCertVerifier for Verifier {
 
 /// The expiry of the last verified path of each leaf certificate.
 ///
-/// rustls does not expose the path, and resumes sessions only with the verifier that created them.
-/// The verifier is therefore shared and caches the result here.
+/// rustls does not expose the path, so the verifier, which all connections share, leaves the result here.
 #[derive(Debug, Default)]
 pub(crate) struct ExpiryCache(Mutex<HashMap<u64, Validity>>);
 

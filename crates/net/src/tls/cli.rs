@@ -19,9 +19,7 @@ pub fn config() -> Result<Arc<ClientConfig>, String> {
         names: NameRule::WebOrPinned,
         ..TlsOptions::new(Alpn::None)
     };
-    Ok(Arc::new(
-        TlsConfig::with_roots(&options, Some(roots))?.config,
-    ))
+    Ok(TlsConfig::with_roots(&options, Some(roots))?.config)
 }
 
 /// The cause and the remedy, if `error` is the rejection of a certificate.

@@ -41,7 +41,6 @@ pub(super) fn classify(connector: &Connector<'_>, error: &io::Error) -> Failure 
 pub(crate) fn tls_error(error: &io::Error) -> Option<ProbeError> {
     match tls_failure(error)? {
         Failure::Rejected(error) | Failure::Fatal(error) => Some(error),
-        Failure::StaleSession => None,
     }
 }
 

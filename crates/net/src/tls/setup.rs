@@ -8,6 +8,7 @@ use config_reader::expand_env;
 use openssl::error::ErrorStack;
 use openssl::ssl::SslContext;
 use rustls::ClientConfig;
+use rustls::client::Resumption;
 use rustls::crypto::ring;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -17,15 +18,13 @@ use x509_parser::prelude::FromDer;
 
 use super::chain::{ExpiryCache, Roots, Verifier};
 use super::options::{Tls, TlsVersion};
-use super::tickets::Tickets;
 use super::{NameRule, fallback, signature, trust};
 use crate::lock;
 
-/// The client configuration and session cache for one set of [`TlsOptions`].
+/// The client configuration for one set of [`TlsOptions`].
 pub struct TlsConfig {
-    pub(super) config: ClientConfig,
+    pub(super) config: Arc<ClientConfig>,
     pub(super) verifier: Arc<Verifier>,
-    pub(super) tickets: Arc<Tickets>,
     pub(super) max_version: Option<TlsVersion>,
     pub(super) identity: Option<Identity>,
     /// Created on first use, so that most processes never initialize OpenSSL.
@@ -159,10 +158,11 @@ impl TlsConfig {
             Alpn::Grpc => vec![b"h2".to_vec()],
             Alpn::None => Vec::new(),
         };
+        // A resumed session reports its original certificate, even if the server has replaced it.
+        config.resumption = Resumption::disabled();
         Ok(Self {
-            config,
+            config: Arc::new(config),
             verifier,
-            tickets: Arc::default(),
             max_version: options.max_version,
             identity,
             openssl: OnceLock::new(),
@@ -180,7 +180,7 @@ pub(crate) fn client_config(tls: &Tls, alpn: Alpn) -> Result<Arc<ClientConfig>, 
         verify: tls.verify,
         ..TlsOptions::new(alpn)
     };
-    Ok(Arc::new(TlsConfig::new(&options)?.config))
+    Ok(TlsConfig::new(&options)?.config)
 }
 
 /// Reads a file named in the config, after expanding variables in its path.

@@ -13,8 +13,11 @@ use net::{Socket, trace};
 
 use crate::Prepared;
 
-/// Older connections are replaced, so that checks notice changes in DNS and certificates.
+/// Older connections are replaced, so that checks notice changes in DNS.
 const AGE_MAX: Duration = Duration::from_mins(2);
+/// The limit for TLS. Only a handshake reveals a replaced certificate, and the bound on the time until an
+/// alert leaves room for this delay.
+const TLS_AGE_MAX: Duration = Duration::from_secs(30);
 
 /// The idle connections of one worker.
 pub(crate) struct Idle {
@@ -40,7 +43,11 @@ impl Idle {
     pub(crate) fn take(&self, slot: Slot, owner: &Arc<Prepared>) -> Option<Connection> {
         let (kept_for, mut connection) = self.connections.borrow_mut().remove(&slot)?;
         let is_own = std::ptr::eq(kept_for.as_ptr(), Arc::as_ptr(owner));
-        let is_recent = connection.opened.elapsed() < AGE_MAX;
+        let age_max = match connection.socket {
+            Socket::Plain(..) => AGE_MAX,
+            Socket::Tls(_) => TLS_AGE_MAX,
+        };
+        let is_recent = connection.opened.elapsed() < age_max;
         (is_own && is_recent && connection.socket.is_quiet()).then_some(connection)
     }
 
@@ -55,5 +62,13 @@ impl Idle {
 
     pub(crate) fn forget(&self, slot: Slot) {
         self.connections.borrow_mut().remove(&slot);
+    }
+
+    /// Makes all connections older by `span`.
+    #[cfg(test)]
+    pub(crate) fn age_by(&self, span: Duration) {
+        for (_, connection) in self.connections.borrow_mut().values_mut() {
+            connection.opened -= span;
+        }
     }
 }

@@ -32,8 +32,6 @@ const REQUESTS_MAX: usize = 10_000;
 const CONFIRMATION_PROBES: u64 = 50;
 /// The queue of vote requests is served at least this many times per second.
 const TURNS: u64 = 50;
-/// This bit of a [`Ticket`] distinguishes a probe that a peer requested from a regular check.
-const CONFIRMATION: u32 = 1 << 31;
 
 /// A vote request's queue position: (hash of this node's id and the target's name, requester, target's name).
 type QueueKey = (u64, NodeId, Arc<str>);
@@ -198,7 +196,7 @@ impl Verdicts {
         let now = cx.now;
         let confirmation_probes = &mut self.confirmation_probes;
         confirmation_probes.last = confirmation_probes.last.wrapping_add(1);
-        let ticket = Ticket(CONFIRMATION | confirmation_probes.last);
+        let ticket = Ticket(Ticket::VOTE | confirmation_probes.last);
         confirmation_probes
             .running
             .insert((slot, ticket), (from, vote_round));

@@ -3,14 +3,20 @@
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
-use model::{CheckResult, Phase};
-use testkit::fixtures::{ok, read_request, serve};
+use base::{Slot, Ticket};
+use model::{CheckResult, Phase, Reason};
+use net::Trace;
+use testkit::fixtures::{Authority, accept_tls, ok, read_request, serve};
 
-use crate::Finished;
 use crate::http::Http;
-use crate::tests::servers::get;
+use crate::http::idle::Idle;
+use crate::tests::servers::{get, prepared, trusting};
 use crate::tests::worker::Crew;
+use crate::{Finished, Probe, Run, Shared};
+
+const WRONG_HOST: CheckResult = CheckResult::Failed(Reason::CertWrongHost);
 
 /// A server that serves `most` requests per connection and counts connections.
 fn keep_alive_server(most: usize, extra: &'static str) -> (Http, Arc<AtomicUsize>) {
@@ -51,7 +57,7 @@ fn an_idle_connection_is_reused() {
     assert_eq!(connections.load(Ordering::SeqCst), 1);
     assert_eq!(
         finished[9].outcome.phases.get(Phase::Connect),
-        std::time::Duration::ZERO
+        Duration::ZERO
     );
 }
 
@@ -75,7 +81,7 @@ fn a_dropped_idle_connection_causes_no_failure() {
             let _ = stream.write_all(ok("hi").as_bytes());
         }
         // Stays open without responding, as if a firewall had dropped the connection.
-        std::thread::sleep(std::time::Duration::from_secs(60));
+        std::thread::sleep(Duration::from_secs(60));
     });
     let mut http = get(address);
     http.keep_alive = true;
@@ -121,7 +127,85 @@ fn a_changed_or_removed_target_gets_a_new_connection() {
     assert_eq!(connections.load(Ordering::SeqCst), 2, "prepared anew");
     let job = crew.job(1, http);
     crew.run(vec![job.clone()]);
-    crew.workers.forget(base::Slot(1));
+    crew.workers.forget(Slot(1));
     crew.run(vec![job]);
     assert_eq!(connections.load(Ordering::SeqCst), 4);
+}
+
+/// A server that keeps its first connection open, and presents a wrong certificate on all later ones.
+fn server_with_replaced_certificate(authority: &Authority) -> Http {
+    let right = authority.leaf(|_| {}).config();
+    let wrong = authority.issue("other.test").config();
+    let connections = AtomicUsize::new(0);
+    let address = serve(move |stream| {
+        let is_first = connections.fetch_add(1, Ordering::SeqCst) == 0;
+        let mut stream = accept_tls(if is_first { &right } else { &wrong }, stream);
+        while !read_request(&mut stream).is_empty() {
+            let _ = stream.write_all(ok("hi").as_bytes());
+        }
+    });
+
+    let mut http = Http::get(&format!("https://{address}/"));
+    http.tls = trusting(authority);
+    http.keep_alive = true;
+    http
+}
+
+/// Runs one check after each of the `pauses`, which are in seconds and only simulated.
+async fn results_after(http: Http, pauses: &[u64]) -> Vec<CheckResult> {
+    let shared = Shared::new();
+    let target = Arc::new(prepared(Probe::Http(Box::new(http)), &shared).unwrap());
+    // A connection is kept only while the target has another reference.
+    let _defined = Arc::clone(&target);
+    let idle = Idle::new(1);
+    let timeout = Duration::from_secs(20);
+
+    let mut results = Vec::new();
+    for pause in pauses {
+        idle.age_by(Duration::from_secs(*pause));
+        let trace = Trace::start();
+        let mut run = Run::new(&target.options, &shared, &trace, Instant::now(), timeout);
+        run.idle = Some((&idle, Slot(1), &target));
+        results.push(trace.outcome(target.run(&run).await).result);
+    }
+    results
+}
+
+#[tokio::test]
+async fn a_tls_connection_is_replaced_30_seconds_after_its_handshake() {
+    let authority = Authority::default();
+    let http = server_with_replaced_certificate(&authority);
+
+    let results = results_after(http, &[0, 15, 15, 0]).await;
+    assert_eq!(results[..2], [CheckResult::Passed; 2]);
+    assert_eq!(results[2..], [WRONG_HOST; 2]);
+}
+
+#[tokio::test]
+async fn a_plain_connection_is_reused_for_longer() {
+    let (http, connections) = keep_alive_server(100, "");
+
+    assert_eq!(
+        results_after(http, &[0, 60]).await,
+        [CheckResult::Passed; 2]
+    );
+    assert_eq!(connections.load(Ordering::SeqCst), 1);
+}
+
+#[test]
+fn no_tls_connection_from_before_a_vote_is_used_by_it_or_after_it() {
+    let crew = Crew::of(2);
+    let authority = Authority::default();
+    let result = |job: &crate::Job| crew.run(vec![job.clone()])[0].outcome.result;
+
+    for first in [Ticket(1), Ticket(Ticket::VOTE)] {
+        let check = crew.job(1, server_with_replaced_certificate(&authority));
+        let mut other = check.clone();
+        other.check.ticket = first;
+        assert_eq!(result(&other), CheckResult::Passed);
+
+        other.check.ticket = Ticket(Ticket::VOTE + 1);
+        assert_eq!(result(&other), WRONG_HOST);
+        assert_eq!(result(&check), WRONG_HOST);
+    }
 }

@@ -1,4 +1,4 @@
-//! Tests invalid certificates and session resumption.
+//! Tests invalid certificates and replaced ones.
 
 use std::io::{Read, Write};
 use std::net::SocketAddr;
@@ -8,7 +8,6 @@ use std::time::{Duration, SystemTime};
 
 use model::{CheckResult, Outcome, Reason};
 use net::tls::options::{Tls, TlsVersion};
-use rustls::HandshakeKind;
 use testkit::fixtures::{
     Authority, Identity, TempFile, accept_tls, as_authority, as_client, ok, params, params_for,
     read_request, respond_ok, respond_with, response, serve, serve_https, serve_tls,
@@ -17,7 +16,7 @@ use testkit::fixtures::{
 use crate::http::Http;
 use crate::tcp::Tcp;
 use crate::tests::servers::{
-    Target, assert_failed, assert_passed, get, prepared, run_http, run_prepared, run_tcp, trusting,
+    Target, assert_failed, assert_passed, get, run_http, run_tcp, trusting,
 };
 use crate::{Probe, Shared};
 
@@ -253,11 +252,7 @@ fn the_lifetime_is_that_of_the_certificate_that_expires_first() {
         identity.chain.push(issuer.der);
 
         let http = https(serve_https(identity.config()), trusting(&root));
-        let target = Target::of(Probe::Http(Box::new(http)), Shared::new());
-        for handshake in ["full", "resumed"] {
-            let lifetime = target.check().cert_lifetime;
-            assert_eq!(lifetime, Some(lifetime_days * DAY), "{handshake}");
-        }
+        assert_eq!(run_http(http).cert_lifetime, Some(lifetime_days * DAY));
     }
 }
 
@@ -311,7 +306,7 @@ fn the_server_hears_that_http_will_be_spoken() {
 }
 
 #[test]
-fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
+fn a_wrong_certificate_after_a_renewal_fails_the_next_check() {
     let authority = Authority::default();
     let mut wrong = params_for("", &["other.test"]);
     wrong.distinguished_name = Default::default();
@@ -322,15 +317,7 @@ fn a_wrong_certificate_after_a_renewal_shows_within_ten_checks() {
     let probe = Probe::Http(Box::new(https(address, trusting(&authority))));
     let target = Target::of(probe, Shared::new());
     assert_passed(&target.check());
-    let seen = (1..=10).find(|_| target.check().result != CheckResult::Passed);
-    assert!(seen.is_some(), "a resumed session hides it");
-}
-
-/// A server that resumes no session, so that every check verifies a certificate.
-fn serve_without_resumption(identity: &Identity) -> SocketAddr {
-    let mut config = identity.config();
-    config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
-    serve_https(config)
+    assert_failed(&target.check(), Reason::CertWrongHost, "other.test");
 }
 
 #[test]
@@ -340,7 +327,7 @@ fn a_certificate_that_has_passed_fails_once_it_has_expired() {
     let (address, end) = std::iter::repeat_with(|| {
         let end = SystemTime::now() + Duration::from_secs(3);
         let identity = authority.leaf(|params| params.not_after = end.into());
-        (serve_without_resumption(&identity), end)
+        (serve_https(identity.config()), end)
     })
     .take(10)
     .find(|(it, _)| run_http(https(*it, trusting(&authority))).result == CheckResult::Passed)
@@ -354,7 +341,7 @@ fn a_certificate_that_has_passed_fails_once_it_has_expired() {
 #[test]
 fn a_certificate_that_has_passed_fails_for_another_name_or_authority() {
     let authority = Authority::default();
-    let address = serve_without_resumption(&authority.leaf(|_| {}));
+    let address = serve_https(authority.leaf(|_| {}).config());
     assert_passed(&run_http(https(address, trusting(&authority))));
 
     let mut tls = trusting(&authority);
@@ -381,50 +368,6 @@ fn a_certificate_that_has_passed_does_not_vouch_for_its_replacement() {
     identity.chain[0] = damaged.into();
     let outcome = check(&identity, trusting(&authority));
     assert_failed(&outcome, Reason::CertUntrusted, "");
-}
-
-#[test]
-fn sessions_are_resumed_and_still_tell_the_certificates_end() {
-    let authority = Authority::default();
-    let resumed = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&resumed);
-    let address = serve_tls(authority.leaf(|_| {}).config(), move |mut stream| {
-        stream.conn.complete_io(&mut stream.sock).unwrap();
-        if stream.conn.handshake_kind() == Some(HandshakeKind::Resumed) {
-            count.fetch_add(1, Ordering::SeqCst);
-        }
-        respond_ok(stream);
-    });
-    let probe = Probe::Http(Box::new(https(address, trusting(&authority))));
-    let target = Target::of(probe, Shared::new());
-    for _ in 0..6 {
-        let outcome = target.check();
-        assert_passed(&outcome);
-        assert!(outcome.cert_expiry.is_some());
-    }
-    assert_eq!(resumed.load(Ordering::SeqCst), 5);
-}
-
-#[test]
-fn a_resumed_session_never_fails_a_renewed_certificate() {
-    let authority = Authority::default();
-    let end = |left: Duration| {
-        authority.leaf(move |params| params.not_after = (SystemTime::now() + left).into())
-    };
-    let address = renewing(&end(5 * DAY), &end(50 * DAY));
-    let shared = Shared::new();
-    let ask = |valid_for| {
-        let mut http = https(address, trusting(&authority));
-        http.expect.cert_valid_for = valid_for;
-        let prepared = prepared(Probe::Http(Box::new(http)), &shared).unwrap();
-        let outcome = run_prepared(&prepared, &shared, Duration::from_secs(10));
-        (outcome, prepared)
-    };
-    let (outcome, _kept) = ask(None);
-    assert_passed(&outcome);
-    // The ticket of the first handshake carries a chain with 5 days left; the server has 50.
-    let (outcome, _kept) = ask(Some(20 * DAY));
-    assert_passed(&outcome);
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn a_server_that_fails_the_tls_requirements_learns_nothing() {
         ),
     ] {
         let (target, transcripts) = secure(&keys, identity.config(), Duration::ZERO, &[&denied]);
-        // A resumed session must not skip the verification.
+        // The second check must verify the certificate again.
         for _ in 0..2 {
             assert_failed(&target.check(), reason, "");
             assert_declined(&transcripts);
