@@ -70,6 +70,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         latency: None,
                         expiry: None,
                         cert_lifetime: None,
+                        asset_name: None,
                         excerpt: None,
                         detail: Some("connection refused".into()),
                     }));

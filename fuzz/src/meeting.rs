@@ -168,6 +168,7 @@ fn respond(now: Time, output: &Output) -> Option<Input> {
             latency: None,
             expiry: None,
             cert_lifetime: None,
+            asset_name: None,
             excerpt: None,
             detail: None,
         })),

@@ -148,6 +148,7 @@ fn passed(check: Check) -> Probed {
         latency: None,
         expiry: None,
         cert_lifetime: None,
+        asset_name: None,
         excerpt: None,
         detail: None,
     }

@@ -569,13 +569,12 @@ impl Driver {
                 latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
                 expiry: finished.outcome.expiry(),
                 cert_lifetime: finished.outcome.cert_lifetime,
+                asset_name: finished.outcome.asset_name(),
                 excerpt: finished.outcome.excerpt.clone(),
-                // A status that is up keeps no detail, unless its job has yet to report. A domain's warning
-                // takes the name from it.
+                // A status that is up keeps no detail, unless its job has yet to report.
                 detail: finished.outcome.detail.clone().filter(|it| {
                     finished.outcome.result != CheckResult::Passed
                         || **it == *health::FIRST_HEARTBEAT
-                        || finished.outcome.domain_expiry.is_some()
                 }),
             });
             // The node gets only the finding; `judged` needs the timings too.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Slot, Ticket, Time, Wall};
 
-use crate::Expiry;
+use crate::{Asset, Expiry};
 
 /// The result of one probe, with its timings and details.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,9 @@ pub struct Outcome {
     pub cert_expiry: Option<Wall>,
     /// The whole validity period of the certificate that expires at `cert_expiry`.
     pub cert_lifetime: Option<Duration>,
+    /// The subject of that certificate and the host that presented it, as one line. It is set only if the
+    /// certificate can cause a warning, and no host of the target comes from a variable.
+    pub cert_name: Option<Arc<str>>,
     /// When the registration of the domain expires, as found by a `domain` probe. The first word of `detail`
     /// is then the domain that has this date.
     pub domain_expiry: Option<Wall>,
@@ -59,6 +62,7 @@ impl Outcome {
             http_status: None,
             cert_expiry: None,
             cert_lifetime: None,
+            cert_name: None,
             domain_expiry: None,
             tls_fallback: None,
             excerpt: None,
@@ -70,6 +74,15 @@ impl Outcome {
     pub fn expiry(&self) -> Option<Expiry> {
         let certificate = self.cert_expiry.map(Expiry::certificate);
         certificate.or(self.domain_expiry.map(Expiry::domain))
+    }
+
+    /// What a warning calls the certificate or the domain of [`Self::expiry`].
+    #[must_use]
+    pub fn asset_name(&self) -> Option<Arc<str>> {
+        match self.expiry()?.of {
+            Asset::Certificate => self.cert_name.clone(),
+            Asset::Domain => self.detail.as_ref()?.split(' ').next().map(Arc::from),
+        }
     }
 }
 
@@ -620,6 +633,8 @@ pub struct Probed {
     pub expiry: Option<Expiry>,
     /// See [`Outcome::cert_lifetime`].
     pub cert_lifetime: Option<Duration>,
+    /// See [`Outcome::asset_name`].
+    pub asset_name: Option<Arc<str>>,
     /// Values that explain the result.
     pub detail: Option<Arc<str>>,
     /// See [`Outcome::excerpt`].

@@ -24,14 +24,17 @@ pub struct Remarks {
 }
 
 impl Remarks {
-    /// Redacts the detail of `outcome`, then adds the context of a failure to it.
+    /// Redacts the text of `outcome`, then adds the context of a failure to its detail.
     pub fn apply(&self, outcome: &mut Outcome, configured: Option<&Redactor>) {
-        let error = outcome.detail.as_deref().map(|detail| {
+        let redacted = |text: &str| {
             // Two passes could leave the rest of a secret that contains another one.
             let mut secrets = configured.cloned().unwrap_or_default();
             self.secrets.iter().for_each(|secret| secrets.add(secret));
-            shortened(&secrets.redact(&shortened(detail))).replace(char::is_control, " ")
-        });
+            shortened(&secrets.redact(&shortened(text))).replace(char::is_control, " ")
+        };
+        outcome.cert_name = outcome.cert_name.as_deref().map(redacted).map(Arc::from);
+
+        let error = outcome.detail.as_deref().map(redacted);
         if outcome.result == CheckResult::Passed {
             outcome.detail = error.map(Arc::from);
             return;

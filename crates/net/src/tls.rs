@@ -18,10 +18,11 @@ mod stream;
 pub mod trust;
 mod verified;
 
+use std::borrow::Cow;
 use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use config_reader::duration_text;
 use model::{Phase, Reason};
@@ -30,8 +31,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 pub use self::chain::Validity;
-use crate::{Connector, ProbeError, Socket, io_error};
-use certificate::date;
+use crate::{Connector, Host, ProbeError, Socket, io_error};
+use certificate::{date, subject_of};
+use chain::validity_of;
 use fallback::Offer;
 pub use names::NameRule;
 use options::TlsVersion;
@@ -50,6 +52,8 @@ pub struct TlsTarget {
     pub setup: Arc<TlsConfig>,
     /// The name that is sent through SNI and verified.
     pub name: ServerName<'static>,
+    /// The host that is connected to, if `name` is not derived from it.
+    pub host: Option<Arc<Host>>,
     /// How long the certificate must remain valid.
     pub valid_for: Option<Duration>,
     /// See [`options::Tls::min_version`].
@@ -62,6 +66,16 @@ impl TlsTarget {
     fn oldest_offered(&self) -> TlsVersion {
         let legacy = self.min_version.filter(|version| version.is_legacy());
         legacy.unwrap_or(TlsVersion::V1_2)
+    }
+
+    /// Names the certificate with this `subject`, and the host that presented it.
+    fn certificate_name(&self, subject: &str) -> Arc<str> {
+        let host = match self.host.as_deref() {
+            Some(Host::Ip(ip)) => ip.to_string().into(),
+            Some(Host::Name(name)) => Cow::from(&**name),
+            None => self.name.to_str(),
+        };
+        format!("{subject}, presented by {host}").into()
     }
 }
 
@@ -159,7 +173,7 @@ async fn rustls_handshake(
     let stream = TlsConnector::from(config)
         .connect(target.name.clone(), stream)
         .await
-        .map_err(|error| error::classify(connector, &error))?;
+        .map_err(|error| error::classify(connector, target, &error))?;
     if target.setup.verifier.is_deferred {
         return verify_deferred(connector, target, Box::new(TlsStream::Rustls(stream)));
     }
@@ -188,7 +202,7 @@ fn verify_deferred(
         None => Err(rustls::Error::NoCertificatesPresented),
     };
     let accepted = verified
-        .map_err(|error| error::classify(connector, &io::Error::other(error)))
+        .map_err(|error| error::classify(connector, target, &io::Error::other(error)))
         .and_then(|validity| check_requirements(connector, target, &stream, validity));
     if let Err(failure) = accepted {
         connector.trace.rejected.set(Some(stream));
@@ -207,13 +221,27 @@ fn accept(
     check_requirements(connector, target, &stream, validity).map(|()| stream)
 }
 
+/// Records the certificate of `stream` that has this `validity`, which may be an intermediate.
+fn record_certificate(
+    connector: &Connector<'_>,
+    target: &TlsTarget,
+    stream: &TlsStream,
+    validity: Option<Validity>,
+) {
+    connector.trace.certified(validity, || {
+        let chain = stream.peer_certificates();
+        let expiring = chain.iter().find(|der| validity_of(der) == validity)?;
+        Some(target.certificate_name(&subject_of(expiring)?))
+    });
+}
+
 fn check_requirements(
     connector: &Connector<'_>,
     target: &TlsTarget,
     stream: &TlsStream,
     validity: Option<Validity>,
 ) -> Result<(), Failure> {
-    connector.trace.certified(validity);
+    record_certificate(connector, target, stream, validity);
     check_expiry(target, validity).map_err(Failure::Fatal)?;
     let Some(min) = target.min_version else {
         return Ok(());
@@ -242,9 +270,7 @@ pub fn check_expiry(target: &TlsTarget, validity: Option<Validity>) -> Result<()
     let Some(validity) = validity else {
         return Ok(());
     };
-    let since_epoch = Duration::from_millis(u64::try_from(validity.not_after.0).unwrap_or(0));
-    let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    let left = since_epoch.saturating_sub(now);
+    let left = validity.left();
     let date = || date(validity.not_after.0 / 1_000);
     if target.setup.verifier.roots.is_some() && left.is_zero() {
         let detail = format!("expired on {}", date());

@@ -11,13 +11,17 @@ use std::time::{Duration, Instant};
 
 use base::Wall;
 use model::{
-    CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback, Transit,
+    Asset, CheckResult, InconclusiveReason, Outcome, Phase, Phases, Reason, TlsFallback, Transit,
 };
 use rustix::io::Errno;
 
 use crate::connect::{Socket, source_towards};
 use crate::remarks::Remarks;
 use crate::tls::{TlsStream, Validity};
+
+/// A certificate is named this long before its warning begins. The node judges a result after the
+/// handshake, and the first message must not lack the name.
+const NAMING_MARGIN: Duration = Duration::from_hours(1);
 
 /// Why a check did not pass.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -143,6 +147,7 @@ pub struct PeerDetails {
     own: bool,
     /// When the certificate chain of its handshake expires.
     pub validity: Option<Validity>,
+    cert_name: Option<Arc<str>>,
 }
 
 /// The start of a response that did not pass. It is not redacted yet.
@@ -163,6 +168,10 @@ pub struct Trace {
     address: Cell<Option<SocketAddr>>,
     status: Cell<Option<u16>>,
     validity: Cell<Option<Validity>>,
+    cert_name: RefCell<Option<Arc<str>>>,
+    /// How long before its expiry a certificate needs [`Outcome::cert_name`]. Zero means never, and `None`
+    /// the default period of the warning.
+    pub cert_naming_period: Cell<Option<Duration>>,
     /// When the registration of the target's domain expires.
     pub domain_expiry: Cell<Option<Wall>>,
     fallback: Cell<Option<Arc<TlsFallback>>>,
@@ -199,6 +208,8 @@ impl Trace {
             address: Cell::new(None),
             status: Cell::new(None),
             validity: Cell::new(None),
+            cert_name: RefCell::default(),
+            cert_naming_period: Cell::new(None),
             domain_expiry: Cell::new(None),
             fallback: Cell::new(None),
             needs_openssl: Cell::new(false),
@@ -374,6 +385,7 @@ impl Trace {
             address: self.address.get(),
             own: self.own.get(),
             validity: self.validity.get(),
+            cert_name: self.cert_name.borrow().clone(),
         }
     }
 
@@ -381,7 +393,7 @@ impl Trace {
     pub fn reuse_peer(&self, peer: PeerDetails) {
         self.address.set(peer.address);
         self.own.set(peer.own);
-        self.certified(peer.validity);
+        self.certified(peer.validity, || peer.cert_name);
         self.set_fallback(peer.fallback);
     }
 
@@ -408,9 +420,26 @@ impl Trace {
     }
 
     /// Records when a certificate chain expires. The earliest of several chains counts.
-    pub(crate) fn certified(&self, validity: Option<Validity>) {
-        self.validity
-            .update(|known| known.into_iter().chain(validity).min());
+    /// `name` is called only if the certificate can cause a warning, which spares most checks its cost.
+    pub(crate) fn certified(
+        &self,
+        validity: Option<Validity>,
+        name: impl FnOnce() -> Option<Arc<str>>,
+    ) {
+        let is_earliest = |new: &Validity| self.validity.get().is_none_or(|known| *new < known);
+        let Some(validity) = validity.filter(is_earliest) else {
+            return;
+        };
+
+        self.validity.set(Some(validity));
+        self.cert_name
+            .replace(self.needs_name(validity).then(name).flatten());
+    }
+
+    fn needs_name(&self, validity: Validity) -> bool {
+        let default = Asset::Certificate.default_warning_period(validity.lifetime());
+        let period = self.cert_naming_period.get().unwrap_or(default);
+        !period.is_zero() && validity.left() < period.saturating_add(NAMING_MARGIN)
     }
 
     /// Whether any server presented a certificate.
@@ -502,6 +531,7 @@ impl Trace {
             http_status: self.status.get(),
             cert_expiry: self.validity.get().map(|it| it.not_after),
             cert_lifetime: self.validity.get().and_then(Validity::lifetime),
+            cert_name: self.cert_name.borrow().clone(),
             domain_expiry: self.domain_expiry.get(),
             tls_fallback: self.fallback(),
             excerpt: None,

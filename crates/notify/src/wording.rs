@@ -522,12 +522,12 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         Kind::Certificate | Kind::Domain => {
             let asset = item.kind.asset().map_or("", model::Asset::noun);
             let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
-            let domain = item.subject.domain.as_deref().filter(|it| *it != name);
-            let domain = domain.map_or_else(String::new, |it| format!(" ({it})"));
+            let which = item.subject.asset_name.as_deref().filter(|it| *it != name);
+            let which = which.map_or_else(String::new, |it| format!(" ({it})"));
             match left.is_zero() {
-                true => format!("the {asset} for {name} has expired{domain}"),
+                true => format!("the {asset} for {name} has expired{which}"),
                 false => format!(
-                    "the {asset} for {name} expires in {}{domain}",
+                    "the {asset} for {name} expires in {}{which}",
                     format_duration(left)
                 ),
             }

@@ -27,6 +27,8 @@ pub struct Prepared {
     pub(crate) options: ConnectOptions,
     pub(crate) secrets: Option<Box<Redactor>>,
     pub(super) kind: PreparedKind,
+    /// See [`net::Trace::cert_naming_period`]. Hours keep this struct small.
+    pub(crate) cert_naming_hours: Option<u32>,
 }
 
 impl fmt::Debug for Prepared {
@@ -61,6 +63,7 @@ pub fn prepare(
         },
         shared,
         secrets: Redactor::default(),
+        has_variable_host: is_host_variable(probe.address()),
         errors: Vec::new(),
     };
     let prepared = probe.prepare(&mut preparer);
@@ -68,6 +71,7 @@ pub fn prepare(
         secrets,
         errors,
         guard,
+        has_variable_host,
         ..
     } = preparer;
     let Some((mut options, kind)) = prepared.filter(|_| errors.is_empty()) else {
@@ -76,11 +80,35 @@ pub fn prepare(
     // The guard is set here so that no kind can forget it.
     options.guard = guard;
     let secrets = (!secrets.is_empty()).then(|| Box::new(secrets));
+
+    let alerting = definition.alerting.as_deref();
+    let cert_naming_period = match has_variable_host {
+        // A certificate's subject reveals the host too, and so can the destination of a redirect.
+        true => Some(Duration::ZERO),
+        false => alerting.and_then(|alerting| alerting.cert_valid_for),
+    };
+    let hours = |period: Duration| {
+        period
+            .as_secs()
+            .div_ceil(3_600)
+            .try_into()
+            .unwrap_or(u32::MAX)
+    };
     Ok(Prepared {
         options,
         secrets,
         kind,
+        cert_naming_hours: cert_naming_period.map(hours),
     })
+}
+
+/// Whether a variable may supply a part of the host in a URL or an address, as it is `written`.
+fn is_host_variable(written: &str) -> bool {
+    let (scheme, rest) = written.split_once("://").unwrap_or(("", written));
+    let authority = rest.split(['/', '?']).next().unwrap_or(rest);
+    let host = authority.rsplit('@').next().unwrap_or(authority);
+    // The default in `${NAME:-DEFAULT}` can contain a separator, which leaves only the end of the variable.
+    scheme.contains('$') || host.contains(['$', '}'])
 }
 
 /// Whether a probe depends on files or environment variables, which a reload reads again.
@@ -111,6 +139,8 @@ pub(crate) struct Preparer<'a> {
     pub(crate) shared: &'a Shared,
     /// The secrets to redact from outcomes.
     pub(crate) secrets: Redactor,
+    /// Whether the host of any connection comes from a variable.
+    has_variable_host: bool,
     pub(crate) errors: Vec<String>,
 }
 
@@ -159,6 +189,12 @@ impl Preparer<'_> {
         }
     }
 
+    /// Expands a URL or a host name, and notes whether warnings must omit its host.
+    pub(crate) fn expanded_address(&mut self, written: &str) -> Option<String> {
+        self.has_variable_host |= is_host_variable(written);
+        self.expanded(written)
+    }
+
     /// Parses `host:port`, or a host alone if there is a default `port`.
     pub(crate) fn endpoint(&mut self, written: &str, port: Option<u16>) -> Option<Endpoint> {
         let text = self.expanded(written)?;
@@ -189,7 +225,7 @@ impl Preparer<'_> {
         };
         let name = match &tls.server_name {
             Some(name) => {
-                let name = self.expanded(name)?;
+                let name = self.expanded_address(name)?;
                 ServerName::try_from(name).ok()
             }
             None => name_of(host),
@@ -217,6 +253,7 @@ impl Preparer<'_> {
         Some(TlsTarget {
             setup: setup.ok()?,
             name: name?,
+            host: tls.server_name.is_some().then(|| Arc::new(host.clone())),
             valid_for,
             min_version: tls.min_version,
         })

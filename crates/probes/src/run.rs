@@ -145,6 +145,12 @@ impl<'a> Run<'a> {
 impl Prepared {
     /// Performs the check, without a timeout.
     pub(crate) async fn run(&self, run: &Run<'_>) -> Result<(), ProbeError> {
+        let period = self
+            .cert_naming_hours
+            .map(u64::from)
+            .map(Duration::from_hours);
+        run.trace.cert_naming_period.set(period);
+
         loop {
             let result = match &self.kind {
                 // The most common kind runs without a further allocation.
@@ -178,6 +184,7 @@ impl Prepared {
         let own = self.secrets.as_deref();
         for secrets in own.into_iter().chain(inherited) {
             outcome.detail = outcome.detail.map(|detail| secrets.redact(&detail).into());
+            outcome.cert_name = outcome.cert_name.map(|name| secrets.redact(&name).into());
         }
         outcome
     }

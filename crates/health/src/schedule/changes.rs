@@ -36,6 +36,7 @@ impl Scheduler {
             restart(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
             active.was_checked = false;
+            active.had_result = false;
             // Save the reset counters, so that a crash does not bring back the old streak from disk.
             self.streak_changed(cx, slot);
         }

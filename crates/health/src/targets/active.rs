@@ -24,7 +24,7 @@ pub(crate) struct ActiveCheck {
     pub(crate) ticket: Ticket,
     pub(crate) is_live: bool,
     pub(crate) was_checked: bool,
-    /// A check has completed since the process started.
+    /// A check has completed since this node began to check the target with its current settings.
     pub(crate) had_result: bool,
     pub(crate) in_flight: bool,
     pub(crate) waits: bool,

@@ -37,6 +37,7 @@ pub(crate) fn outcome(slot: Slot, ticket: Ticket, result: CheckResult) -> Probed
         latency: None,
         expiry: None,
         cert_lifetime: None,
+        asset_name: None,
         excerpt: None,
         detail: None,
     }

@@ -66,8 +66,8 @@ pub struct Subject {
     pub detail: Option<Arc<str>>,
     /// The target's latency and its `warn.latency`, while the target is too slow.
     pub slow: Option<(Duration, Duration)>,
-    /// The domain that an expiry warning is about. The address may be a host name in it.
-    pub domain: Option<Arc<str>>,
+    /// What an expiry warning is about: the registered domain, or a certificate's subject and host.
+    pub asset_name: Option<Arc<str>>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
     /// The recent outages, including those that have ended.
@@ -211,7 +211,7 @@ impl Subject {
                 Warning::Slow(_, took, most) => Some((took, most)),
                 _ => None,
             }),
-            domain: None,
+            asset_name: warnings.iter().find_map(Warning::asset_name).cloned(),
             incidents: incidents.into(),
             outages: RecentOutages::of(status),
             interval: definition.interval,
@@ -379,7 +379,7 @@ impl Subject {
             reason: why.into(),
             detail: None,
             slow: None,
-            domain: None,
+            asset_name: None,
             incidents: [incident].into(),
             outages: RecentOutages::default(),
             interval: Duration::ZERO,

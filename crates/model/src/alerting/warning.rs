@@ -17,8 +17,9 @@ use crate::{Asset, Expiry};
 /// A warning that a target's owner has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
-    /// When a certificate or domain expires, and how many of the reminder times in [`STEPS`] have passed.
-    Expiry(Expiry, u8),
+    /// When a certificate or domain expires, how many of the reminder times in [`STEPS`] have passed, and its
+    /// [name](crate::Outcome::asset_name), if that is known.
+    Expiry(Expiry, u8, Option<Arc<str>>),
     /// When the target became slow, its measured latency, and its `warn.latency` threshold.
     Slow(Wall, Duration, Duration),
     /// Since this time, some zones see the target as down, but too few for it to count as down overall.
@@ -44,20 +45,29 @@ impl Warning {
         (!all.is_empty()).then(|| all.into_values().collect())
     }
 
-    /// Returns a warning if less than `valid_for` is left until `expiry`.
+    /// Returns a warning without a name if less than `valid_for` is left until `expiry`.
     #[must_use]
     pub fn of_expiry(expiry: Expiry, now: Wall, valid_for: Duration) -> Option<Self> {
         let left = u64::try_from(expiry.at.0.saturating_sub(now.0)).unwrap_or(0);
         let is_soon = u128::from(left) < valid_for.as_millis();
         let passed = STEPS.iter().filter(|days| left <= *days * 86_400_000);
         let passed = u8::try_from(passed.count()).expect("there are few steps");
-        is_soon.then_some(Self::Expiry(expiry, passed))
+        is_soon.then_some(Self::Expiry(expiry, passed, None))
+    }
+
+    /// The name of the certificate or the domain that expires.
+    #[must_use]
+    pub const fn asset_name(&self) -> Option<&Arc<str>> {
+        match self {
+            Self::Expiry(_, _, name) => name.as_ref(),
+            Self::Slow(..) | Self::Partial(_) => None,
+        }
     }
 
     /// The incident that this warning causes.
     pub fn incident(&self) -> Incident {
         match *self {
-            Self::Expiry(expiry, passed) => Incident {
+            Self::Expiry(expiry, passed, _) => Incident {
                 kind: expiry.of.kind(),
                 began: expiry.at,
                 level: passed + 1,
@@ -73,10 +83,15 @@ impl Warning {
         let mut w = Writer::new();
         for warning in warnings {
             match warning {
-                Self::Expiry(expiry, passed) => w.field(tag_of_asset(expiry.of), |w| {
-                    w.signed(expiry.at.0);
-                    w.number(u64::from(*passed));
-                }),
+                Self::Expiry(expiry, passed, name) => {
+                    w.field(tag_of_asset(expiry.of), |w| {
+                        w.signed(expiry.at.0);
+                        w.number(u64::from(*passed));
+                    });
+                    if let Some(name) = name {
+                        w.field_bytes(tag_of_name(expiry.of), name.as_bytes());
+                    }
+                }
                 // Field tag 3 is reserved: the `health` crate appends the warning period under that tag.
                 Self::Partial(since) => w.field(tag_of(Condition::Partial), |w| w.signed(since.0)),
                 Self::Slow(since, took, most) => w.field(tag_of(Condition::Slow), |w| {
@@ -95,6 +110,15 @@ impl Warning {
         let mut r = Reader::new(bytes);
         let mut warnings = Vec::new();
         while let Some((tag, mut field)) = r.field()? {
+            let named = warnings.iter_mut().find_map(|warning| match warning {
+                Self::Expiry(expiry, _, name) if tag_of_name(expiry.of) == tag => Some(name),
+                _ => None,
+            });
+            if let Some(name) = named {
+                *name = field.rest_text().ok().map(Arc::from);
+                continue;
+            }
+
             let condition = Kind::ALL.iter().find_map(|kind| match *kind {
                 Kind::Condition(it) if tag_of(it) == tag => Some(it),
                 _ => None,
@@ -106,7 +130,7 @@ impl Warning {
                     let at = Wall(field.signed()?);
                     let passed = field.small("steps")?;
                     let passed: u8 = passed;
-                    warnings.push(Self::Expiry(Expiry { of, at }, passed.min(100)));
+                    warnings.push(Self::Expiry(Expiry { of, at }, passed.min(100), None));
                 }
                 Some(Condition::Slow) => {
                     let since = Wall(field.signed()?);
@@ -126,6 +150,15 @@ const fn tag_of_asset(asset: Asset) -> u64 {
     match asset {
         Asset::Certificate => 1,
         Asset::Domain => 5,
+    }
+}
+
+/// The tag of the name that follows an expiry. The assets need different tags, because 0.4.0 copies a
+/// domain's name to the target's next warning.
+const fn tag_of_name(asset: Asset) -> u64 {
+    match asset {
+        Asset::Domain => 100,
+        Asset::Certificate => 101,
     }
 }
 
@@ -185,13 +218,32 @@ mod tests {
     fn warnings_round_trip_through_their_encoding() {
         let second = Duration::from_secs(1);
         let all = [
-            Warning::Expiry(Expiry::certificate(Wall(-5)), 3),
-            Warning::Expiry(Expiry::domain(Wall(6)), 0),
+            Warning::Expiry(Expiry::certificate(Wall(-5)), 3, Some("CN=a".into())),
+            Warning::Expiry(Expiry::domain(Wall(6)), 0, None),
             Warning::Slow(Wall(7), second, second / 2),
             Warning::Partial(Wall(9)),
         ];
         let back = Warning::decode_all(&Warning::encode_all(&all));
         assert_eq!(back.as_deref(), Ok(&all[..]));
+    }
+
+    #[test]
+    fn a_name_that_0_4_0_has_stored_applies_only_to_a_domain() {
+        let name_after = |expiry| {
+            let mut w = Writer::new();
+            w.raw(&Warning::encode_all(&[Warning::Expiry(expiry, 0, None)]));
+            w.field_number(3, 1_000);
+            w.field_bytes(100, b"example.org");
+            Warning::decode_all(&w.finish()).unwrap()[0]
+                .asset_name()
+                .cloned()
+        };
+
+        assert_eq!(
+            name_after(Expiry::domain(Wall(6))),
+            Some("example.org".into())
+        );
+        assert_eq!(name_after(Expiry::certificate(Wall(6))), None);
     }
 
     #[test]

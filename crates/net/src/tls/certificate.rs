@@ -1,4 +1,4 @@
-//! Explains why a certificate was rejected, and how to fix it.
+//! Explains why a certificate was rejected, and how to fix it. Also names certificates in warnings.
 
 use std::error::Error;
 use std::fmt;
@@ -9,11 +9,15 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use webpki::Error as PathError;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
+use x509_parser::objects::oid_registry;
 use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OidRegistry};
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::PublicKey;
 
 use super::chain::{Roots, Validity, validity_of};
+
+/// The size limit of a subject in a warning, in bytes.
+const SUBJECT_MAX: usize = 200;
 
 /// A verification error, which is passed through the handshake inside a rustls error.
 #[derive(Clone, Debug)]
@@ -21,6 +25,8 @@ pub(crate) struct CertificateProblem {
     pub(crate) reason: Reason,
     pub(crate) detail: String,
     pub(crate) validity: Option<Validity>,
+    /// The subject of the certificate that has this validity.
+    pub(crate) subject: Option<String>,
 }
 
 impl fmt::Display for CertificateProblem {
@@ -54,6 +60,7 @@ pub(crate) fn explain(
         reason,
         detail,
         validity: validity_of(leaf),
+        subject: subject_of(leaf),
     }
 }
 
@@ -225,11 +232,24 @@ fn has_issuer_above(cert: &X509Certificate<'_>) -> Option<bool> {
     None
 }
 
-/// Lists up to five of the certificate's names.
-fn names(cert: &X509Certificate<'_>) -> String {
+/// The subject as one line of limited length, or the first alternative name if the subject is empty.
+pub(super) fn subject_of(der: &CertificateDer<'_>) -> Option<String> {
+    let (_, cert) = X509Certificate::from_der(der).ok()?;
+    let subject = cert.subject().to_string_with_registry(oid_registry());
+    let subject = subject.ok().filter(|text| !text.is_empty());
+    let mut subject = subject.or_else(|| alternative_names(&cert).into_iter().next())?;
+
+    if subject.len() > SUBJECT_MAX {
+        subject.truncate(subject.floor_char_boundary(SUBJECT_MAX));
+        subject.push('…');
+    }
+    Some(subject.replace(char::is_control, " "))
+}
+
+fn alternative_names(cert: &X509Certificate<'_>) -> Vec<String> {
     let listed = cert.subject_alternative_name().ok().flatten();
     let general = listed.map(|ext| ext.value.general_names.as_slice());
-    let mut names: Vec<String> = general
+    general
         .unwrap_or_default()
         .iter()
         .filter_map(|name| match name {
@@ -237,7 +257,12 @@ fn names(cert: &X509Certificate<'_>) -> String {
             GeneralName::IPAddress(bytes) => Some(ip_text(bytes)),
             _ => None,
         })
-        .collect();
+        .collect()
+}
+
+/// Lists up to five of the certificate's names.
+fn names(cert: &X509Certificate<'_>) -> String {
+    let mut names = alternative_names(cert);
     if names.is_empty() {
         let subject = cert.subject();
         return format!(

@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, Mutex};
+use std::time::SystemTime;
 
 use arc_swap::ArcSwap;
 use base::{Duration, Wall};
@@ -50,6 +51,13 @@ pub struct Validity {
 }
 
 impl Validity {
+    /// The time until the expiry, or zero after it.
+    pub(crate) fn left(self) -> Duration {
+        let since_epoch = Duration::from_millis(u64::try_from(self.not_after.0).unwrap_or(0));
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        since_epoch.saturating_sub(now)
+    }
+
     /// `None` if the period is empty, which is possible without verification.
     pub(crate) fn lifetime(self) -> Option<Duration> {
         let millis = self.not_after.0.abs_diff(self.not_before.0);

@@ -19,9 +19,14 @@ const ALERT_OFFSET: i32 = 1_000;
 const VERIFY_FAILED: i32 = 134;
 
 /// Classifies a failed handshake, and records the expiry of a rejected certificate.
-pub(super) fn classify(connector: &Connector<'_>, error: &io::Error) -> Failure {
+pub(super) fn classify(
+    connector: &Connector<'_>,
+    target: &TlsTarget,
+    error: &io::Error,
+) -> Failure {
     if let Some(fault) = inner(error).and_then(certificate_problem) {
-        connector.trace.certified(fault.validity);
+        let name = || Some(target.certificate_name(fault.subject.as_deref()?));
+        connector.trace.certified(fault.validity, name);
     }
     if let Some(failure) = tls_failure(error) {
         return failure;

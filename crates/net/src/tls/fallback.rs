@@ -20,7 +20,7 @@ use super::chain::{Validity, validity_of};
 use super::error::classify;
 use super::options::TlsVersion;
 use super::setup::Identity;
-use super::{Failure, TlsStream, TlsTarget, accept};
+use super::{Failure, TlsStream, TlsTarget, accept, record_certificate};
 use crate::{Connector, ProbeError, lock};
 
 /// Forward secrecy first, then AEAD. Every suite authenticates the server and encrypts.
@@ -117,10 +117,12 @@ pub(super) async fn handshake(
     let verified = lock(&verified).take();
     let verifies = target.setup.verifier.roots.is_some();
     let validity = match (verified, result) {
-        (Some((_, Err(error))), _) => return Err(classify(connector, &io::Error::other(error))),
+        (Some((_, Err(error))), _) => {
+            return Err(classify(connector, target, &io::Error::other(error)));
+        }
         (_, Err(error)) => {
             let error = error.into_io_error().unwrap_or_else(io::Error::other);
-            return Err(classify(connector, &error));
+            return Err(classify(connector, target, &error));
         }
         (Some((_, Ok(validity))), Ok(())) => validity,
         (None, Ok(())) if verifies => return Err(invalid("the server sent no certificate")),
@@ -133,7 +135,7 @@ pub(super) async fn handshake(
         cipher: stream.cipher().into(),
     })));
     if has_short_key {
-        connector.trace.certified(validity);
+        record_certificate(connector, target, &stream, validity);
         return Err(invalid("the server's RSA key has fewer than 2048 bits"));
     }
     accept(connector, target, stream, validity)

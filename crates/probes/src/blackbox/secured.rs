@@ -72,6 +72,7 @@ impl Probing<'_> {
             })?,
             name: name
                 .map_err(|_| "the server name is not a valid host name or IP address".to_owned())?,
+            host: None,
             valid_for: None,
             // Unlike a target's "1.2", the exporter's TLS12 does not restrict cipher suites.
             min_version: tls.min_version.filter(|min| *min != TlsVersion::V1_2),

@@ -199,11 +199,13 @@ pub(crate) fn secure_for(run: &Run<'_>, host: &Host) -> Option<TlsTarget> {
         Some(secure) if *host == run.options.endpoint.host => Some(secure.clone()),
         Some(secure) => Some(TlsTarget {
             name,
+            host: None,
             ..secure.clone()
         }),
         None => Some(TlsTarget {
             setup: run.shared.tls.get(TlsOptions::new(Alpn::Http)).ok()?,
             name,
+            host: None,
             valid_for: None,
             min_version: None,
         }),

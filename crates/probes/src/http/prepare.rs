@@ -148,7 +148,7 @@ impl Preparer<'_> {
     }
 
     pub(crate) fn url(&mut self, text: &str) -> Option<Url> {
-        let expanded = self.expanded(text)?;
+        let expanded = self.expanded_address(text)?;
         // Errors quote the unexpanded text, because the expanded text may contain a secret.
         let text = model::redact::url(text);
         match Url::parse(&expanded) {

@@ -4,6 +4,7 @@ mod dynamic;
 mod excerpt;
 mod fallback;
 mod keep;
+mod naming;
 mod oauth2;
 mod old;
 mod proxy;

@@ -100,10 +100,10 @@ pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<a
         let since = rfc3339(incident.began);
         let zones = zones_detail(row.status.detail.as_ref(), audience);
         let text = match (warning, incident.kind, zones) {
-            (Warning::Expiry(ends, _), ..) if ends.at <= now => {
+            (Warning::Expiry(ends, ..), ..) if ends.at <= now => {
                 format!("{} has expired", ends.of.noun())
             }
-            (Warning::Expiry(ends, _), ..) => {
+            (Warning::Expiry(ends, ..), ..) => {
                 let left = Duration::from_millis(ends.at.0.abs_diff(now.0));
                 format!("{} expires in {}", ends.of.noun(), format_duration(left))
             }

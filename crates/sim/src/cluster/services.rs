@@ -91,6 +91,7 @@ impl Cluster {
             transit: self.transit(node, target, result),
             latency: Some(took),
             cert_lifetime: None,
+            asset_name: None,
             expiry: self
                 .expiry(target)
                 .filter(|_| result == CheckResult::Passed),
@@ -221,6 +222,7 @@ impl Cluster {
             transit: Transit::default(),
             latency: None,
             cert_lifetime: None,
+            asset_name: None,
             expiry: None,
             excerpt: None,
             detail: outcome.detail,

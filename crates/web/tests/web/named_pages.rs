@@ -107,7 +107,12 @@ async fn a_service_is_degraded_by_what_visitors_notice_and_not_by_an_expiry() {
     }
     handle.set_warnings(
         "t3".into(),
-        [Warning::Expiry(health::Expiry::certificate(Wall(0)), 1)].into(),
+        [Warning::Expiry(
+            health::Expiry::certificate(Wall(0)),
+            1,
+            None,
+        )]
+        .into(),
     );
     let (page, router) = (public::text(&handle).await, web::router(handle));
     assert_text(

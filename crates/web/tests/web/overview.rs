@@ -134,7 +134,7 @@ async fn warnings_have_a_tile_a_filter_and_a_badge_and_precede_healthy_targets()
     let ends = Wall(handle.clock.wall().0 + 8 * 86_400_000 + 1_800_000);
     handle.set_warnings(
         cert.into(),
-        [Warning::Expiry(health::Expiry::certificate(ends), 1)].into(),
+        [Warning::Expiry(health::Expiry::certificate(ends), 1, None)].into(),
     );
     let (took, limit) = (Duration::from_millis(640), Duration::from_millis(300));
     handle.set_warnings(slow.into(), [Warning::Slow(Wall(0), took, limit)].into());

@@ -356,7 +356,7 @@ async fn a_certificate_is_highlighted_only_while_it_has_a_warning() {
     };
     assert!(!is_highlighted().await);
 
-    let warning = Warning::Expiry(health::Expiry::certificate(ends), 2);
+    let warning = Warning::Expiry(health::Expiry::certificate(ends), 2, None);
     handle.set_warnings(name.into(), [warning].into());
     assert!(is_highlighted().await);
 }

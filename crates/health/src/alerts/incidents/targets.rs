@@ -196,9 +196,6 @@ impl Incidents {
         let warnings = self.warnings.get(row.name());
         let warnings = warnings.map_or(&[][..], |warnings| warnings);
         let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
-        if subject.incident(alerts::Kind::Domain).is_some() {
-            subject.domain = super::warnings::stored_domain(cx, slot);
-        }
         let titled = subject.depends_on.iter().filter_map(|name| {
             let title = cx.targets.rows().get(cx.known(name)?.slot)?.own_title()?;
             Some((Arc::clone(name), title.into()))

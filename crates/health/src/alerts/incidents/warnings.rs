@@ -4,7 +4,6 @@
 //! restart, takeover or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot};
@@ -22,8 +21,6 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 const IN_A_ROW: u8 = 3;
 /// The encoding tag under which the stored warnings record the warning period that produced them.
 const THRESHOLD_TAG: u64 = 3;
-/// The tag under which they record the domain that was looked up.
-const DOMAIN_NAME_TAG: u64 = 100;
 
 /// The latency and expiry thresholds of the targets that configure any.
 #[derive(Debug, Default)]
@@ -90,16 +87,25 @@ fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
     stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
 }
 
-/// The domain that a target's expiry warning is about.
-pub(super) fn stored_domain(cx: &Context<'_>, slot: Slot) -> Option<Arc<str>> {
-    let field = stored_field(cx, slot, DOMAIN_NAME_TAG)?;
-    field.rest_text().ok().map(Arc::from)
-}
+/// Completes an expiry warning with the name of its certificate or domain.
+///
+/// A stored name stays until the target's check or owner changes. Balanced servers can present different
+/// certificates with the same expiry, which would otherwise cause a write in every check.
+fn named(cx: &Context<'_>, probed: &Probed, warning: Warning, stored: Option<&Warning>) -> Warning {
+    let Warning::Expiry(expiry, steps, _) = warning else {
+        return warning;
+    };
+    let known = stored
+        .filter(|stored| matches!(stored, Warning::Expiry(ends, ..) if *ends == expiry))
+        .and_then(Warning::asset_name);
 
-/// The domain whose date a check has found. See [`model::Outcome::domain_expiry`].
-fn checked_domain(probed: &Probed) -> Option<Arc<str>> {
-    probed.expiry?.time_of(Asset::Domain)?;
-    probed.detail.as_ref()?.split(' ').next().map(Arc::from)
+    let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
+    let is_first_check = !cx.active[probed.slot.index()].had_result;
+    let name = match is_seen && probed.expiry.is_some() && (known.is_none() || is_first_check) {
+        true => probed.asset_name.as_ref(),
+        false => known,
+    };
+    Warning::Expiry(expiry, steps, name.cloned())
 }
 
 impl Incidents {
@@ -131,17 +137,18 @@ impl Incidents {
                 Warning::Partial(_) => {}
             }
         }
-        let expiry = self.expiry_warning(cx, probed, expiry);
+        let expiry = self
+            .expiry_warning(cx, probed, expiry.clone())
+            .map(|warning| named(cx, probed, warning, expiry.as_ref()));
         let valid_for = match expiry {
-            Some(Warning::Expiry(it, _)) => self.thresholds.warning_period(probed, it.of),
+            Some(Warning::Expiry(it, ..)) => self.thresholds.warning_period(probed, it.of),
             _ => Duration::ZERO,
         };
         let slow = self.latency_warning(cx, probed, slow);
         let warnings: Vec<Warning> = expiry.into_iter().chain(slow).collect();
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
-            let domain = checked_domain(probed).or_else(|| stored_domain(cx, slot));
-            self.write_warnings(cx, slot, &warnings, valid_for, domain.as_deref());
+            self.store_warnings(cx, slot, &warnings, valid_for);
         }
     }
 
@@ -152,23 +159,9 @@ impl Incidents {
         warnings: &[Warning],
         valid_for: Duration,
     ) {
-        self.write_warnings(cx, slot, warnings, valid_for, None);
-    }
-
-    fn write_warnings(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        warnings: &[Warning],
-        valid_for: Duration,
-        domain: Option<&str>,
-    ) {
         let mut w = Writer::new();
         w.raw(&Warning::encode_all(warnings));
         w.field_number(THRESHOLD_TAG, micros(valid_for));
-        if let Some(domain) = domain {
-            w.field_bytes(DOMAIN_NAME_TAG, domain.as_bytes());
-        }
         let value = (!warnings.is_empty()).then(|| w.finish());
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
@@ -189,14 +182,14 @@ impl Incidents {
         }
         let mut seen = probed.expiry;
         let now = cx.wall();
-        if let Some(Warning::Expiry(ends, _)) = stored
+        if let Some(Warning::Expiry(ends, ..)) = stored
             && is_unrenewed_domain(cx, probed, ends)
         {
             seen = Some(ends);
         }
         let valid_for = |it: Expiry| self.thresholds.warning_period(probed, it.of);
         let found = seen.and_then(|it| Warning::of_expiry(it, now, valid_for(it)));
-        let Some(Warning::Expiry(ends, steps)) = stored else {
+        let Some(Warning::Expiry(ends, steps, _)) = stored else {
             return found;
         };
         if valid_for(ends).is_zero() {
@@ -210,7 +203,7 @@ impl Incidents {
             _ if seen != Some(ends) => {
                 probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
             }
-            Some(Warning::Expiry(_, now)) => now > steps,
+            Some(Warning::Expiry(_, now, _)) => now > steps,
             // The expiry is unchanged, but no longer causes a warning. End the warning only if the
             // warning period has changed. With an unchanged setting, the only cause is that this node's
             // clock is behind the clock of the node that raised the warning.

@@ -205,7 +205,8 @@ fn an_outage_that_was_sent_in_two_messages_gets_one_recovery_per_message() {
 #[test]
 fn warnings_and_outages_are_sent_in_separate_messages_with_different_group_ids() {
     let mut harness = Harness::new();
-    let warning = Warning::Expiry(model::Expiry::certificate(Wall(1_000 * MINUTE)), 0).incident();
+    let warning =
+        Warning::Expiry(model::Expiry::certificate(Wall(1_000 * MINUTE)), 0, None).incident();
     harness.set_state_with("a", State::Up, |a| a.incidents = [warning].into());
     harness.stays("db", State::Down, 1);
     assert_ne!(

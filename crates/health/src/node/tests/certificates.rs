@@ -121,3 +121,65 @@ fn an_expired_certificate_causes_an_outage_without_a_warning() {
     assert_eq!(harness.state("shop"), State::Down);
     assert_eq!(sent, []);
 }
+
+/// A passed check that finds a certificate with this name, which expires `left` after [`START`].
+fn presents(check: Check, left: Duration, name: Option<&str>) -> Input {
+    let mut probed = outcome(check.slot, check.ticket, CheckResult::Passed);
+    probed.expiry = Some(Expiry::certificate(model::alerting::after(START, left)));
+    probed.asset_name = name.map(Arc::from);
+    Input::Probed(probed)
+}
+
+fn stored_name(harness: &Harness) -> Option<&str> {
+    let warnings = &harness.node.incidents.warnings()["shop"];
+    warnings[0].asset_name().map(|name| &**name)
+}
+
+#[test]
+fn a_warning_of_an_older_release_gains_its_name_without_a_message() {
+    let mut harness = start(BTreeMap::new(), None);
+    assert_eq!(serve(&mut harness, None, 10 * DAY), [Act::Begins]);
+    assert_eq!(stored_name(&harness), None);
+
+    let sent = run(&mut harness, |check| {
+        presents(check, 10 * DAY, Some("CN=a"))
+    });
+    assert_eq!(sent, []);
+    assert_eq!(stored_name(&harness), Some("CN=a"));
+
+    let mut harness = start(harness.disk, None);
+    assert_eq!(run(&mut harness, |check| probed(check, REFUSED)), []);
+    assert_eq!(stored_name(&harness), Some("CN=a"));
+}
+
+#[test]
+fn servers_with_different_names_cause_no_writes() {
+    let mut harness = start(BTreeMap::new(), None);
+    run(&mut harness, |check| {
+        presents(check, 10 * DAY, Some("CN=a"))
+    });
+    let version = harness.node.shared.cluster.store.version();
+
+    let names = ["CN=a", "CN=b"];
+    let alternate =
+        |check: Check| presents(check, 10 * DAY, Some(names[check.ticket.0 as usize % 2]));
+    assert_eq!(run(&mut harness, alternate), []);
+    assert_eq!(harness.node.shared.cluster.store.version(), version);
+}
+
+#[test]
+fn the_name_follows_the_certificate_and_the_definition() {
+    let mut harness = start(BTreeMap::new(), None);
+    run(&mut harness, |check| {
+        presents(check, 10 * DAY, Some("CN=a"))
+    });
+    run(&mut harness, |check| presents(check, 9 * DAY, Some("CN=b")));
+    assert_eq!(stored_name(&harness), Some("CN=b"));
+
+    harness.load(&[changed(shop(None), |shop| shop.rule.rise += 1)]);
+    assert_eq!(
+        run(&mut harness, |check| presents(check, 9 * DAY, None)),
+        []
+    );
+    assert_eq!(stored_name(&harness), None);
+}

@@ -175,8 +175,8 @@ fn line(
 /// Short forms of a target's warnings.
 fn warnings(handle: &NodeHandle, row: &Row, now: Wall) -> Vec<String> {
     let text = |warning: &Warning| match *warning {
-        Warning::Expiry(ends, _) if ends.at <= now => format!("{} has expired", ends.of.noun()),
-        Warning::Expiry(ends, _) => {
+        Warning::Expiry(ends, ..) if ends.at <= now => format!("{} has expired", ends.of.noun()),
+        Warning::Expiry(ends, ..) => {
             let left = format::span(format::between(now, ends.at));
             format!("{} expires in {left}", ends.of.noun())
         }
