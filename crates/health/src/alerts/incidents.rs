@@ -13,6 +13,7 @@ mod findings;
 pub(crate) mod gaps;
 pub(crate) mod holds;
 mod nodes;
+mod recurrence;
 mod targets;
 mod warnings;
 
@@ -37,6 +38,7 @@ use findings::Findings;
 use gaps::{Gaps, zone_loss};
 use holds::{Holds, Sources};
 pub(crate) use nodes::Attendance;
+use recurrence::Recurrences;
 use warnings::Thresholds;
 
 /// An action that the `incidents` component requests from the rest of the node.
@@ -84,6 +86,7 @@ pub(crate) struct Incidents {
     warnings: Warnings,
     thresholds: Thresholds,
     dependents: Dependents,
+    recurrences: Recurrences,
     pending_writes: PendingWrites<Vec<u8>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
     unconfirmed: BTreeMap<Version, u64>,
@@ -153,6 +156,7 @@ impl Incidents {
         self.holds.remove(slot, name, wall);
         self.gaps.close(slot);
         self.findings.remove(slot);
+        self.recurrences.forget(slot);
         self.watches.remove(&slot);
         self.rechecks.remove(&slot);
         self.relocated.remove(&slot);

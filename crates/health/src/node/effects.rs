@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Version};
+use base::{Slot, Version};
 use model::{Check, Reason, State};
 
 use super::Node;
@@ -90,7 +90,7 @@ impl Node {
                 self.incidents.touch_all(rows.map(|(slot, _)| slot));
             }
             Effect::Warnings(slot, warnings) => {
-                self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings, Duration::ZERO));
+                self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings));
             }
             Effect::Outage(slot, entry) => {
                 self.journal

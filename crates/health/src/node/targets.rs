@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Version};
+use base::{Slot, Version};
 use model::{Definition, Locations, Reason, Source, State, Status, Zones};
 
 use super::input::Output;
@@ -390,7 +390,7 @@ impl Node {
         let shows_pause = row.state() == State::Paused;
         // A pause has ended the warnings. If they were kept, a resume would notify them again before any check.
         if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
-            self.incidents(|it, cx| it.store_warnings(cx, slot, &[], Duration::ZERO));
+            self.incidents(|it, cx| it.store_warnings(cx, slot, &[]));
         }
         match (is_paused, shows_pause) {
             (true, false) => self.declare(slot, State::Paused, Reason::None, None),

@@ -5,6 +5,7 @@ mod certificates;
 mod cpu_limit;
 mod disks;
 mod probes;
+mod recurrence;
 mod writes;
 
 use std::collections::BTreeMap;

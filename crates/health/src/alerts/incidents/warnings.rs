@@ -1,7 +1,8 @@
 //! Decides when a target is slow or its certificate or domain expires soon.
 //!
 //! Every decision starts from the stored warnings, and only a passing check or a new threshold can end one. A
-//! restart, takeover or outage therefore neither ends nor repeats a warning. Other modules notify the sinks.
+//! restart, takeover or outage therefore neither ends nor repeats a warning. `recurrence.rs` delays the end of a warning
+//! that has returned. Other modules notify the sinks.
 
 use std::collections::BTreeMap;
 
@@ -11,6 +12,7 @@ use model::outcome::Probed;
 use model::{Asset, CheckResult, Definition, Expiry, ProbeSpec, Reason, State};
 
 use super::Incidents;
+use super::recurrence::{Assessment, Standing, Topic};
 use crate::alerts::{Key, Warning};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -21,6 +23,14 @@ use crate::timing::{DOMAIN_DATES_DIFFER_MAX, micros};
 const IN_A_ROW: u8 = 3;
 /// The encoding tag under which the stored warnings record the warning period that produced them.
 const THRESHOLD_TAG: u64 = 3;
+
+/// The tag of the empty field that marks a stored warning as recurring.
+const fn recurring_tag(topic: Topic) -> u64 {
+    match topic {
+        Topic::Expiry => 102,
+        Topic::Latency => 103,
+    }
+}
 
 /// The latency and expiry thresholds of the targets that configure any.
 #[derive(Debug, Default)]
@@ -87,6 +97,19 @@ fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
     stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
 }
 
+fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
+    let warning = stored.iter().find(|warning| match warning {
+        Warning::Expiry(..) => topic == Topic::Expiry,
+        Warning::Slow(..) => topic == Topic::Latency,
+        // This warning is left over from when the target was checked from each zone, so drop it.
+        Warning::Partial(_) => false,
+    });
+    Standing {
+        warning: warning.cloned(),
+        is_recurring: warning.is_some() && stored_field(cx, slot, recurring_tag(topic)).is_some(),
+    }
+}
+
 /// Completes an expiry warning with the name of its certificate or domain.
 ///
 /// A stored name stays until the target's check or owner changes. Balanced servers can present different
@@ -120,35 +143,41 @@ impl Incidents {
         let slot = probed.slot;
         let threshold = self.thresholds.0.get(&slot);
         let may_warn = threshold.is_some() || probed.expiry.is_some();
+        let is_quiet = self.warnings.is_empty() && self.recurrences.is_empty();
         let active = &cx.active[slot.index()];
-        if active.role != Role::Owner || !may_warn && self.warnings.is_empty() {
+        if active.role != Role::Owner || !may_warn && is_quiet {
             return;
         }
+        if !active.had_result {
+            // Another owner or another probe has made the checks since these were counted.
+            self.recurrences.forget(slot);
+        }
+
         let stored = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = stored.as_deref().unwrap_or_default();
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.had_result;
-        let mut expiry = None;
-        let mut slow = None;
-        for warning in stored.iter().filter(|_| !forgets).cloned() {
-            match warning {
-                Warning::Expiry(..) => expiry = Some(warning),
-                Warning::Slow(..) => slow = Some(warning),
-                // This warning is left over from when the target was checked from each zone, so drop it.
-                Warning::Partial(_) => {}
-            }
-        }
-        let expiry = self
-            .expiry_warning(cx, probed, expiry.clone())
-            .map(|warning| named(cx, probed, warning, expiry.as_ref()));
-        let valid_for = match expiry {
-            Some(Warning::Expiry(it, ..)) => self.thresholds.warning_period(probed, it.of),
+        let known = if forgets { &[] } else { stored };
+        let expiry = self.next_expiry(cx, probed, &standing(cx, slot, Topic::Expiry, known));
+        let slow = self.next_latency(cx, probed, &standing(cx, slot, Topic::Latency, known));
+
+        let valid_for = match expiry.warning {
+            Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
         };
-        let slow = self.latency_warning(cx, probed, slow);
-        let warnings: Vec<Warning> = expiry.into_iter().chain(slow).collect();
+        let warnings: Vec<Warning> = expiry.warning.into_iter().chain(slow.warning).collect();
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
-            self.store_warnings(cx, slot, &warnings, valid_for);
+            let recurring = [
+                expiry.is_recurring.then_some(Topic::Expiry),
+                slow.is_recurring.then_some(Topic::Latency),
+            ];
+            self.write_warnings(
+                cx,
+                slot,
+                &warnings,
+                valid_for,
+                recurring.into_iter().flatten(),
+            );
         }
     }
 
@@ -157,13 +186,60 @@ impl Incidents {
         cx: &mut Context<'_>,
         slot: Slot,
         warnings: &[Warning],
+    ) {
+        self.write_warnings(cx, slot, warnings, Duration::ZERO, []);
+    }
+
+    fn write_warnings(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        warnings: &[Warning],
         valid_for: Duration,
+        recurring: impl IntoIterator<Item = Topic>,
     ) {
         let mut w = Writer::new();
         w.raw(&Warning::encode_all(warnings));
         w.field_number(THRESHOLD_TAG, micros(valid_for));
+        for topic in recurring {
+            w.field_bytes(recurring_tag(topic), &[]);
+        }
         let value = (!warnings.is_empty()).then(|| w.finish());
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
+    }
+
+    fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
+        let warning = self.expiry_warning(cx, probed, stored.warning.clone());
+        let is_renewed = |ends: Expiry| {
+            let is_later = |seen: Expiry| seen.of == ends.of && seen.at > ends.at;
+            probed.result == CheckResult::Passed
+                && probed.expiry.is_none_or(is_later)
+                && !is_unrenewed_domain(cx, probed, ends)
+                && !self.thresholds.warning_period(probed, ends.of).is_zero()
+        };
+        let found = Assessment {
+            warning: warning.map(|warning| named(cx, probed, warning, stored.warning.as_ref())),
+            is_clean: matches!(stored.warning, Some(Warning::Expiry(ends, ..)) if is_renewed(ends)),
+        };
+        self.recurrences.count(probed, Topic::Expiry, stored, found)
+    }
+
+    fn next_latency(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        stored: &Standing,
+    ) -> Standing {
+        let threshold = self.thresholds.0.get(&probed.slot);
+        let limit = threshold.and_then(|threshold| threshold.latency);
+        let took = probed.latency.map(|took| took.saturating_sub(probed.late));
+        let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
+        let found = Assessment {
+            warning: self.latency_warning(cx, probed, stored.warning.clone()),
+            is_clean: probed.result == CheckResult::Passed && is_fast,
+        };
+        self.recurrences
+            .count(probed, Topic::Latency, stored, found)
     }
 
     fn expiry_warning(
