@@ -28,7 +28,7 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Ticket, Time, Wall};
 use model::alerting::Warning;
 use model::outcome::Probed;
-use model::{Check, CheckResult, Definition, Dial, Onset, Reason, Source, Status};
+use model::{Check, CheckResult, Definition, Dial, Reason, Source, Status};
 
 use crate::cluster::LogEvent;
 use crate::context::Context;
@@ -136,8 +136,6 @@ pub(crate) struct Verdicts {
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     reasons: BTreeMap<Slot, (Reason, u16)>,
-    /// How each failing target began to fail, until its status is written.
-    onsets: BTreeMap<Slot, Onset>,
     /// When a target passed as a witness, if it has had no regular result since.
     witnessed: BTreeMap<Slot, Wall>,
     confirmation_probes: ConfirmationProbes,
@@ -186,7 +184,6 @@ impl Verdicts {
     /// Forgets the inconclusive checks of a target that this node no longer checks.
     pub(crate) fn stop_checking(&mut self, slot: Slot) {
         self.unproven.remove(&slot);
-        self.onsets.remove(&slot);
         self.witnessed.remove(&slot);
         self.yields.remove(slot);
     }

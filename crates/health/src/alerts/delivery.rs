@@ -80,7 +80,7 @@ pub(super) struct Delivery {
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
     pub(super) settled_at: Time,
-    /// Since when their recoveries have waited to be batched.
+    /// Since when the recoveries of outages have waited to be batched.
     pub(super) ends_since: Option<Time>,
     /// The same for each kind of warning.
     pub(super) warnings_since: BTreeMap<Collection, Time>,

@@ -104,6 +104,28 @@ impl Alerts {
         }
     }
 
+    /// Lets the next alerts of the same kind wait again, once the last new message of that kind has started.
+    fn restart_wait(&self, delivery: &mut Delivery, batch: &Batch) {
+        let content = |batch: &Batch| (batch.alerts[0].act, batch.alerts[0].record.kind);
+        let is_new = |other: &Batch| other.failures.is_none() && content(other) == content(batch);
+        if !is_new(batch) || delivery.queue.iter().any(is_new) {
+            return;
+        }
+
+        match content(batch) {
+            (Act::Begins, Kind::Outage) => delivery.begins_since = None,
+            (Act::Ends, Kind::Outage) => delivery.ends_since = None,
+            _ => {
+                // A reminder belongs to no collection, so it does not postpone the warnings that wait.
+                let mut alerts = batch.alerts.iter();
+                if let Some(collection) = alerts.find_map(|alert| self.collection(delivery, alert))
+                {
+                    delivery.warnings_since.remove(&collection);
+                }
+            }
+        }
+    }
+
     /// Builds a message and writes delivery records for the incidents that are new.
     fn start(
         &mut self,
@@ -114,7 +136,7 @@ impl Alerts {
     ) {
         delivery.retries.started(&batch);
         delivery.start_recoveries(&batch);
-        restart_wait(delivery, &batch);
+        self.restart_wait(delivery, &batch);
 
         let mut waits = BTreeSet::new();
         let mut group = None;
@@ -142,21 +164,6 @@ impl Alerts {
             started: now,
             until: now + SAFE_AFTER,
         });
-    }
-}
-
-/// Lets the next alerts of the same kind wait again, once the last new message of that kind has started.
-fn restart_wait(delivery: &mut Delivery, batch: &Batch) {
-    let content = |batch: &Batch| (batch.alerts[0].act, batch.alerts[0].record.kind);
-    let is_new = |other: &Batch| other.failures.is_none() && content(other) == content(batch);
-    if !is_new(batch) || delivery.queue.iter().any(is_new) {
-        return;
-    }
-
-    match content(batch) {
-        (Act::Begins, Kind::Outage) => delivery.begins_since = None,
-        (Act::Ends, Kind::Outage) => delivery.ends_since = None,
-        collection => drop(delivery.warnings_since.remove(&collection)),
     }
 }
 

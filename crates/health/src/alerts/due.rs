@@ -128,7 +128,10 @@ impl Evaluation<'_> {
         records.iter().any(|record| {
             let is_due = record.recheck_at().is_some_and(|at| at <= soon);
             let is_open = subject.awaits_check || !record.has_outlasted_sharing(subject);
-            is_due && is_open && subject.incident(Kind::Outage).is_some()
+            is_due
+                && is_open
+                && !record.is_replaced(records)
+                && subject.incident(Kind::Outage).is_some()
         })
     }
 
@@ -203,7 +206,7 @@ impl Evaluation<'_> {
         // the most severe, then the latest.
         let known = records
             .iter()
-            .filter(|record| record.covers(subject, incident));
+            .filter(|record| record.covers(subject, incident) && !record.is_replaced(records));
         let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
         let is_open = !self.due.is_closed;
         let record = match known {

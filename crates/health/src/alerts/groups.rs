@@ -210,13 +210,13 @@ impl Groups {
         let mut next = None;
         for (id, group) in &self.all {
             let sharing = &group.sharing;
-            let is_awaited = sharing.is_shared() || group.alerts.is_some();
+            let is_awaited = sharing.lacks_recheck() || group.alerts.is_some();
             if !is_awaited || Defect::SharingNeverEnds.is_in(self.defect) {
                 continue;
             }
 
             let recheck_at = sharing.recheck_at(wall);
-            if let Some(at) = recheck_at.filter(|_| sharing.is_shared()) {
+            if let Some(at) = recheck_at.filter(|_| sharing.lacks_recheck()) {
                 delivery.rechecks.insert(*id, at);
             }
             let change = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));

@@ -1,6 +1,6 @@
 //! Delivery records: what a sink has received, or may have received, about a target or node.
 //!
-//! A record is written to the store before a message is sent, updated when it is acknowledged, and
+//! A record is written to the store before a message is sent, updated when it is delivered, and
 //! deleted when the incident's end is delivered. Any node can therefore take over as sender.
 
 use base::Wall;
@@ -33,7 +33,7 @@ pub(crate) struct DeliveryRecord {
     /// When the incident began; see [`Incident::began`].
     pub(crate) began: Wall,
     pub(crate) level: u8,
-    /// The sink acknowledged the message.
+    /// The sink accepted the message.
     pub(crate) is_delivered: bool,
     /// The record was restored from a backup, so the sink may have received the recovery since.
     pub(crate) is_restored: bool,
@@ -102,6 +102,12 @@ impl DeliveryRecord {
             Ring::Recheck(at) => Some(at),
             Ring::Own(_) | Ring::Shared => None,
         }
+    }
+
+    /// Whether the target's recheck has led to another of its `records`. Unlike that check, this survives a restart.
+    pub(crate) fn is_replaced(&self, records: &[Self]) -> bool {
+        let is_later = |other: &Self| other.kind == self.kind && other.began > self.began;
+        self.recheck_at().is_some() && records.iter().any(is_later)
     }
 
     /// Whether the target has failed after its recheck was due. The outage is pending during that check.

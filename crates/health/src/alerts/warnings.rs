@@ -57,7 +57,7 @@ impl Alerts {
     }
 
     /// `None` for outages, reminders and retries, which do not wait here.
-    fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
+    pub(super) fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
         let kind = alert.record.kind;
         if kind == Kind::Outage || !delivery.is_unattempted(alert) {
             return None;

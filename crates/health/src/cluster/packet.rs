@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
-use base::{Duration, NodeId, Origin, Version};
-use model::{CheckResult, InconclusiveReason, Reason};
+use base::{Duration, NodeId, Origin, Version, Wall};
+use model::{CheckResult, InconclusiveReason, Onset, Reason};
 
 use super::view::Basis;
 use super::wire::{GROUPED, WIRE_OLDEST, get_groups, put_groups};
@@ -114,6 +114,8 @@ pub(crate) struct Streak {
     pub(crate) window: u64,
     /// A check is running, so its result is not in the counters yet. Older releases ignore this.
     pub(crate) is_checking: bool,
+    /// When the failures began, so that a new owner need not estimate it. Older releases ignore this too.
+    pub(crate) onset: Option<Onset>,
 }
 
 impl Streak {
@@ -191,8 +193,12 @@ impl Section {
                 w.number(u64::from(streak.failures));
                 w.number(u64::from(streak.successes));
                 w.number(streak.window);
-                if streak.is_checking {
-                    w.number(1);
+                if streak.is_checking || streak.onset.is_some() {
+                    w.number(u64::from(streak.is_checking));
+                }
+                if let Some(onset) = streak.onset {
+                    w.signed(onset.failed_at.0);
+                    w.signed(onset.failed_at.0.wrapping_sub(onset.passed_at.0));
                 }
             }),
             Self::Watermarks(watermarks) if is_progress(watermarks) => {
@@ -315,6 +321,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
             successes: r.small("successes")?,
             window: r.number()?,
             is_checking: !r.is_empty() && r.number()? == 1,
+            onset: get_onset(&mut r)?,
         }),
         8 => {
             let mut watermarks = Vec::new();
@@ -412,6 +419,21 @@ pub(crate) fn watermarks_in_sections(mut watermarks: Vec<Watermark>) -> Vec<Sect
 
 /// The size of a section's tag and length.
 const SECTION_HEADER_LEN: usize = 4;
+
+/// Reads the times of an onset, unless the section has ended. The receiver's own check adds the address.
+fn get_onset(r: &mut Reader<'_>) -> Result<Option<Onset>, DecodeError> {
+    if r.is_empty() {
+        return Ok(None);
+    }
+
+    let failed_at = Wall(r.signed()?);
+    let passed_at = Wall(failed_at.0.wrapping_sub(r.signed()?));
+    Ok(Some(Onset {
+        passed_at,
+        failed_at,
+        address: None,
+    }))
+}
 
 fn get_watermark(r: &mut Reader<'_>) -> Result<Watermark, DecodeError> {
     let owner = NodeId(fixed(r)?);

@@ -12,7 +12,8 @@ use model::{Event, Reason, State, Status, Transition};
 
 use crate::cluster::{Key, Write, status_key};
 use crate::context::Context;
-use crate::targets::{Counters, Row, StatusEntry, encoding};
+use crate::targets::encoding::{self, SavedStreak};
+use crate::targets::{Row, StatusEntry};
 
 /// How many events are kept.
 const KEPT: u64 = 8_192;
@@ -106,7 +107,7 @@ impl EventLog {
         &mut self,
         cx: &Context<'_>,
         saved: SavedEvents,
-        statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
+        statuses: &BTreeMap<Arc<str>, (Status, SavedStreak)>,
         is_first_boot: bool,
     ) -> Vec<Event> {
         let origin = self.version.origin;
@@ -135,7 +136,7 @@ impl EventLog {
         &mut self,
         cx: &Context<'_>,
         stored: Vec<Event>,
-        statuses: &BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
+        statuses: &BTreeMap<Arc<str>, (Status, SavedStreak)>,
     ) -> Vec<Event> {
         if self.version.seq == 0 && !cx.members().is_sole {
             // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.

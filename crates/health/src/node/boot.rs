@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use base::Wall;
 use model::definition::phase;
 use model::{Definition, File, Source, Status, definition};
 
@@ -11,7 +10,8 @@ use super::keys::{Kind, kind_of};
 use super::saved::Saved;
 use crate::alerts;
 use crate::cluster::{Key, Record, Write, definition_key, status_key};
-use crate::targets::{Counters, StatusEntry};
+use crate::targets::StatusEntry;
+use crate::targets::encoding::SavedStreak;
 
 impl Node {
     /// Begins the boot from the stored records. The records hold the targets that were created through the
@@ -33,8 +33,8 @@ impl Node {
         event.into_iter().for_each(|event| self.log(event));
         let events =
             self.events(|it, cx| it.restore(cx, saved.log, &saved.statuses, is_first_boot));
-        for (name, (status, counters, at)) in saved.statuses {
-            self.restore_status(name, status, (counters, at));
+        for (name, (status, streak)) in saved.statuses {
+            self.restore_status(name, status, streak);
         }
         self.events(|it, cx| it.replay(cx, events));
         self.restore_store(saved.definitions);
@@ -48,13 +48,8 @@ impl Node {
     }
 
     /// Restores a target's counters, and migrates the status that an older release kept with them.
-    fn restore_status(
-        &mut self,
-        name: Arc<str>,
-        status: Status,
-        counters: (Counters, Option<Wall>),
-    ) {
-        if !self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, counters)) {
+    fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
+        if !self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, streak)) {
             self.remove_record(Key::Status(Arc::clone(&name)));
         }
         let cluster = &mut self.shared.cluster;

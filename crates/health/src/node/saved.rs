@@ -12,7 +12,7 @@ use model::{Definition, Status, definition};
 use crate::cluster::{Cluster, ClusterConfig, Key, Known, LogEvent, Record, status_key};
 use crate::config::ConfigSync;
 use crate::history::SavedEvents;
-use crate::targets::{Counters, encoding};
+use crate::targets::encoding::{self, SavedStreak};
 
 /// The decoded records from the disk, by kind.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Saved {
     pub(crate) log: SavedEvents,
     /// Each target's status and streak counters, and when they were saved. Older releases kept no other copy
     /// of the status.
-    pub(crate) statuses: BTreeMap<Arc<str>, (Status, Counters, Option<Wall>)>,
+    pub(crate) statuses: BTreeMap<Arc<str>, (Status, SavedStreak)>,
     pub(crate) definitions: Vec<Arc<Definition>>,
     pub(crate) alerts: Vec<(Vec<u8>, Vec<u8>)>,
     pub(crate) unreadable: u64,
@@ -55,7 +55,7 @@ impl Saved {
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
                 let (status, counters) = encoding::decode_status(&value).ok()?;
-                let saved = (status, counters, encoding::saved_at(&value));
+                let saved = (status, SavedStreak::decode(&value, counters));
                 self.statuses.insert(name, saved);
             }
             Key::Definition(name) => {

@@ -130,8 +130,9 @@ impl Scheduler {
         let last_start = self.stopped.remove(slot);
         let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
+        let (counters, onset) = self.inherit_streak(cx, row, is_uncovered);
         let active = ActiveCheck {
-            counters: self.inherit_streak(cx, row, is_uncovered),
+            counters,
             last_start: last_start.unwrap_or_default(),
             interval: definition.interval,
             rule: definition.rule,
@@ -143,6 +144,7 @@ impl Scheduler {
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
+        cx.active.onsets.extend(onset.map(|onset| (slot, onset)));
         let ticket = &mut cx.active[slot.index()].ticket;
         ticket.0 = ticket.0.wrapping_add(1);
         if ignores_phase {

@@ -8,14 +8,15 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::Arc;
 
-use base::{Duration, NodeId, Slot, Time, Wall};
-use model::{Rule, State, Status};
+use base::{Duration, NodeId, Slot, Time};
+use model::{Onset, Rule, State, Status};
 
 use super::lapse::is_latest;
 use super::{Effect, Scheduler};
 use crate::cluster::{Key, Streak, Write};
 use crate::context::Context;
-use crate::targets::{ActiveCheck, ActiveChecks, Counters, Role, Row, encoding};
+use crate::targets::encoding::SavedStreak;
+use crate::targets::{ActiveCheck, ActiveChecks, Counters, Role, Row};
 use crate::timing::{CURRENT_FOR, DELAY_MAX, NEWS_MAX, RECHECK, SAVE_AFTER, TICK};
 use crate::verdicts::Verdicts;
 
@@ -84,16 +85,24 @@ fn streak_of(target: Arc<str>, transition: u32, counters: Counters) -> Streak {
         successes: counters.successes,
         window: counters.window,
         is_checking: false,
+        onset: None,
     }
 }
 
 /// The streak to send for a target that this node checks.
-fn current_streak(row: &Row, active: &ActiveCheck) -> Streak {
+fn current_streak(cx: &Context<'_>, row: &Row) -> Streak {
+    let active = &cx.active[row.slot.index()];
     Streak {
+        onset: current_onset(cx, row.slot),
         // A new owner uses this flag to repeat a check whose result was lost, but only for long intervals.
         is_checking: active.in_flight && active.interval > DELAY_MAX,
         ..streak_of(row.shared_name(), row.transition(), active.counters)
     }
+}
+
+fn current_onset(cx: &Context<'_>, slot: Slot) -> Option<Onset> {
+    let is_failing = cx.active[slot.index()].counters.failures > 0;
+    cx.active.onsets.get(&slot).copied().filter(|_| is_failing)
 }
 
 /// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
@@ -110,7 +119,7 @@ fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
 pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
-        let streak = current_streak(cx.row(slot), active);
+        let streak = current_streak(cx, cx.row(slot));
         cx.cluster.send_streak(slot, &streak, false);
     }
 }
@@ -141,14 +150,17 @@ impl Scheduler {
         cx: &Context<'_>,
         name: &Arc<str>,
         transition: u32,
-        (counters, saved_at): (Counters, Option<Wall>),
+        saved: SavedStreak,
     ) -> bool {
-        let streak = streak_of(Arc::clone(name), transition, counters);
+        let streak = Streak {
+            onset: saved.onset,
+            ..streak_of(Arc::clone(name), transition, saved.counters)
+        };
         if streak.is_at_rest() {
             return false;
         }
         // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
-        let saved_at = saved_at.filter(|_| !cx.is_alone);
+        let saved_at = saved.at.filter(|_| !cx.is_alone);
         let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
         let held = Held {
             streak,
@@ -174,6 +186,9 @@ impl Scheduler {
                 !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
             if is_current && (is_longer || is_ended) {
                 active.counters = counters_of(&streak, active.counters.state, active.rule);
+                cx.active
+                    .onsets
+                    .extend(streak.onset.map(|onset| (slot, onset)));
                 self.streak_changed(cx, slot);
             }
         } else {
@@ -201,7 +216,7 @@ impl Scheduler {
         // cannot store the `is_checking` flag that says so. Save the streak only after the check has ended.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
-            self.write_streak(cx, row, &row.status(), &counters);
+            self.write_streak(cx, row, &row.status(), (counters, streak.onset));
         }
     }
 
@@ -210,14 +225,14 @@ impl Scheduler {
         self.streaks.held.contains_key(name)
     }
 
-    /// The initial counters of a target that this node starts to check. `is_uncovered` means that no other
-    /// node has checked the target while this node was restarting.
+    /// The initial counters and the onset of a target that this node starts to check. `is_uncovered` means that no
+    /// other node has checked the target while this node was restarting.
     pub(super) fn inherit_streak(
         &self,
         cx: &Context<'_>,
         row: &Row,
         is_uncovered: bool,
-    ) -> Counters {
+    ) -> (Counters, Option<Onset>) {
         let interval = row.pace().0;
         // A streak from disk is usable only if no other node can have checked the target since the streak was
         // saved. That holds if no check has been due, or if no peer took the target over.
@@ -231,8 +246,11 @@ impl Scheduler {
                 && (!it.is_restored || has_lasted(it))
         });
         match held {
-            Some(it) => counters_of(&it.streak, row.state(), row.scheduled().rule),
-            None => Counters::new(row.state()),
+            Some(it) => (
+                counters_of(&it.streak, row.state(), row.scheduled().rule),
+                it.streak.onset,
+            ),
+            None => (Counters::new(row.state()), None),
         }
     }
 
@@ -266,7 +284,10 @@ impl Scheduler {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
         if active.has_failed && active.counters.failures > 0 {
-            let streak = streak_of(row.shared_name(), row.transition(), active.counters);
+            let streak = Streak {
+                is_checking: false,
+                ..current_streak(cx, row)
+            };
             self.remember_streak((active.last_start, Duration::ZERO), streak);
         }
     }
@@ -394,7 +415,7 @@ impl Scheduler {
             let row = cx.row(*slot);
             let active = &cx.active[slot.index()];
             if is_failing(active) && is_costly(active.interval, active.counters.failures) {
-                let streak = current_streak(row, active);
+                let streak = current_streak(cx, row);
                 cx.cluster.repeat_streak(*slot, streak, member);
             }
         }
@@ -429,7 +450,7 @@ impl Scheduler {
             if is_owner {
                 self.save_streak(cx, verdicts, row);
             }
-            let streak = current_streak(row, &cx.active[slot.index()]);
+            let streak = current_streak(cx, row);
             self.inform_dependencies(cx, verdicts, slot, &streak);
             if !cx.is_alone {
                 // If the target is restricted to zones, its standbys may fail together with its owner.
@@ -468,11 +489,27 @@ impl Scheduler {
             return self.delete_streak(row.name());
         }
         let status = verdicts.newest_of(row, cx.cluster);
-        self.write_streak(cx, row, &status, &active.counters);
+        self.write_streak(
+            cx,
+            row,
+            &status,
+            (active.counters, current_onset(cx, row.slot)),
+        );
     }
 
-    fn write_streak(&mut self, cx: &Context<'_>, row: &Row, status: &Status, counters: &Counters) {
-        let value = encoding::encode_streak(status, counters, cx.wall());
+    fn write_streak(
+        &mut self,
+        cx: &Context<'_>,
+        row: &Row,
+        status: &Status,
+        (counters, onset): (Counters, Option<Onset>),
+    ) {
+        let saved = SavedStreak {
+            counters,
+            at: Some(cx.wall()),
+            onset,
+        };
+        let value = saved.encode(status);
         let name = row.shared_name();
         self.streaks.saved.insert(Arc::clone(&name));
         let write = Write::Set(Key::Status(name), value);

@@ -4,10 +4,11 @@
 //! target has only an index entry here. Reading such a target's slot returns the default, and writes to it
 //! are discarded, so call [`ActiveChecks::activate`] first.
 
+use std::collections::BTreeMap;
 use std::ops::{Index, IndexMut};
 
 use base::{Duration, Slot, Ticket, Time};
-use model::Rule;
+use model::{Onset, Rule};
 
 use super::rows::grow_to;
 use super::streak::Counters;
@@ -96,6 +97,8 @@ pub(crate) struct ActiveChecks {
     /// The first `Ticket` (check number) for a new entry. It is higher than the tickets of all removed
     /// entries, so that a late result for a removed target cannot match a new target in the same slot.
     last: u32,
+    /// How each failing target began to fail, until its status is written. This travels with its streak.
+    pub(crate) onsets: BTreeMap<Slot, Onset>,
     /// The most entries that one call of `part` has covered. Tests use it to verify that work is sliced.
     #[cfg(test)]
     pub(crate) longest_part: std::cell::Cell<usize>,
@@ -130,6 +133,7 @@ impl ActiveChecks {
 
     /// Removes the entry of a target that is no longer checked.
     pub(crate) fn deactivate(&mut self, slot: Slot) {
+        self.onsets.remove(&slot);
         let position = self.by_slot.get_mut(slot.index()).map(std::mem::take);
         if let Some(position) = position.and_then(|position| position.checked_sub(1)) {
             let active = std::mem::take(&mut self.entries[position as usize]);

@@ -163,17 +163,37 @@ pub(crate) fn encode_status(status: &Status, counters: &Counters) -> Vec<u8> {
     w.finish()
 }
 
-/// Encodes a status and its counters as [`encode_status`] does, and adds `at`, the time of the write.
-pub(crate) fn encode_streak(status: &Status, counters: &Counters, at: Wall) -> Vec<u8> {
-    let mut w = Writer::new();
-    w.raw(&encode_status(status, counters));
-    w.field(8, |w| w.signed(at.0));
-    w.finish()
+/// A streak on the disk, which is stored after its target's status.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SavedStreak {
+    pub(crate) counters: Counters,
+    /// The time of the write. Older releases stored neither this nor the onset.
+    pub(crate) at: Option<Wall>,
+    pub(crate) onset: Option<Onset>,
 }
 
-/// Reads the time that [`encode_streak`] added; `None` for a record from an older release.
-pub(crate) fn saved_at(bytes: &[u8]) -> Option<Wall> {
-    field_in(bytes, 8)?.signed().ok().map(Wall)
+impl SavedStreak {
+    pub(crate) fn encode(&self, status: &Status) -> Vec<u8> {
+        let mut w = Writer::new();
+        w.raw(&encode_status(status, &self.counters));
+        if let Some(at) = self.at {
+            w.field(8, |w| w.signed(at.0));
+        }
+        if let Some(onset) = &self.onset {
+            w.field(15, |w| put_onset(w, onset));
+        }
+        w.finish()
+    }
+
+    /// Reads what [`Self::encode`] has added to a status with these `counters`.
+    pub(crate) fn decode(bytes: &[u8], counters: Counters) -> Self {
+        let at = field_in(bytes, 8).and_then(|mut field| field.signed().ok());
+        Self {
+            counters,
+            at: at.map(Wall),
+            onset: field_in(bytes, 15).and_then(|field| get_onset(field).ok()),
+        }
+    }
 }
 
 pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeError> {

@@ -9,13 +9,13 @@ use crate::context::Context;
 
 impl Verdicts {
     /// Notes the result of a regular check. Call this before the result is counted.
-    pub(crate) fn note_onset(&mut self, cx: &Context<'_>, probed: &Probed) {
+    pub(crate) fn note_onset(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let reason = match probed.result {
             CheckResult::Failed(reason) => reason,
             CheckResult::Inconclusive(_) => return,
             CheckResult::Passed => {
-                self.onsets.remove(&slot);
+                cx.active.onsets.remove(&slot);
                 self.witnessed.remove(&slot);
                 return;
             }
@@ -27,19 +27,23 @@ impl Verdicts {
             return;
         }
 
-        if counters.failures == 0 {
-            self.onsets.remove(&slot);
-        }
         let is_yielded = self.yields.nodes(row.name()).next().is_some();
         let witnessed_at = self.witnessed.remove(&slot);
-        let onset = self.onsets.entry(slot).or_insert_with(|| {
+        let continued = cx
+            .active
+            .onsets
+            .get(&slot)
+            .filter(|_| counters.failures > 0);
+        let mut onset = continued.copied().unwrap_or_else(|| {
             let onset = begin(cx, slot, is_yielded);
             let passed_at = witnessed_at.map_or(onset.passed_at, |at| at.max(onset.passed_at));
             Onset { passed_at, ..onset }
         });
+
         // The address of a proxy or a resolver says nothing about the target.
         let is_direct = probed.transit.proxy.is_none() && !probed.transit.is_forwarded;
         onset.address = probed.address.filter(|_| is_direct);
+        cx.active.onsets.insert(slot, onset);
     }
 
     /// Notes the result of a probe that tested a path. A neighbour's timeout causes such a probe, so a
@@ -53,12 +57,12 @@ impl Verdicts {
 
     /// The onset to store in a target's new status.
     pub(super) fn take_onset(
-        &mut self,
-        cx: &Context<'_>,
+        &self,
+        cx: &mut Context<'_>,
         slot: Slot,
         status: &Status,
     ) -> Option<Onset> {
-        let noted = self.onsets.remove(&slot);
+        let noted = cx.active.onsets.remove(&slot);
         if !status.is_outage() {
             return None;
         }
@@ -83,7 +87,7 @@ impl Verdicts {
     }
 }
 
-/// The onset of a target that fails on this node for the first time. Checks that another node or
+/// The onset of a target that fails on this node, and has inherited none. Checks that another node or
 /// process has made are assumed to have been on schedule.
 fn begin(cx: &Context<'_>, slot: Slot, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];

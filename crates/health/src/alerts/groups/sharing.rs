@@ -50,13 +50,13 @@ pub(super) struct Sharing {
     /// The time of the recheck, if it has been decided.
     recheck_at: Option<Wall>,
     /// Some record shares the ring, and has no time for its recheck yet.
-    is_shared: bool,
+    lacks_recheck: bool,
 }
 
 impl Sharing {
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         match record.ring {
-            Ring::Shared => self.is_shared = true,
+            Ring::Shared => self.lacks_recheck = true,
             Ring::Recheck(at) => self.recheck_at = self.recheck_at.max(Some(at)),
             Ring::Own(at) => {
                 self.rang_at = Some(self.rang_at.map_or(at, |other| other.min(at)));
@@ -77,8 +77,8 @@ impl Sharing {
         }
     }
 
-    pub(super) const fn is_shared(&self) -> bool {
-        self.is_shared
+    pub(super) const fn lacks_recheck(&self) -> bool {
+        self.lacks_recheck
     }
 
     /// When the sharing ends, or has ended, according to what is known at `wall`.

@@ -1,10 +1,10 @@
 //! Holds a target's alert until it fails again, after a cover or a shared ring has ended or a dependency has
 //! recovered.
 //!
-//! Every node finds the same ends (`holds/covers.rs`, and the delivery records for a shared ring), and puts the affected targets on hold here. The owner
-//! checks at once, or waits for a job's next run, and tells the other nodes through [`Status::resumed`]
-//! (`holds/release.rs`). Holds are kept even without sinks, because the time on hold after a maintenance
-//! window is not downtime. Start reading at [`Holds::advance`].
+//! Every node finds the same ends, in `holds/covers.rs` or in the delivery records, and puts the affected
+//! targets on hold here. The owner checks at once, or waits for a job's next run, and tells the other nodes
+//! through [`Status::resumed`] (`holds/release.rs`). Holds are kept even without sinks, because the time on
+//! hold after a maintenance window is not downtime. Start reading at [`Holds::advance`].
 //!
 //! [`Status::resumed`]: model::Status::resumed
 

@@ -345,3 +345,21 @@ fn each_key_is_closed_once_in_whichever_order_the_targets_recover() {
         harness.assert_each_key_was_closed_once();
     }
 }
+
+#[test]
+fn a_new_key_that_may_be_lost_is_sent_again_by_a_process_that_has_not_seen_the_recheck() {
+    let mut harness = shared_ring();
+    harness.stays("machine", State::Up, 0);
+    harness.keeps_failing(30);
+    harness.answer = Answer::Lost("timed out".into());
+    harness.keeps_failing(17);
+    assert_eq!(harness.rings(), ["machine"]);
+
+    for subject in harness.subjects.values_mut() {
+        Arc::make_mut(subject).resumed = None;
+    }
+    harness.answer = Answer::Delivered;
+    harness.boot();
+    harness.keeps_failing(60);
+    assert_eq!(harness.rings(), ["machine", "mail+shop"]);
+}

@@ -57,3 +57,16 @@ fn a_warning_does_not_wait_for_the_longer_interval_of_another() {
     harness.seconds(61);
     assert_eq!(harness.received(), ["Begins 0 hourly+quick"]);
 }
+
+#[test]
+fn the_reminders_of_one_warning_do_not_postpone_another() {
+    let mut harness = Harness::with(Sink {
+        remind: Some(Duration::from_mins(2)),
+        ..Sink::new("chat")
+    });
+    harness.warns("old", 5, Some(1));
+    harness.run_minutes(6);
+    harness.warns("new", 5, Some(1));
+    harness.seconds(301);
+    assert_eq!(harness.received().last().unwrap(), "Begins 0 new");
+}

@@ -35,6 +35,7 @@ fn a_standby_still_accepts_streaks_after_receiving_many_stale_ones() {
     for i in 0..100_000 {
         let streak = Streak {
             is_checking: false,
+            onset: None,
             target: format!("gone{i}").into(),
             transition: 1,
             failures: u16::from(i % 2 == 0),

@@ -62,6 +62,11 @@ fn section(rng: &mut Rng, cluster: &TestCluster) -> Section {
         }),
         2 => Section::Streak(Streak {
             is_checking: false,
+            onset: Some(model::Onset {
+                passed_at: Wall(number(rng) as i64),
+                failed_at: Wall(number(rng) as i64),
+                address: None,
+            }),
             target: name(rng),
             transition: number(rng) as u32,
             failures: small(rng),
