@@ -88,6 +88,8 @@ pub(crate) struct Incidents {
     dependents: Dependents,
     recurrences: Recurrences,
     pending_writes: PendingWrites<Vec<u8>>,
+    /// For each pending write of delivery records, the entries of peers that `core` had seen before it.
+    replaced: BTreeMap<Vec<u8>, Vec<Version>>,
     /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
@@ -384,12 +386,23 @@ impl Incidents {
         // they are not on disk yet. Merge those records into this write. If they were overwritten, the
         // recovery messages for their alerts would never be sent.
         let store = &cx.cluster.store;
-        let is_unseen = |held: &&store::Held<'_>| {
-            Some(held.version.origin) != store.origin()
-                && (self.pending_writes.contains(&key) || !store.claims(held.version))
-        };
         let held = store.entries(&key);
-        let unseen = held.iter().filter(is_unseen).filter_map(|held| held.value);
+        let of_peers = held
+            .iter()
+            .filter(|held| Some(held.version.origin) != store.origin());
+        // Until a write is on disk, the store still lists the entries that it replaces. Merging those into the
+        // next write would bring back the records that the first one has deleted.
+        if is_delivery && !self.pending_writes.contains(&key) {
+            let versions = of_peers.clone().map(|held| held.version);
+            let seen = Vec::from_iter(versions.filter(|version| store.claims(*version)));
+            if !seen.is_empty() {
+                self.replaced.insert(key.clone(), seen);
+            }
+        }
+
+        let replaced = self.replaced.get(&key).map_or(&[][..], Vec::as_slice);
+        let unseen = of_peers.filter(|held| !replaced.contains(&held.version));
+        let unseen = unseen.filter_map(|held| held.value);
         let value = match is_delivery && unseen.clone().next().is_some() {
             true => Some(DeliveryRecord::merge(unseen.chain(value.as_deref()))),
             false => value,
@@ -413,6 +426,8 @@ impl Incidents {
         if !self.pending_writes.settle(&bytes, &held) {
             return;
         }
+        self.replaced.remove(&bytes);
+
         let live = held.iter().filter_map(|held| held.value);
         let live = live.map(<[u8]>::to_vec).collect();
         self.apply_entry(cx, key, live);

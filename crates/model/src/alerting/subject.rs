@@ -42,7 +42,7 @@ pub struct Subject {
     pub resumed: Option<Wall>,
     /// When and where the last outage or gap began.
     pub onset: Option<Onset>,
-    /// The zones of the target's `from`, unless each checks it separately.
+    /// The zones that the target's `from` lists.
     pub zones: Option<Zones>,
     /// The target's group.
     pub group: Option<Arc<str>>,
@@ -178,8 +178,10 @@ impl Subject {
         let last = status.recent.last().map_or(status.since, |last| last.at);
         let rises = definition.interval * u32::from(definition.rule.rise);
         let zones = match &definition.from {
-            Some(Locations::Only(zones)) => Some(Arc::clone(zones)),
-            Some(Locations::Each(..)) | None => None,
+            Some(Locations::Only(zones) | Locations::Each(Some(zones), _)) => {
+                Some(Arc::clone(zones))
+            }
+            Some(Locations::Each(None, _)) | None => None,
         };
         let lasts_from = status.flapping.map(|it| after(it.changed_at, LASTING));
         Self {
