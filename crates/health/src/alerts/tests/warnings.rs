@@ -65,7 +65,7 @@ fn the_reminders_of_one_warning_do_not_postpone_another() {
         ..Sink::new("chat")
     });
     harness.warns("old", 5, Some(1));
-    harness.run_minutes(6);
+    harness.seconds(330);
     harness.warns("new", 5, Some(1));
     harness.seconds(301);
     assert_eq!(harness.received().last().unwrap(), "Begins 0 new");
