@@ -6,15 +6,19 @@
 
 mod alerts;
 mod config;
+mod due;
 mod false_pages;
 mod faults;
+mod groups;
 mod independence;
 mod items;
 mod journal;
+mod keys;
 mod limits;
 mod links;
 mod pairing;
 mod recoveries;
+mod rings;
 mod routing;
 mod schedule;
 mod states;
@@ -43,6 +47,9 @@ pub enum Invariant {
     /// Group A: if a target fails or cannot be checked for B, every matching sink that a running node can
     /// reach has an open alert about the target. A node's own fault, such as a full disk, needs an alert too.
     NoSilence,
+    /// Group A: a sink with keys receives such an outage or gap under a key that it has not seen, unless the
+    /// manual lets it share the ring of another one.
+    OutageRings,
     /// Group A: if checks can run and at most one restart or takeover intervenes, alerts and recoveries
     /// arrive within T.
     TimelyAlert,
@@ -128,6 +135,7 @@ impl Invariant {
     pub const fn harm(self) -> Harm {
         match self {
             Self::NoSilence
+            | Self::OutageRings
             | Self::NoFalsePage
             | Self::NoFalseDowntime
             | Self::NoFalseDown
@@ -196,8 +204,9 @@ fn seconds(at: Time) -> String {
 /// A function that checks some invariants on a finished run, and adds what it finds to `Violations`.
 type Checker = fn(&Truth<'_>, &mut Violations);
 
-const CHECKERS: [Checker; 25] = [
+const CHECKERS: [Checker; 26] = [
     alerts::no_silence,
+    rings::outage_rings,
     false_pages::no_false_page,
     routing::routing,
     routing::alert_status,

@@ -4,6 +4,8 @@
 //! know what really happened. Sites, nodes, targets and sinks are identified by their indexes. This module
 //! does not depend on the product's code.
 
+mod addresses;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;

@@ -6,24 +6,27 @@
 mod deployment;
 mod faults;
 mod items;
+mod neighbours;
 mod paths;
 
 use base::{Duration, Rng};
 
 use crate::scenario::{Action, Detail, Node, Scenario, Sink, Site, Step, Target};
 use faults::{Family, OF_LINKS, OF_NODES, OF_OPERATORS, OF_SITES};
+pub use neighbours::neighbours;
 
 /// A function from a seed to a scenario.
 pub type Generator = fn(u64) -> Scenario;
 
 /// Every generator, by name.
-pub const ALL: [(&str, Generator); 6] = [
+pub const ALL: [(&str, Generator); 7] = [
     ("mixed", mixed),
     ("disaster", disaster),
     ("slow", slow),
     ("churn", churn),
     ("lone", lone),
     ("bulk", bulk),
+    ("neighbours", neighbours),
 ];
 
 /// A scenario under construction.

@@ -298,6 +298,8 @@ pub struct Notification {
 pub struct Alert {
     /// The deduplication key.
     pub key: String,
+    /// The key of its alert group. A message to a sink that is not `keyed` may mix several groups.
+    pub group: u64,
     /// The label `alertname`, such as `TargetDown`.
     pub alertname: &'static str,
     /// The name of the target, node or zone.

@@ -4,17 +4,15 @@ use std::collections::BTreeSet;
 
 use base::{Duration, Time};
 
+use super::due::{Bound, Duty, duties};
 use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
-use super::truth::{Bounds, SECOND, Truth, Verdict, verdict_time};
+use super::truth::{SECOND, Truth, Verdict, verdict_time};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
-use crate::record::{Alert, Notification, Response, State};
+use crate::record::{Alert, Notification, Response};
 use crate::scenario::{Action, Subject, Target};
 use crate::spans::{Series, Spans};
-
-/// The times when a problem has outlasted one of the bounds.
-type Past = fn(&Bounds, &Spans) -> Spans;
 
 pub(super) const TARGET_DOWN: &str = "TargetDown";
 pub(super) const NODE_DOWN: &str = "NodeDown";
@@ -30,25 +28,10 @@ pub(super) const WARNINGS: [(&str, Action); 3] = [
 ];
 /// The time within which a problem of a node, zone or sink must be notified.
 pub(super) const LIMIT: Duration = Duration::from_secs(70);
-/// The longest downtime that counts as a short restart. A short restart does not reset an alert's deadline.
-const RESTART_MAX: Duration = Duration::from_secs(10);
 /// A job that reports a failure stays down until its alert is sent, for at most this long.
 pub(super) const JOB_HOLD: Duration = Duration::from_secs(20);
 
 impl Truth<'_> {
-    /// Fills the holes that short restarts of the node leave in `spans`. A hole is filled only if `spans`
-    /// covers the times just before and just after the restart.
-    fn across_restarts(&self, node: usize, spans: &Spans) -> Spans {
-        let losses = self.data_losses();
-        let boots = &self.record.nodes[node].boots;
-        let restarts = boots.windows(2).map(|it| (it[0].until, it[1].from));
-        let bridges = restarts
-            .filter(|it| it.1.since(it.0) <= RESTART_MAX && !losses.meets(it.0, it.1))
-            .map(|it| (it.0 - SECOND, it.1 + SECOND))
-            .filter(|it| spans.contains(it.0) && spans.contains(it.1));
-        bridges.collect::<Spans>() | spans
-    }
-
     /// Returns the times when the node runs and has the sink, which would accept a request from the node.
     pub(super) fn reaches(&self, node: usize, sink: usize) -> Spans {
         let faults = [Action::SinkDown, Action::SinkHang, Action::Throttle];
@@ -165,120 +148,62 @@ pub(super) fn open(
         .collect()
 }
 
-/// Returns the times when the sink has an alert about one of the target's dependencies.
-fn explained(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
-    let mut causes = vec![target];
-    for at in 0..truth.env.targets.len() {
-        let Some(&cause) = causes.get(at) else { break };
-        let editions = truth.env.editions(cause);
-        let more = editions.flat_map(|it| truth.env.targets_named(&it.depends_on));
-        causes.extend(more.filter(|it| !causes.contains(it)).collect::<Vec<_>>());
-    }
-    let is_cause = |name: &str| causes[1..].iter().any(|&it| truth.name(it) == name);
-    open(incidents, sink, TARGET_DOWN, is_cause)
-}
-
-/// Returns the times when the sink has a `ZoneUnreachable` alert for one of the target's zones. A missing
-/// result then needs no alert of its own, but a failure that the other zones see does.
-fn zone_is_notified(incidents: &[Incident<'_>], sink: usize, edition: &Target) -> Spans {
-    let is_needed = |zone: &str| {
-        edition.from.selects(zone) || edition.each.is_some() && edition.from.is_empty()
-    };
-    open(incidents, sink, ZONE_UNREACHABLE, is_needed)
-}
-
-/// Returns the times when no alert about the target is due. The bounds count from the end of these times.
-fn suppressed(truth: &Truth<'_>, incidents: &[Incident<'_>], sink: usize, target: usize) -> Spans {
-    // Only a later failure releases the alert, so a job has until its next run is late.
-    let next_run = |it: &Target| (it.every + Target::GRACE) * u32::from(it.is_job());
-    (truth.muted(sink, target) | &explained(truth, incidents, sink, target))
-        .recently(truth.longest(target, next_run))
-}
-
 pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
     let incidents = incidents(truth);
-    let sinks = 0..truth.env.sink_sites.len();
     // An alert is optional in the second after a config edit. If the edit deletes a target, the target's
     // alert may end just before the API stops listing the target.
     let edits = Spans::after(super::states::edits(truth), SECOND);
-    for (target, edition) in truth.editions().filter(|_| !sinks.is_empty()) {
+
+    for duty in duties(truth, &incidents) {
+        let Duty { target, sink, .. } = duty;
         let name = truth.name(target);
-        let verdicts = truth.verdicts(target, edition);
-        let can_pass = truth.when(Some((Subject::Target, target)), |moment, at| {
-            let mut nodes = moment
-                .running()
-                .filter(|&node| truth.is_eligible(edition, node, at));
-            nodes.any(|node| truth.sight(target, node, at).can_pass)
-        }) - &truth.without_heartbeat(target, edition);
-        for sink in sinks
-            .clone()
-            .filter(|&sink| truth.matches(sink, target, edition))
-        {
-            let settings = &truth.env.scenario.sinks[sink];
-            let t = truth.longest(target, verdict_time) + SECOND * 60;
-            let bounds = truth.bounds(t + settings.after, truth.bound(target) + settings.after);
-            let suppressed = suppressed(truth, &incidents, sink, target);
-            let rejected = truth.rejects(Action::RejectProblems, sink, name);
-            let zone = zone_is_notified(&incidents, sink, edition);
-            let of = |alertname| open(&incidents, sink, alertname, |it| it == name);
-            let covered = of(TARGET_DOWN) | &edits;
-            // A recovery may arrive when the target is already down again, so the bounds start again.
-            let recoveries = truth.alerts().filter(|(request, it)| {
-                let is_recovery = it.state == State::Down && it.end.is_some();
-                request.sink == sink && *it.name == *name && is_recovery
-            });
-            let recoveries = Spans::after(recoveries.map(|it| it.0.at), SECOND / 1_000);
-            let unsent = |due: Spans| due - &covered;
-            let mut missing = Vec::new();
-            let mut reported = None;
-            for (node, _) in truth.nodes() {
-                let listed = truth.lists(node, target, edition);
-                // If a new config file is rolled out by restarts, the exact time of a target's removal is
-                // undefined. So require no alert in the last 250 ms in which the node lists the target.
-                let removed = Spans::after(listed.iter().map(|it| it.1 - SECOND / 4), SECOND / 4);
-                let listed = (listed & &truth.runs[node]) - &suppressed - &removed - &recoveries;
-                let listed = (listed & &truth.has_sink(node, sink))
-                    - &truth.recovered_elsewhere(node, sink, target);
-                let sends = (truth.reaches(node, sink) & &listed) - &rejected;
-                let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict));
-                let seen = sees(Verdict::Down) - &truth.lost_support(node, target, edition);
-                let down = ((sees(Verdict::Down) | &can_pass.complement()) - &zone) | &seen;
-                missing.push((node, unsent(bounds.past_b(&(down.clone() & &listed)))));
-                let lasting = truth.across_restarts(node, &(seen.clone() & &sends)) - &can_pass;
-                let lasting = lasting.held(RESTART_MAX) - &zone;
-                let resumed = sends.held(SECOND * 30);
-                // When a target fails from only some zones, the other zones may be about to fail too. The
-                // manual therefore allows one more interval for the `TargetDownFromSomeZones` warning.
-                let partial = (sees(Verdict::Partial) & &sends).held(edition.interval);
-                let warnings = warnings(truth, node, (target, edition));
-                let warnings = warnings.map(|it| (it.1 & &sees(Verdict::Up) & &sends, of(it.0)));
-                let warnings = Vec::from_iter(warnings.chain([(partial, of(PARTIAL) | &covered)]));
-                let rules: [(_, _, Past); 2] = [
-                    ((Invariant::NoSilence, bounds.b), down, Bounds::past_b),
-                    ((Invariant::TimelyAlert, bounds.t), seen, Bounds::past_t),
-                ];
-                for ((invariant, bound), problem, past) in rules {
-                    let outage = unsent(past(&bounds, &(problem & &sends)))
-                        | &(unsent(past(&bounds, &lasting)) & &resumed);
-                    let warning = warnings.iter().map(|it| past(&bounds, &it.0) - &it.1);
-                    for (times, what) in [(outage, "an outage"), (warning.collect(), "a warning")] {
-                        let first = times.first().map(|at| (invariant, at, node, what, bound));
-                        reported = reported.into_iter().chain(first).min();
-                    }
+        let of = |alertname| open(&incidents, sink, alertname, |other| other == name);
+        let covered = of(TARGET_DOWN) | &edits;
+
+        let mut missing = Vec::new();
+        let mut reported = None;
+        for sender in &duty.senders {
+            let node = sender.node;
+            let owed = duty.past(Bound::B, &(sender.down.clone() & &sender.listed));
+            missing.push((node, owed - &covered));
+
+            let sees =
+                |verdict| sender.verdicts.when(|seen| *seen == Some(verdict)) & &sender.sends;
+            // When a target fails from only some zones, the other zones may be about to fail too. The
+            // manual therefore allows one more interval for the `TargetDownFromSomeZones` warning.
+            let partial = sees(Verdict::Partial).held(duty.edition.interval);
+            let warnings = warnings(truth, node, (target, duty.edition));
+            let warnings =
+                warnings.map(|(alertname, cause)| (cause & &sees(Verdict::Up), of(alertname)));
+            let warnings = Vec::from_iter(warnings.chain([(partial, of(PARTIAL) | &covered)]));
+
+            for bound in Bound::ALL {
+                let outage = duty.overdue(sender, bound, &Spans::default()) - &covered;
+                let warning = warnings
+                    .iter()
+                    .map(|(cause, sent)| duty.past(bound, cause) - sent);
+
+                for (times, what) in [(outage, "an outage"), (warning.collect(), "a warning")] {
+                    let first = times.first().map(|at| (bound, at, node, what));
+                    reported = reported.into_iter().chain(first).min();
                 }
             }
-            if let Some((invariant, at, node, what, bound)) = reported {
-                let sink = &settings.name;
-                let sender = truth.node_name(node);
-                let message = format!(
-                    "{name} has had {what} for {bound:?}, but {sink} has no alert, although {sender} reaches it"
-                );
-                violations.add(invariant, at, (Some(node), Some(target)), message);
-            }
-            honest_switch(truth, (target, sink), &missing, violations);
-            let excused = of(TARGET_DOWN) | &suppressed | &rejected;
-            failed_runs_are_notified(truth, (target, sink), &excused, violations);
         }
+
+        if let Some((bound, at, node, what)) = reported {
+            let sink = truth.sink_name(sink);
+            let sender = truth.node_name(node);
+            let length = duty.length(bound);
+            let message = format!(
+                "{name} has had {what} for {length:?}, but {sink} has no alert, although {sender} reaches it"
+            );
+            let invariant = bound.invariant(Invariant::NoSilence);
+            violations.add(invariant, at, (Some(node), Some(target)), message);
+        }
+
+        honest_switch(truth, (target, sink), &missing, violations);
+        let excused = of(TARGET_DOWN) | &duty.suppressed | &duty.rejected;
+        failed_runs_are_notified(truth, (target, sink), &excused, violations);
     }
 }
 

@@ -7,6 +7,7 @@ use base::Time;
 
 use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, WARNINGS, ZONE_UNREACHABLE};
 use super::faults::is_fault;
+use super::keys::groups_are_closed;
 use super::limits::RESTART_MAX;
 use super::recoveries::LASTING_OUTAGE;
 use super::truth::{SECOND, Truth};
@@ -318,7 +319,7 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
 
 /// Returns the times when a fault of `node`, or of its path to `sender`, may make `sender` repeat a notification.
 /// They include the moments at which `node` starts or exits, but not the time in between.
-fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans {
+pub(super) fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans {
     let env = truth.env;
     let boots = &truth.record.nodes[node].boots;
     let edges = boots.iter().flat_map(|it| [it.from, it.until]);
@@ -381,38 +382,5 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             let about = (Some(request.node), target);
             violations.add(Invariant::NoDuplicate, request.at, about, message);
         }
-    }
-}
-
-/// Checks that the incident of an alert group is closed once all of the group's alerts have ended. This
-/// applies only to `keyed` sinks, such as PagerDuty, which track one incident per group.
-fn groups_are_closed(truth: &Truth<'_>, incidents: &[Incident<'_>], violations: &mut Violations) {
-    let mut groups: BTreeMap<_, (Series<bool>, BTreeSet<&str>)> = BTreeMap::new();
-    for request in truth
-        .record
-        .notifications
-        .iter()
-        .filter(|it| truth.env.scenario.sinks[it.sink].keyed)
-    {
-        let (is_open, keys) = groups.entry((request.sink, request.group)).or_default();
-        if request.alerts[0].end.is_none() {
-            is_open.set(request.at, true);
-            keys.extend(request.alerts.iter().map(|it| it.key.as_str()));
-        } else if request.closes_group {
-            is_open.set(request.at, false);
-        }
-    }
-    for ((sink, group), (is_open, keys)) in groups {
-        let members = incidents
-            .iter()
-            .filter(|it| it.sink == sink && keys.contains(it.alerts[0].1.key.as_str()));
-        let any_open: Spans = members.map(Incident::open).collect();
-        let works = truth.whole.clone() - &truth.disturbed - &truth.sink_faults(sink);
-        let overdue = ((is_open.when(|it| *it) - &any_open) & &works).held(LIMIT);
-        let name = truth.sink_name(sink);
-        let message = |_| {
-            format!("{name} still has group {group:x} open, although all of {keys:?} have ended")
-        };
-        violations.forbid(Invariant::RecoveryIsSent, &overdue, (None, None), message);
     }
 }

@@ -45,13 +45,15 @@ impl Truth<'_> {
         self.flapping(target) | &self.recoveries_in_group(incident, target)
     }
 
-    /// Returns the moments at which other targets of a large group recover.
+    /// Returns the moments at which other targets of a large group recover, or can be checked again.
     fn recoveries_in_group(&self, incident: &Incident<'_>, target: usize) -> Spans {
-        let (opening, _) = incident.alerts[0];
+        let (opening, first) = incident.alerts[0];
         let alerts = self
             .alerts()
-            .filter(|(it, _)| it.sink == opening.sink && it.group == opening.group);
+            .filter(|(request, alert)| request.sink == opening.sink && alert.group == first.group);
+        let alerts = Vec::from_iter(alerts);
         let members: BTreeSet<usize> = alerts
+            .iter()
             .filter_map(|(_, it)| self.env.target(&it.name))
             .collect();
         if members.len() < LARGE_GROUP {
@@ -61,6 +63,15 @@ impl Truth<'_> {
         let recoveries = events.filter(|it| {
             it.to == Some(State::Up) && it.target != target && members.contains(&it.target)
         });
-        Spans::after(recoveries.map(|it| it.at), Duration::from_millis(1))
+
+        // The end of a gap is no transition, so it has no event.
+        let ends_of_gaps = alerts.iter().filter_map(|(request, alert)| {
+            let other = self.env.target(&alert.name)?;
+            let is_gap = alert.state == State::Unchecked && alert.end.is_none();
+            (is_gap && other != target).then(|| self.end_of_gap(other, request.node, request.at))
+        });
+
+        let moments = recoveries.map(|event| event.at).chain(ends_of_gaps);
+        Spans::after(moments, Duration::from_millis(1))
     }
 }

@@ -10,6 +10,7 @@ mod items;
 mod jobs;
 mod links;
 mod observations;
+mod outages;
 
 use std::collections::BTreeMap;
 
@@ -22,6 +23,7 @@ use crate::spans::{Series, Spans};
 pub(super) use deadlines::{AMPLIFICATION, Bounds, stale_age};
 pub(crate) use deadlines::{recovery_time, verdict_time};
 pub(super) use observations::Verdict;
+pub(super) use outages::Onset;
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 /// Faults that only make some packets between nodes late or lost.

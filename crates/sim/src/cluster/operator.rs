@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use base::{Duration, Rng, Wall};
-use health::alerting::{Matcher, Quieting, Silence};
+use health::alerting::{AlertKind, AlertQuery, Matcher, Quieting, Silence};
 use health::{Answer, Input, Pause, Request, Selector};
 
 use super::history::{HistoryFile, LedgerFolder};
@@ -29,7 +29,7 @@ impl Cluster {
         self.log(None, None, || effect.step.to_string());
         match effect.step.action {
             action
-                if (Action::Put..=Action::Silence).contains(&action)
+                if (Action::Put..=Action::Acknowledge).contains(&action)
                     || action.subject() == Subject::Item =>
             {
                 let node = self.receiver(effect);
@@ -193,6 +193,7 @@ impl Cluster {
                     Box::new(pause),
                 )
             }
+            Action::Acknowledge => Input::Silence(request, vec![self.acknowledgement(node, name)?]),
             _ => {
                 let silence = Silence {
                     id: request.0.to_string().into(),
@@ -210,6 +211,19 @@ impl Cluster {
         let replaced = self.process(node).node.view().get(name).map(api::edition);
         self.record_write(node, (effect, target), replaced);
         Some(input)
+    }
+
+    /// The silence that acknowledges the outage or gap of the target `name`, if it has one.
+    fn acknowledgement(&mut self, node: usize, name: &Arc<str>) -> Option<Silence> {
+        let now = self.wall(node);
+        let id = self.record.writes.len().to_string();
+        let query = AlertQuery::Targets(vec![Arc::clone(name)]);
+
+        let mut alerts = self.process(node).node.open_alerts(&query).items;
+        alerts.retain(|alert| matches!(alert.id.kind, AlertKind::Outage | AlertKind::Gap));
+        let alert = alerts.iter().find(|alert| *alert.id.name == **name)?;
+
+        Some(alert.acknowledgement(id.into(), "operator", "", now))
     }
 
     pub(super) fn record_write(

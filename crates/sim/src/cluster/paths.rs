@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use base::{Duration, hash64};
+use base::Duration;
 use health::{
     CheckResult, Connection, Dial, Distance, Input, Phase, Proxy, Reason, Subnet, Transit,
 };
@@ -23,18 +23,7 @@ const ROUND_TRIP: Duration = Duration::from_millis(20);
 const RETRANSMITTED: Duration = Duration::from_millis(1_020);
 
 fn address(route: Route, name: &str) -> IpAddr {
-    address_in(route, name, name)
-}
-
-fn address_in(route: Route, subnet: &str, name: &str) -> IpAddr {
-    let [.., c, _] = hash64(subnet.as_bytes()).to_be_bytes();
-    let [.., d] = hash64(name.as_bytes()).to_be_bytes();
-    match route {
-        Route::Link | Route::Proxy => [192, 168, c, d].into(),
-        Route::Vpn => [172, 16, c, d].into(),
-        Route::Ipv4 => [198, 18, c, d].into(),
-        Route::Ipv6 => [0x2001, 0xdb8, 0, 0, 0, 0, u16::from(c), u16::from(d)].into(),
-    }
+    route.address(name, name)
 }
 
 impl Cluster {
@@ -60,16 +49,6 @@ impl Cluster {
 
     pub(super) fn uplink_servers(&self, node: usize) -> Vec<Arc<str>> {
         Vec::from_iter(self.env.nodes[node].0.uplink.then(|| ANCHOR.into()))
-    }
-
-    /// The address of a target as `node` sees it. All targets of one scenario entry share an address.
-    pub(super) fn address_of_target(&self, node: usize, target: usize) -> IpAddr {
-        let route = self.env.route_to_target(node, target);
-        let target = self.env.original(target);
-        match target.subnet.as_str() {
-            "" => address(route, &target.name),
-            subnet => address_in(route, subnet, &target.name),
-        }
     }
 
     /// Whether the router of the node's site resets the connection, as some do while their uplink is down.

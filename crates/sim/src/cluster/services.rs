@@ -86,8 +86,7 @@ impl Cluster {
             late: Duration::ZERO,
             timeout,
             local: env.original(target).local || is_domain,
-            address: (!env.original(target).plugin && !is_domain)
-                .then(|| self.address_of_target(node, target)),
+            address: env.address_of_target(node, target),
             transit: self.transit(node, target, result),
             latency: Some(took),
             cert_lifetime: None,
@@ -330,8 +329,9 @@ impl Cluster {
                 let act = message.act;
                 let key = item.key();
                 let state = item.subject.state;
+                let group = item.group;
                 format!(
-                    "notifies {}: {act:?} {key} {state:?} {:?}: {answer:?}",
+                    "notifies {}: {act:?} {key} in {group:x} {state:?} {:?}: {answer:?}",
                     message.sink, item.subject.detail
                 )
             });
@@ -441,6 +441,7 @@ fn alert(item: &Item) -> Alert {
     let reason = reasons.find(|it| is(*it)).unwrap_or(Reason::NoLiveNode);
     Alert {
         key: item.key(),
+        group: item.group,
         alertname: alert_name(subject, item.kind),
         name: Arc::clone(&subject.name),
         state: api::state(subject.state, reason),

@@ -121,6 +121,8 @@ pub enum Action {
     Pause,
     /// Targets are silenced until the end of the step, through the API of a node in `by`.
     Silence,
+    /// The outages and gaps of targets are acknowledged through the API of a node in `by`.
+    Acknowledge,
 
     /// A sink refuses connections from the nodes in `by`.
     SinkDown,

@@ -21,6 +21,7 @@ mod model;
 mod pages;
 mod paths;
 mod recency;
+mod rings;
 mod scale;
 mod script;
 mod streaks;

@@ -20,6 +20,7 @@ pub(super) fn code(invariant: Invariant) -> String {
 pub(super) const fn title(invariant: Invariant) -> &'static str {
     match invariant {
         Invariant::NoSilence => "every outage is notified",
+        Invariant::OutageRings => "every outage rings the pager",
         Invariant::TimelyAlert => "alerts and recoveries are sent in time",
         Invariant::HonestSwitch => "the dead man's switch stops while an alert is missing",
         Invariant::NoFalsePage | Invariant::NoFalseDown => "no false alarm",

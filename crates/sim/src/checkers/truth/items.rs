@@ -96,11 +96,13 @@ impl Truth<'_> {
         covered.recently((job.every * 2 + Target::GRACE) * u32::from(job.is_job()))
     }
 
-    /// Returns the times when a silence, a window or a version of the sink may suppress the target's alerts.
+    /// Returns the times when a silence, an acknowledgement, a window or a version of the sink may suppress
+    /// the target's alerts.
     pub(crate) fn muted(&self, sink: usize, target: usize) -> Spans {
         let excluded = self
             .nodes()
             .map(|(node, _)| self.excludes(node, sink, target));
-        Spans::from_iter(excluded) | &self.windows(target) | &self.spans(Action::Silence, target)
+        let silenced = self.spans(Action::Silence, target) | &self.acknowledged(target);
+        Spans::from_iter(excluded) | &self.windows(target) | &silenced
     }
 }
