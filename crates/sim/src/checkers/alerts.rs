@@ -7,7 +7,7 @@ use base::{Duration, Time};
 use super::due::{Bound, Duty, duties};
 use super::faults::is_fault;
 use super::pairing::{Incident, incidents};
-use super::truth::{SECOND, Truth, Verdict, verdict_time};
+use super::truth::{SECOND, Truth, Verdict, verdict_time, warning_wait};
 use super::{Invariant, Violations, seconds};
 use crate::environment::Path;
 use crate::record::{Alert, Notification, Response};
@@ -160,6 +160,8 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
         let of = |alertname| open(&incidents, sink, alertname, |other| other == name);
         let covered = of(TARGET_DOWN) | &edits;
 
+        let wait = truth.longest(target, warning_wait);
+
         let mut missing = Vec::new();
         let mut reported = None;
         for sender in &duty.senders {
@@ -181,7 +183,7 @@ pub(super) fn no_silence(truth: &Truth<'_>, violations: &mut Violations) {
                 let outage = duty.overdue(sender, bound, &Spans::default()) - &covered;
                 let warning = warnings
                     .iter()
-                    .map(|(cause, sent)| duty.past(bound, cause) - sent);
+                    .map(|(cause, sent)| duty.past(bound, &cause.held(wait)) - sent);
 
                 for (times, what) in [(outage, "an outage"), (warning.collect(), "a warning")] {
                     let first = times.first().map(|at| (bound, at, node, what));

@@ -11,6 +11,8 @@ use crate::spans::{NEVER, Spans};
 
 /// The longest time after a key's first message for which other outages may share its ring.
 const SHARING_MAX: Duration = Duration::from_mins(20);
+/// How long machines get to boot after the sharing has ended, before the targets that joined are checked.
+const BOOT_WAIT: Duration = Duration::from_secs(45);
 
 /// The outages and gaps of targets that one sink received under one key.
 #[derive(Debug)]
@@ -76,6 +78,17 @@ impl Group<'_> {
         last.min(self.ring.at + SHARING_MAX)
     }
 
+    /// The earliest time at which the targets that have joined are checked, and may ring again.
+    pub(super) fn wait_ends(&self) -> Time {
+        // A node counts from its own decision, which precedes what the API and the sink show.
+        self.sharing_ends() + (BOOT_WAIT - SECOND)
+    }
+
+    /// The members that were added after the first message.
+    pub(super) fn joined(&self) -> impl Iterator<Item = &Member<'_>> {
+        self.members.iter().filter(|member| !member.is_first)
+    }
+
     /// Whether a member may have begun at the same moment as a related target of the first message.
     pub(super) fn may_share(&self, truth: &Truth<'_>, member: &Member<'_>) -> bool {
         let onset = member.onset(truth);
@@ -93,6 +106,18 @@ impl Group<'_> {
             is_related && truth.may_coincide(first_onset, onset)
         })
     }
+}
+
+/// Returns the times when a target may be checked early, because a ring that it has shared is over.
+pub(super) fn checks_after_sharing(
+    truth: &Truth<'_>,
+    groups: &[Group<'_>],
+    target: usize,
+) -> Spans {
+    let has_joined = |group: &&Group<'_>| group.joined().any(|member| member.target == target);
+    let ends = groups.iter().filter(has_joined).map(Group::wait_ends);
+
+    Spans::after(ends, truth.bound(target))
 }
 
 pub(super) fn groups<'a>(truth: &'a Truth<'_>) -> Vec<Group<'a>> {

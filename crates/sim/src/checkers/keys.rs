@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::Time;
 
-use super::alerts::LIMIT;
+use super::alerts::{LIMIT, TARGET_DOWN};
 use super::pairing::{Incident, may_repeat};
-use super::truth::Truth;
+use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::Notification;
 use crate::spans::{Series, Spans};
@@ -43,10 +43,10 @@ pub(super) fn groups_are_closed(
             let (_, alert) = incident.alerts[0];
             incident.sink == sink && alerts.contains(alert.key.as_str())
         });
-        let any_open = members.map(Incident::open).collect();
+        let members = Vec::from_iter(members);
 
-        key.is_closed_at_last(truth, &any_open, violations);
-        key.is_closed_only_then(truth, &any_open, violations);
+        key.is_closed_at_last(truth, &members, violations);
+        key.is_closed_only_then(truth, &members, violations);
     }
 }
 
@@ -59,7 +59,12 @@ impl Key<'_> {
         problems.map(|alert| alert.key.as_str()).collect()
     }
 
-    fn is_closed_at_last(&self, truth: &Truth<'_>, any_open: &Spans, violations: &mut Violations) {
+    fn is_closed_at_last(
+        &self,
+        truth: &Truth<'_>,
+        members: &[&Incident<'_>],
+        violations: &mut Violations,
+    ) {
         let mut is_open = Series::default();
         for request in &self.requests {
             if request.alerts[0].end.is_none() {
@@ -70,7 +75,8 @@ impl Key<'_> {
         }
 
         let works = truth.whole.clone() - &truth.disturbed - &truth.sink_faults(self.sink);
-        let empty = is_open.when(|is_open| *is_open) - any_open;
+        let any_open: Spans = members.iter().map(|member| member.open()).collect();
+        let empty = is_open.when(|is_open| *is_open) - &any_open;
         let overdue = (empty & &works).held(LIMIT);
 
         violations.forbid(Invariant::RecoveryIsSent, &overdue, (None, None), |_| {
@@ -84,7 +90,7 @@ impl Key<'_> {
     fn is_closed_only_then(
         &self,
         truth: &Truth<'_>,
-        any_open: &Spans,
+        members: &[&Incident<'_>],
         violations: &mut Violations,
     ) {
         let sink = truth.sink_name(self.sink);
@@ -94,8 +100,12 @@ impl Key<'_> {
         for request in self.requests.iter().filter(|request| request.closes_group) {
             let about = (Some(request.node), None);
 
-            if any_open.contains(request.at) && !self.may_be_unsure(truth, request) {
-                let message = format!("{sink} had group {group:x} closed before its last recovery");
+            let failing = members
+                .iter()
+                .find(|member| is_failing(truth, member, request));
+            if let Some(member) = failing.filter(|_| !self.may_be_unsure(truth, request)) {
+                let name = member.name;
+                let message = format!("{sink} had group {group:x} closed, although {name} is down");
                 violations.add(Invariant::RecoveryHasEvidence, request.at, about, message);
             }
 
@@ -119,4 +129,17 @@ impl Key<'_> {
 
         faults.meets(self.requests[0].at - LIMIT, request.at)
     }
+}
+
+/// Whether the sink has an open alert about an outage that the sender of `request` has shown for a moment.
+fn is_failing(truth: &Truth<'_>, incident: &Incident<'_>, request: &Notification) -> bool {
+    let target = truth.env.target(incident.name);
+    let Some(target) = target.filter(|_| incident.alertname == TARGET_DOWN) else {
+        return false;
+    };
+
+    let sender = &truth.record.nodes[request.node];
+    let down = sender.shows(target, |status| status.state.is_outage());
+
+    (down.held(SECOND) & &incident.open()).contains(request.at)
 }

@@ -7,6 +7,7 @@ use base::Time;
 
 use super::alerts::{FLAPPING, LIMIT, NODE_DOWN, WARNINGS, ZONE_UNREACHABLE};
 use super::faults::is_fault;
+use super::groups::{Group, groups};
 use super::keys::groups_are_closed;
 use super::limits::RESTART_MAX;
 use super::recoveries::LASTING_OUTAGE;
@@ -92,7 +93,8 @@ fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut
     let target = truth.target_of(incident.alertname, incident.name);
     let first = incident.alerts[0].0;
     let (t, b) = target.map_or((LIMIT, LIMIT), |it| (truth.limit(it), truth.bound(it)));
-    let bounds = truth.bounds(t, b);
+    let wait = truth.recovery_wait(incident);
+    let bounds = truth.bounds(t + wait, b + wait);
     let mut missing = Spans::default();
     let mut late = Spans::default();
     let postponed = truth.postponed(incident);
@@ -336,6 +338,7 @@ pub(super) fn may_repeat(truth: &Truth<'_>, sender: usize, node: usize) -> Spans
 }
 
 fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
+    let groups = groups(truth);
     let mut last = BTreeMap::new();
     let mut opened = BTreeMap::new();
     for (request, alert) in truth.alerts().filter(|it| it.1.alertname != FLAPPING) {
@@ -349,7 +352,7 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             (request.sink, alert.alertname, &alert.name),
             (content, request, &alert.key),
         );
-        let Some((_, then, _)) =
+        let Some((_, then, earlier_key)) =
             previous.filter(|it| it.0 == content && (alert.end.is_none() || *it.2 == alert.key))
         else {
             continue;
@@ -362,6 +365,16 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             lasting && truth.flapping(target).contains(began)
         };
         if alert.end.is_none() && target.is_some_and(has_stopped_flapping) {
+            continue;
+        }
+        let has_outlasted = |group: &Group<'_>| {
+            group.sink == request.sink
+                && group.wait_ends() <= request.at
+                && group
+                    .joined()
+                    .any(|member| member.alert.key == *earlier_key)
+        };
+        if *earlier_key != alert.key && groups.iter().any(has_outlasted) {
             continue;
         }
         let senders = senders.iter().chain([&then.node]);

@@ -1,4 +1,4 @@
-//! The times for which the manual lets an outage's alert stay open although the target is up.
+//! The times for which the manual lets an alert stay open although its problem is over.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use base::{Duration, Time};
 
 use super::alerts::TARGET_DOWN;
 use super::pairing::Incident;
-use super::truth::Truth;
+use super::truth::{Truth, warning_wait};
 use crate::record::State;
 use crate::spans::Spans;
 
@@ -43,6 +43,19 @@ impl Truth<'_> {
             return Spans::default();
         };
         self.flapping(target) | &self.recoveries_in_group(incident, target)
+    }
+
+    /// Returns how long the recovery of a warning may wait, because its key has other warnings.
+    pub(super) fn recovery_wait(&self, incident: &Incident<'_>) -> Duration {
+        let (opening, first) = incident.alerts[0];
+        let has_others = self.alerts().any(|(request, alert)| {
+            request.sink == opening.sink && alert.group == first.group && alert.key != first.key
+        });
+
+        let target = self.target_of(incident.alertname, incident.name);
+        let waiting = target.filter(|_| incident.alertname != TARGET_DOWN && has_others);
+
+        waiting.map_or(Duration::ZERO, |target| self.longest(target, warning_wait))
     }
 
     /// Returns the moments at which other targets of a large group recover, or can be checked again.

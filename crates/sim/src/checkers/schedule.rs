@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
+use super::groups::{checks_after_sharing, groups};
 use super::states::edits;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
@@ -170,6 +171,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let stalls = truth.during(|it| it == Action::Stall);
     let troubled = truth.united.complement() | &imperfect | &truth.rough | &stalls;
     let troubled = (troubled | &clocks).recently(takeover) | &edits;
+    let groups = groups(truth);
     // A node that reaches only its peers is cut off too, but that excuses no other node.
     let cut_off = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0) | &lost));
     for (target, edition) in truth
@@ -188,7 +190,9 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         // checks it, and later takes it back.
         let yields = lost.extended_by(&truth.disturbed);
         let unsettled = yields.recently(truth.bound(target) + takeover) | &unsettled;
-        let rechecks = truth.rechecks(target, edition) | &truth.failing_dependents(target);
+        let rechecks = truth.rechecks(target, edition)
+            | &truth.failing_dependents(target)
+            | &checks_after_sharing(truth, &groups, target);
         let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
             .held(interval * 2 + CATCH_UP)
             - &rechecks;

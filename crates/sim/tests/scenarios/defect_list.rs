@@ -3,7 +3,7 @@
 use health::Defect as Node;
 use sim::{Defect, EdgeDefect as Edge};
 
-const NODE: [Node; 53] = [
+const NODE: [Node; 55] = [
     Node::NoCollapse,
     Node::VotesIgnored,
     Node::SilenceAgrees,
@@ -57,6 +57,8 @@ const NODE: [Node; 53] = [
     Node::MaskIsStored,
     Node::EveryNodeYields,
     Node::ChoosesBeforeSync,
+    Node::JoinsWithoutTest,
+    Node::SharingNeverEnds,
 ];
 
 const EDGE: [Edge; 25] = [

@@ -26,6 +26,11 @@ pub(crate) fn stale_age(target: &Target) -> Duration {
     target.interval * 2 + target.timeout + SECOND * 5
 }
 
+/// The time for which a warning or its recovery may wait for others of its kind.
+pub(crate) fn warning_wait(target: &Target) -> Duration {
+    (target.interval + target.timeout + SECOND).min(Duration::from_mins(5))
+}
+
 /// The bounds T and B within which a sink must be notified.
 #[derive(Clone, Debug)]
 pub(crate) struct Bounds {
