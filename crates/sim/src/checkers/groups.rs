@@ -78,10 +78,24 @@ impl Group<'_> {
         last.min(self.ring.at + SHARING_MAX)
     }
 
-    /// The earliest time at which the targets that have joined are checked, and may ring again.
-    pub(super) fn wait_ends(&self) -> Time {
+    /// The earliest time at which `node` may check the targets that have joined, and ring for them again. A
+    /// node may show a recovery long before its peers do.
+    pub(super) fn wait_ends(&self, truth: &Truth<'_>, node: usize) -> Time {
+        let recovers = |member: &Member<'_>| {
+            let record = &truth.record.nodes[node];
+            let up = record.shows(member.target, |status| status.state == State::Up);
+            let shown = (up & &Spans::since(member.from)).first();
+
+            shown
+                .filter(|_| !member.is_gap())
+                .unwrap_or(NEVER)
+                .min(member.recovered)
+        };
+        let last = self.first_members().map(recovers).max();
+        let sharing_ends = last.unwrap_or(NEVER).min(self.sharing_ends());
+
         // A node counts from its own decision, which precedes what the API and the sink show.
-        self.sharing_ends() + (BOOT_WAIT - SECOND)
+        sharing_ends + (BOOT_WAIT - SECOND)
     }
 
     /// The members that were added after the first message.
@@ -91,6 +105,13 @@ impl Group<'_> {
 
     /// Whether a member may have begun at the same moment as a related target of the first message.
     pub(super) fn may_share(&self, truth: &Truth<'_>, member: &Member<'_>) -> bool {
+        // The key of a target's gap is not new to the outage that follows.
+        let mut earlier = self.members.iter().filter(|other| other.from < member.from);
+        if earlier.any(|other| other.target == member.target && other.is_gap() && !member.is_gap())
+        {
+            return false;
+        }
+
         let onset = member.onset(truth);
 
         self.first_members().any(|first| {
@@ -115,7 +136,8 @@ pub(super) fn checks_after_sharing(
     target: usize,
 ) -> Spans {
     let has_joined = |group: &&Group<'_>| group.joined().any(|member| member.target == target);
-    let ends = groups.iter().filter(has_joined).map(Group::wait_ends);
+    let shared = groups.iter().filter(has_joined);
+    let ends = shared.flat_map(|group| truth.nodes().map(|(node, _)| group.wait_ends(truth, node)));
 
     Spans::after(ends, truth.bound(target))
 }

@@ -367,14 +367,13 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         if alert.end.is_none() && target.is_some_and(has_stopped_flapping) {
             continue;
         }
-        let has_outlasted = |group: &Group<'_>| {
-            group.sink == request.sink
-                && group.wait_ends() <= request.at
-                && group
-                    .joined()
-                    .any(|member| member.alert.key == *earlier_key)
+        let is_shared = |group: &&Group<'_>| {
+            let mut joined = group.joined();
+            group.sink == request.sink && joined.any(|member| member.alert.key == *earlier_key)
         };
-        if *earlier_key != alert.key && groups.iter().any(has_outlasted) {
+        let shared = groups.iter().find(is_shared);
+        let shared = shared.filter(|_| *earlier_key != alert.key);
+        if shared.is_some_and(|group| group.wait_ends(truth, request.node) <= request.at) {
             continue;
         }
         let senders = senders.iter().chain([&then.node]);
@@ -384,6 +383,8 @@ fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         // Both sides of a partition may have sent the alert, and each side then sends its own recovery. A
         // duplicate recovery is therefore allowed if there was any fault since the alert was first sent.
         let since = alert.end.map_or(then.at, |_| *first);
+        // If a fault has delayed a first message, its sender counts the sharing from an earlier attempt.
+        let since = shared.map_or(since, |group| group.ring.at);
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);
             let message = format!(

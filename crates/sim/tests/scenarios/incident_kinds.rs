@@ -177,7 +177,7 @@ fn a_gap_starts_between_the_last_result_and_the_first_check_without_one() {
 }
 
 #[test]
-fn a_gap_that_turns_into_an_outage_keeps_its_key_and_closes_as_that_outage() {
+fn a_gap_that_turns_into_an_outage_gets_a_new_key_and_closes_as_that_outage() {
     for restarts in ["", "220s kill a*", "220s.. kill a1", "220s.. kill a2"] {
         let run = holds(&format!(
             "detail api\nend 320s\nnode a count=3 zone=cloud\nnode b zone=office\n\
@@ -195,7 +195,11 @@ fn a_gap_that_turns_into_an_outage_keeps_its_key_and_closes_as_that_outage() {
             (first.incident, last.incident),
             (Some("gap"), Some("outage"))
         );
-        assert_eq!(first.key, last.key);
+        assert_ne!(first.key, last.key);
+        assert_ne!(first.group, last.group);
+        let ends = alerts.iter().filter(|alert| alert.end.is_some());
+        let ends = Vec::from_iter(ends.map(|alert| &alert.key));
+        assert_eq!(ends, [&first.key, &last.key]);
         assert_eq!(last.shown, (outage.began, outage.ended.map(|it| it.0)));
     }
 }

@@ -138,11 +138,12 @@ fn a_lasting_outage_after_flapping_rings_again_and_its_end_resolves_both_alerts(
 }
 
 #[test]
-fn a_slow_crash_loop_is_one_alert_too() {
+fn each_outage_of_a_slow_crash_loop_rings_once() {
     let step = |nth| format!("{}s..{}s refuse shop\n", nth * 240, nth * 240 + 200);
     let steps: String = (1..8).map(step).collect();
     let run = run(2_000, &["node n1", PAGER, "target shop", &steps]);
-    assert_within(&rings(&run), &[240..250, 480..490, 720..730]);
+    let expected = Vec::from_iter((1..8).map(|nth| nth * 240..nth * 240 + 10));
+    assert_within(&rings(&run), &expected);
 }
 
 #[test]
@@ -321,7 +322,8 @@ fn a_gap_that_becomes_outages_is_reported_in_few_messages() {
             "{seconds:?}"
         );
         assert_eq!(reported_down(&run).len(), 24);
-        assert_eq!(rings(&run).len(), 1, "{seconds:?}");
+        // One for the gap, and one for the outages.
+        assert_eq!(rings(&run).len(), 2, "{seconds:?}");
     }
 }
 

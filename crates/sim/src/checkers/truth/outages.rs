@@ -51,9 +51,28 @@ impl Truth<'_> {
         next.map_or(NEVER, |pass| self.next_recovery(target, end(pass)))
     }
 
+    /// A target's checks. Votes, and probes with which a node only tests its path, are none.
+    fn own_checks(&self, target: usize) -> impl Iterator<Item = &Probe> {
+        let probes = self.record.probes[target].iter();
+
+        probes.filter(|probe| !probe.is_vote)
+    }
+
+    /// A target's checks, and the probes that it passed as a witness of the node that checks it.
+    fn results_of_owners(&self, target: usize) -> impl Iterator<Item = &Probe> {
+        let mut owner = None;
+
+        self.record.probes[target].iter().filter(move |probe| {
+            if !probe.is_vote {
+                owner = Some(probe.node);
+            }
+            !probe.is_vote || probe.response == Response::Good && owner == Some(probe.node)
+        })
+    }
+
     /// The passed checks of a target, apart from those that a partition hides from `node`.
     fn passes_for(&self, target: usize, node: usize) -> impl Iterator<Item = &Probe> {
-        self.record.probes[target].iter().filter(move |probe| {
+        self.own_checks(target).filter(move |probe| {
             let is_known = self.united.contains(probe.at)
                 || self.moment(probe.at).connects(node, probe.node.into());
             probe.response == Response::Good && is_known
@@ -82,7 +101,7 @@ impl Truth<'_> {
 
     /// Returns the onset of an outage that was first shown at `shown`.
     pub(crate) fn onset_of_outage(&self, target: usize, shown: Time) -> Onset {
-        let probes = self.record.probes[target].iter();
+        let probes = self.results_of_owners(target);
         let probes = Vec::from_iter(probes.take_while(|probe| end(probe) <= shown));
 
         // A target that is down may still pass in another zone, or for an outvoted node.
