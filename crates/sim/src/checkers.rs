@@ -7,6 +7,7 @@
 mod alerts;
 mod config;
 mod due;
+mod duplicates;
 mod false_pages;
 mod faults;
 mod groups;

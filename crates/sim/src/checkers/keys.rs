@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::Time;
 
 use super::alerts::{LIMIT, TARGET_DOWN};
-use super::pairing::{Incident, may_repeat};
+use super::duplicates::may_repeat;
+use super::pairing::Incident;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::Notification;

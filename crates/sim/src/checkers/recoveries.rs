@@ -4,16 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
-use super::alerts::TARGET_DOWN;
+use super::alerts::{TARGET_DOWN, WARNINGS};
 use super::pairing::Incident;
-use super::truth::{Truth, warning_wait};
+use super::truth::{Truth, recovery_time, warning_wait};
 use crate::record::State;
-use crate::spans::Spans;
+use crate::scenario::Action;
+use crate::spans::{NEVER, Spans};
 
 /// Three outages within this time are flapping, and a target that is up for as long is stable.
 const FLAPPING_WINDOW: Duration = Duration::from_mins(10);
 /// A flapping target's outage of this length may be notified again.
 pub(super) const LASTING_OUTAGE: Duration = Duration::from_mins(2);
+/// A warning that returns within this many checks stays open until as many are clean.
+const STABLE_CHECKS: u32 = 20;
 /// The recoveries of a group with this many targets wait for each other.
 const LARGE_GROUP: usize = 5;
 
@@ -39,10 +42,40 @@ impl Truth<'_> {
     /// Returns the times at which the bounds for an incident's recovery begin again.
     pub(super) fn postponed(&self, incident: &Incident<'_>) -> Spans {
         let target = self.env.target(incident.name);
-        let Some(target) = target.filter(|_| incident.alertname == TARGET_DOWN) else {
-            return Spans::default();
-        };
-        self.flapping(target) | &self.recoveries_in_group(incident, target)
+        let warning = WARNINGS
+            .into_iter()
+            .find(|(alertname, _)| *alertname == incident.alertname);
+
+        match (target, warning) {
+            (Some(target), Some((_, cause))) => self.recurring(target, cause),
+            (Some(target), None) if incident.alertname == TARGET_DOWN => {
+                self.flapping(target) | &self.recoveries_in_group(incident, target)
+            }
+            _ => Spans::default(),
+        }
+    }
+
+    /// Returns the times that do not count towards the bounds for a warning's recovery, because the warning has
+    /// returned soon after its end.
+    fn recurring(&self, target: usize, cause: Action) -> Spans {
+        let interval = self.longest(target, |edition| edition.interval);
+        let warned = self.spans(cause, target);
+        let clean = (self.healthy(target) & &self.any_runs()) - &warned;
+        let stable = clean.held(interval * STABLE_CHECKS);
+
+        let periods = warned.iter().zip(warned.iter().skip(1));
+        let holds = periods.filter_map(|((_, ended), (returned, over))| {
+            // The warning ends up to three checks after its cause, and returns at the first check or later.
+            let is_soon = clean.length(ended, returned) <= interval * (STABLE_CHECKS + 3);
+            let until = (stable.clone() & &Spans::since(over))
+                .first()
+                .unwrap_or(NEVER);
+
+            // The bounds include the checks of an ordinary recovery.
+            is_soon.then(|| (over, until - self.longest(target, recovery_time)))
+        });
+
+        holds.collect()
     }
 
     /// Returns how long the recovery of a warning may wait, because its key has other warnings.

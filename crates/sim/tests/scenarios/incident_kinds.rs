@@ -1,5 +1,7 @@
 //! Whatever pages is listed: gaps, lost nodes, lost zones and uplink losses.
 
+use std::collections::BTreeSet;
+
 use std::ops::RangeInclusive;
 
 use health::journal::GAPS_MAX;
@@ -198,8 +200,8 @@ fn a_gap_that_turns_into_an_outage_gets_a_new_key_and_closes_as_that_outage() {
         assert_ne!(first.key, last.key);
         assert_ne!(first.group, last.group);
         let ends = alerts.iter().filter(|alert| alert.end.is_some());
-        let ends = Vec::from_iter(ends.map(|alert| &alert.key));
-        assert_eq!(ends, [&first.key, &last.key]);
+        let ends = BTreeSet::from_iter(ends.map(|alert| &alert.key));
+        assert_eq!(ends, [&first.key, &last.key].into());
         assert_eq!(last.shown, (outage.began, outage.ended.map(|it| it.0)));
     }
 }

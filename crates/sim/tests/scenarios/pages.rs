@@ -313,7 +313,7 @@ fn a_gap_that_becomes_outages_is_reported_in_few_messages() {
         let mut text =
             "site dc\nnode n count=3 site=dc\nsink pager keyed=true site=dc\n".to_owned();
         for nth in 0..24 {
-            text += &format!("target site{nth} interval={interval}s\n");
+            text += &format!("target site{nth} subnet=hoster interval={interval}s\n");
         }
         let run = run(800, &[&text, "130s..500s offline dc\n490s.. refuse site*"]);
         let seconds: Vec<u64> = messages(&run).into_iter().map(second).collect();

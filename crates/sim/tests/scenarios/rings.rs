@@ -217,6 +217,21 @@ fn two_sites_with_the_same_private_subnet_ring_separately() {
 }
 
 #[test]
+fn a_first_message_that_the_sink_has_split_is_one_ring() {
+    let text = "target web
+        target db
+        50s.. refuse *
+        40s..100s reject-problems pager targets=db";
+
+    for nodes in CLUSTERS {
+        let run = run(600, &[nodes, text]);
+
+        assert_rings(&run, &[("web", 54..75)]);
+        assert_eq!(about_outages(&run.record).count(), 2);
+    }
+}
+
+#[test]
 fn a_key_that_is_closed_twice_or_early_is_a_violation() {
     let text = "node n1\ntarget web count=2\n50s..100s refuse web1\n50s..200s refuse web2";
     let run = run(300, &[text]);
