@@ -25,6 +25,7 @@ mod rings;
 mod scale;
 mod script;
 mod streaks;
+mod warnings;
 
 /// The program's allocator, with which simulations take less time than with glibc's.
 #[global_allocator]
