@@ -41,7 +41,7 @@ pub(crate) use truth::{Truth, recovery_time, verdict_time};
 /// A property that must hold in every run.
 ///
 /// The letters A to G are the groups in `docs/internals/simulator.md`. T and B are the bounds in
-/// `docs/guides/alerts.md`.
+/// `docs/reference/alerting.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Invariant {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use base::{Duration, Rng};
 use sim::{Invariant, Notification, Record, Run};
 
-use crate::script::{holds, violated};
+use crate::script::{holds, received, violated};
 
 /// One node, and a cluster in which owners, standbys and senders differ.
 const CLUSTERS: [&str; 2] = ["node n1", "node n count=3"];
@@ -214,6 +214,34 @@ fn two_sites_with_the_same_private_subnet_ring_separately() {
 
     assert_rings(&run, &[("nas", 110..135), ("files", 220..344)]);
     assert_last_ring_is_required(&run);
+}
+
+#[test]
+fn each_key_has_one_recovery_after_the_sender_was_killed() {
+    for is_keyed in [true, false] {
+        for kill in [
+            "220s kill a*",
+            "220s.. kill a1",
+            "220s.. kill a2",
+            "220s.. kill a3",
+        ] {
+            let run = holds(&format!(
+                "detail api\nend 320s\nnode a count=3 zone=cloud\nnode b zone=office\n\
+                 target db from=office team=pay\nsink hook team=pay keyed={is_keyed}\n\
+                 30s..150s kill b\n100s..260s refuse db\n{kill}"
+            ));
+
+            let alerts = received(&run.record, "db");
+            let (problems, recoveries): (Vec<_>, Vec<_>) =
+                alerts.partition(|alert| alert.end.is_none());
+            let opened = BTreeSet::from_iter(problems.iter().map(|alert| alert.group));
+            let closed = BTreeSet::from_iter(recoveries.iter().map(|alert| alert.group));
+
+            assert_eq!(opened.len(), 2, "{kill}");
+            assert_eq!(closed, opened, "{kill}");
+            assert_eq!(recoveries.len(), 2, "{kill}");
+        }
+    }
 }
 
 #[test]
