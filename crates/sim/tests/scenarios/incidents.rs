@@ -127,9 +127,12 @@ fn no_alert_is_sent_while_nodes_without_dns_pass_a_target_on_to_a_node_with_dns(
 
 #[test]
 fn a_rolling_restart_delays_the_alert_about_an_outage_by_less_than_20_seconds() {
+    // Each target has its own address, because one that joins a group waits for the others.
+    let targets =
+        String::from_iter((1..=6).map(|n| format!("target web{n} interval=60s fall=5\n")));
     let first = |restarts: &str| {
         let run = holds(&format!(
-            "end 500s\nnode a count=3\ntarget web count=6 interval=60s fall=5\nsink hook\n\
+            "end 500s\nnode a count=3\n{targets}sink hook\n\
              100s.. refuse web*\n{restarts}"
         ));
         Vec::from_iter((1..=6).map(|n| alerts(&run, &format!("web{n}"))[0].0))
