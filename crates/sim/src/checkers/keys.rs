@@ -10,6 +10,7 @@ use super::pairing::Incident;
 use super::truth::{SECOND, Truth};
 use super::{Invariant, Violations, seconds};
 use crate::record::Notification;
+use crate::scenario::Action;
 use crate::spans::{Series, Spans};
 
 /// All requests with one key that one sink received.
@@ -127,6 +128,8 @@ impl Key<'_> {
             .iter()
             .map(|&node| may_repeat(truth, request.node, node));
         let faults = Spans::from_iter(faults) | &truth.sink_faults(self.sink);
+        // A backup of any node can bring back the record of an alert that has ended.
+        let faults = faults | &truth.during(|action| action == Action::Restore);
 
         faults.meets(self.requests[0].at - LIMIT, request.at)
     }
