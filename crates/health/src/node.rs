@@ -304,7 +304,8 @@ impl Node {
             self.incidents.update_warnings(cx, &probed);
             self.journal.probed(cx, &probed);
             cx.active[slot.index()].had_result = true;
-            self.verdicts.note_onset(cx, &probed);
+            self.verdicts
+                .note_onset(cx, &probed, schedule::previous_due);
             self.verdicts.count(cx, probed);
         }
         self.apply_effects();

@@ -37,6 +37,7 @@ use dependencies::Dependencies;
 use due_times::Schedule;
 pub(crate) use due_times::{next_due, phase};
 pub(crate) use lapse::Lapse;
+pub(crate) use lapse::previous_due;
 use overload::Overload;
 use pace::Pace;
 use progress::Progress;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time};
+use base::{Duration, Slot, Time, Wall};
 
 use super::due_times::{next_due, phase};
 use crate::context::Context;
@@ -26,6 +26,29 @@ pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let interval = row.pace().0;
     let next = next_due(now, interval, phase(row.name(), row.probe_tag(), interval));
     micros(age) + (next.0 - now.0) < micros(interval)
+}
+
+/// When the scheduled check before a target's latest one was due. The latest may have been an early check.
+pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
+    let row = cx.row(slot);
+    let interval = row.pace().0;
+    let last_start = cx.active[slot.index()].last_start;
+    let started = cx.clock.node(last_start);
+
+    // A scheduled check starts a moment after it was due.
+    let before = NodeTime(started.0.saturating_sub(micros(TICK.min(interval / 2))));
+    let next = next_due(
+        before,
+        interval,
+        phase(row.name(), row.probe_tag(), interval),
+    );
+    let age = (started.0 + micros(interval)).saturating_sub(next.0);
+    Wall(
+        cx.clock
+            .wall(last_start)
+            .0
+            .saturating_sub_unsigned(age / 1_000),
+    )
 }
 
 impl Lapse {

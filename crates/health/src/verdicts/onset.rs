@@ -1,15 +1,23 @@
 //! Notes when and where a target began to fail, for the status of its outage.
 
 use base::{Slot, Wall};
+use model::alerting::after;
 use model::outcome::Probed;
 use model::{CheckResult, Onset, State, Status};
 
 use super::Verdicts;
 use crate::context::Context;
+use crate::timing::RECHECK;
 
 impl Verdicts {
-    /// Notes the result of a regular check. Call this before the result is counted.
-    pub(crate) fn note_onset(&mut self, cx: &mut Context<'_>, probed: &Probed) {
+    /// Notes the result of a regular check. Call this before the result is counted. `previous_due` returns
+    /// when the scheduled check before it was due.
+    pub(crate) fn note_onset(
+        &mut self,
+        cx: &mut Context<'_>,
+        probed: &Probed,
+        previous_due: fn(&Context<'_>, Slot) -> Wall,
+    ) {
         let slot = probed.slot;
         let reason = match probed.result {
             CheckResult::Failed(reason) => reason,
@@ -35,7 +43,7 @@ impl Verdicts {
             .get(&slot)
             .filter(|_| counters.failures > 0);
         let mut onset = continued.copied().unwrap_or_else(|| {
-            let onset = begin(cx, slot, is_yielded);
+            let onset = begin(cx, slot, previous_due(cx, slot), is_yielded);
             let passed_at = witnessed_at.map_or(onset.passed_at, |at| at.max(onset.passed_at));
             Onset { passed_at, ..onset }
         });
@@ -87,19 +95,26 @@ impl Verdicts {
     }
 }
 
-/// The onset of a target that fails on this node, and has inherited none. Checks that another node or
-/// process has made are assumed to have been on schedule.
-fn begin(cx: &Context<'_>, slot: Slot, is_yielded: bool) -> Onset {
+/// The onset of a target that fails on this node, and has inherited none.
+///
+/// A check that another node or process may have made at the time `due` is assumed to have passed. In doubt,
+/// an outage thus looks too recent to share a ring, which costs a second ring instead of a missing one.
+fn begin(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];
     let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
     let inherited = interval * i64::from(active.counters.failures);
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
 
-    let passed_at = match active.passed.get().and_then(|it| it.time()) {
-        Some(passed_here) => cx.clock.wall(passed_here),
+    let passed_here = active.passed.get().and_then(|it| it.time());
+    let passed_at = match passed_here.map(|at| cx.clock.wall(at)) {
+        // An early check replaces a scheduled one on this node, but not on the former owner.
+        Some(at) if due <= after(at, RECHECK) => at.max(due),
+        Some(at) => at,
+        // A pass would have marked a new or resumed target as up.
+        None if cx.row(slot).state() == State::Unknown => cx.row(slot).since(),
         // The check before this one did not pass either, or its node would not have yielded the target.
-        None if is_yielded => Wall(failed_at.0 - interval * 2),
-        None => Wall(failed_at.0 - interval),
+        None if is_yielded => Wall(due.0 - inherited - interval),
+        None => Wall(due.0 - inherited),
     };
     Onset {
         passed_at: passed_at.max(cx.row(slot).since()),
