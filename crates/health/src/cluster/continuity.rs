@@ -153,6 +153,11 @@ impl Continuity {
         }
     }
 
+    /// Whether this node may have missed what most of its peers did since `at`.
+    pub(crate) fn was_behind_since(&self, at: Time) -> bool {
+        self.behind > at
+    }
+
     /// When the latest turn began.
     pub(crate) const fn last_turn(&self) -> Time {
         self.last_turn

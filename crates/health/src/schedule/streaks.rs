@@ -176,11 +176,16 @@ impl Scheduler {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
         if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
             // This node already owns the target, but the previous owner may have run one more check. Adopt
-            // the received streak if it has more failures and no check has passed here, or if it has no
-            // failures and no check has failed here.
+            // the received streak if it has more failures and this node knows of no later pass, or if
+            // it has no failures and no check has failed here.
             let is_current = streak.transition == cx.row(slot).transition();
+            let passed = cx.active[slot.index()].passed.get();
+            let passed_at = passed.and_then(|at| at.time()).map(|at| cx.clock.wall(at));
+            let is_older = passed_at
+                .zip(streak.onset)
+                .is_some_and(|(at, onset)| at < onset.passed_at);
+            let has_passed = passed.is_some() && !is_older;
             let active = &mut cx.active[slot.index()];
-            let has_passed = active.passed.get().is_some();
             let is_longer = !has_passed && streak.failures > active.counters.failures;
             let is_ended =
                 !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
@@ -190,6 +195,13 @@ impl Scheduler {
                     .onsets
                     .extend(streak.onset.map(|onset| (slot, onset)));
                 self.streak_changed(cx, slot);
+            } else if is_current
+                && let Some(reported) = streak.onset
+                && let Some(own) = cx.active.onsets.get_mut(&slot)
+            {
+                // Both nodes have checked the target, as during a partition.
+                own.passed_at = own.passed_at.max(reported.passed_at);
+                own.failed_at = own.failed_at.min(reported.failed_at);
             }
         } else {
             // If the sender is in the middle of a check, the streak is already one interval old.

@@ -106,9 +106,10 @@ fn begin(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
 
     let passed_here = active.passed.get().and_then(|it| it.time());
+    let was_away = passed_here.is_some_and(|at| cx.continuity.was_behind_since(at));
     let passed_at = match passed_here.map(|at| cx.clock.wall(at)) {
-        // An early check replaces a scheduled one on this node, but not on the former owner.
-        Some(at) if due <= after(at, RECHECK) => at.max(due),
+        // Peers take the checks of a node that is cut off. A former owner makes the one that an early check replaces.
+        Some(at) if was_away || due <= after(at, RECHECK) => at.max(due),
         Some(at) => at,
         // A pass would have marked a new or resumed target as up.
         None if cx.row(slot).state() == State::Unknown => cx.row(slot).since(),

@@ -26,8 +26,9 @@ struct Moment {
 impl Moment {
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
-        // An outage that follows a gap has the gap's start.
+        // An outage that follows a gap has the gap's start, unless the target may have passed elsewhere since.
         let began = subject.incident(Kind::Outage).map(|outage| outage.began);
+        let began = began.filter(|at| *at >= onset.passed_at);
         let failed_at = began.map_or(onset.failed_at, |at| at.min(onset.failed_at));
 
         Some(Self {

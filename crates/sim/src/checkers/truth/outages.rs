@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use base::{Duration, Time};
 
 use super::{SECOND, Truth};
+use crate::environment::Path;
 use crate::record::{Probe, Response, State, Status, Write};
 use crate::scenario::Action;
 use crate::spans::{NEVER, Spans};
@@ -117,11 +118,26 @@ impl Truth<'_> {
         let last_pass = probes.iter().rfind(is_pass);
         let passed = last_pass.map_or(Time::ZERO, |probe| probe.at);
 
-        let is_failure = |probe: &&&Probe| probe.response != Response::Good && probe.at >= passed;
+        let is_failure = |probe: &&&Probe| {
+            probe.response != Response::Good
+                && probe.at >= passed
+                && !self.is_inconclusive(target, probe)
+        };
         let first_failure = probes.iter().find(is_failure);
         let failed = first_failure.map_or(shown, |probe| end(probe));
 
         Onset { passed, failed }
+    }
+
+    /// Whether a check failed because its node was offline while another could check. That is neither a failure
+    /// of the target nor a gap.
+    fn is_inconclusive(&self, target: usize, probe: &Probe) -> bool {
+        let path = |node| self.env.path_to_target(node, target, probe.at);
+        let can_check =
+            |node| self.may_check(target, node, probe.at) && matches!(path(node), Path::Open(..));
+
+        path(probe.node.into()) == Path::SourceOffline
+            && self.moment(probe.at).running().any(can_check)
     }
 
     /// Whether neither target passed a check after the other's first failed check.
