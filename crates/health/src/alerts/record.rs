@@ -7,7 +7,7 @@ use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
 
 use super::doubt::Doubt;
-use super::{Incident, Kind, Subject};
+use super::{CERTAIN, Incident, Kind, Subject};
 
 /// The tag of a record. Releases up to 0.4.0 skip all other fields.
 const RECORD_TAG: u64 = 1;
@@ -93,8 +93,16 @@ impl DeliveryRecord {
     /// An outage outgrows the alert about a gap, the ring that it has shared, and the alert about its target's
     /// flapping ([`Subject::floor`]). It then gets a second record, and both end when the target recovers.
     pub(crate) fn covers(&self, subject: &Subject, incident: &Incident) -> bool {
-        let has_left_gap = self.is_gap && !subject.is_unchecked;
+        let has_left_gap = (self.is_gap || self.is_unmarked_gap(subject)) && !subject.is_unchecked;
         self.is(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
+    }
+
+    /// Whether an older release, which does not mark gaps, has sent this alert before the outage began.
+    fn is_unmarked_gap(&self, subject: &Subject) -> bool {
+        let is_older = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
+        is_older
+            && self.level < CERTAIN
+            && subject.outage_start(self.began, self.level) > Some(self.began)
     }
 
     pub(crate) const fn recheck_at(&self) -> Option<Wall> {

@@ -258,7 +258,10 @@ fn a_rejected_acknowledgement_is_not_a_failure_of_the_sink() {
 
 #[test]
 fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
-    for (repeat, expected) in [(None, 2), (Some(Duration::from_mins(1)), 1)] {
+    let alertmanager = Some(Duration::from_mins(1));
+    for (repeat, is_upgraded, expected) in
+        [(None, false, 2), (None, true, 2), (alertmanager, false, 1)]
+    {
         let mut harness = pager();
         harness.plan.sinks[0].repeat = repeat;
         harness.boot();
@@ -280,8 +283,19 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
             (NO_UPLINK.into(), None),
             &[],
         );
+        harness.seconds(45);
         harness.set_state_with("web", State::Unknown, |subject| *subject = gap);
         harness.run_minutes(1);
+        if is_upgraded {
+            // Release 0.4.0 stores only the first field of a record.
+            for value in harness.entries.values_mut() {
+                let mut reader = base::wire::Reader::new(value);
+                reader.field().unwrap();
+                let length = value.len() - reader.left();
+                value.truncate(length);
+            }
+            harness.boot();
+        }
         harness.acknowledges("web");
 
         for (state, reason) in [(State::Down, Reason::Refused), (State::Up, Reason::None)] {
