@@ -114,8 +114,7 @@ fn any_node_reports_every_zone_also_after_a_zone_is_lost() {
     );
     let unknown = r#"roundsman_target_state{target="printer",group="",state="unknown"}"#;
     nodes[0].wait(unknown, || count(&nodes, unknown) == 1);
-    assert_eq!(
-        nodes[0].metric("roundsman_zone_live_nodes{zone=\"ap\"}"),
-        0.0
-    );
+    // The list of members is published separately from the targets, and may follow a moment later.
+    let live_nodes = r#"roundsman_zone_live_nodes{zone="ap"} 0"#;
+    nodes[0].wait(live_nodes, || series(&nodes[0], live_nodes) == 1);
 }
