@@ -109,7 +109,7 @@ impl Draw {
             ..Sink::default()
         });
 
-        // The only sink that hears of a gap while the uplink is down.
+        // The only sink that is notified of a gap while the uplink is down.
         if self.rng.chance(40) {
             self.scenario.sinks.push(Sink {
                 name: "siren".into(),

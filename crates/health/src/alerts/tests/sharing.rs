@@ -297,6 +297,7 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
             harness.boot();
         }
         harness.acknowledges("web");
+        assert_eq!(harness.acknowledged_keys(), 0);
 
         for (state, reason) in [(State::Down, Reason::Refused), (State::Up, Reason::None)] {
             assert!(harness.received.iter().all(|it| it.act != Act::Ends));
