@@ -276,8 +276,8 @@ impl Verdicts {
         let path = self.uplink.route(now, probed, Duration::ZERO);
         let symptom = symptom(probed, result, path.map(|it| it.0));
         let is_known = path.is_some() && !matches!(result, CheckResult::Inconclusive(_));
+        self.note_witness(cx, probed);
         if self.uplink.is_probing(slot) {
-            self.note_witness(cx, probed);
             let connection = match symptom {
                 _ if !is_known => Connection::Untestable,
                 Some(Symptom::Silence) => Connection::Failed("".into()),

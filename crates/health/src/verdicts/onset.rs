@@ -7,6 +7,7 @@ use model::{CheckResult, Onset, State, Status};
 
 use super::Verdicts;
 use crate::context::Context;
+use crate::targets::Role;
 use crate::timing::RECHECK;
 
 impl Verdicts {
@@ -54,10 +55,11 @@ impl Verdicts {
         cx.active.onsets.insert(slot, onset);
     }
 
-    /// Notes the result of a probe that tested a path. A neighbour's timeout causes such a probe, so a
-    /// pass is often the only proof that the two did not fail together.
+    /// Notes the result of an extra probe of a target that this node checks. A neighbour's timeout causes such a
+    /// probe, so a pass is often the only proof that the two did not fail together.
     pub(super) fn note_witness(&mut self, cx: &Context<'_>, probed: &Probed) {
-        if probed.result == CheckResult::Passed {
+        let is_checked_here = cx.active[probed.slot.index()].role != Role::None;
+        if is_checked_here && probed.result == CheckResult::Passed {
             let started = cx.now - probed.latency.unwrap_or(probed.timeout);
             self.witnessed.insert(probed.slot, cx.clock.wall(started));
         }
