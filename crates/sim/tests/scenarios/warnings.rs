@@ -44,3 +44,33 @@ fn a_warning_that_returns_ends_after_twenty_clean_checks() {
         assert!(late.contains(&Invariant::RecoveryIsSent), "{late:?}");
     }
 }
+
+#[test]
+fn a_partial_outage_that_returns_ends_after_twenty_clean_intervals() {
+    let run = holds(
+        "detail api\nend 1500s\nnode a zone=a\nnode b zone=b\nsink hook\n\
+         target web each=all interval=10s\n\
+         50s..120s refuse web by=a\n200s..270s refuse web by=a\n350s..420s refuse web by=a\n\
+         1000s..1100s refuse web by=a",
+    );
+
+    // The third failure causes no message, and the fourth is too late to be a return.
+    let found = alerts(&run, "web");
+    assert!(
+        matches!(
+            found[..],
+            [
+                (..120, true),
+                (120..150, false),
+                (200..270, true),
+                (620..650, false),
+                (1000..1100, true),
+                (1100..1130, false)
+            ]
+        ),
+        "{found:?}"
+    );
+
+    let keys = run.record.notifications.iter().map(|request| request.group);
+    assert_eq!(BTreeSet::from_iter(keys).len(), 3);
+}

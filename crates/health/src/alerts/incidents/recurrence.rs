@@ -13,7 +13,7 @@ use model::outcome::Probed;
 use crate::alerts::Warning;
 
 /// The checks within which a return makes a warning recurring, and the clean checks that then end it.
-const CHECKS: u8 = 20;
+pub(super) const CHECKS: u8 = 20;
 
 /// What a warning is about. A target has at most one warning of each topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,20 +71,29 @@ impl Recurrences {
         let begins = began(found.warning.as_ref()) < began(stored.warning.as_ref());
         let is_held = stored.is_recurring && found.is_clean && checks < CHECKS;
 
-        let (is_recurring, count) = match () {
-            () if ends && is_held => {
-                self.0.insert(key, checks);
-                return stored.clone();
-            }
-            () if ends => (false, found.is_clean.then_some(0)),
-            () if begins => (stored.is_recurring || counted.is_some(), None),
-            () if stored.is_recurring => {
-                let continues = found.is_clean || !is_conclusive;
-                (true, continues.then_some(checks.min(CHECKS)))
-            }
-            () => (false, counted.and((checks < CHECKS).then_some(checks))),
+        if ends && is_held {
+            self.0.insert(key, checks);
+            return stored.clone();
+        }
+
+        let has_returned = begins && counted.is_some();
+        let is_recurring = !ends && (stored.is_recurring || has_returned);
+
+        let count = if ends {
+            // Count the checks within which the warning may return.
+            found.is_clean.then_some(0)
+        } else if begins {
+            None
+        } else if is_recurring {
+            // Count the consecutive clean checks.
+            let continues = found.is_clean || !is_conclusive;
+            continues.then_some(checks.min(CHECKS))
+        } else {
+            let may_return = counted.is_some() && checks < CHECKS;
+            may_return.then_some(checks)
         };
         self.0.extend(count.map(|count| (key, count)));
+
         Standing {
             warning: found.warning,
             is_recurring,

@@ -22,6 +22,8 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
+        self.touched
+            .extend(self.partial_outages.take_stable(cx.now));
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
         // majority. In a majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.members().others() + 1;
@@ -125,7 +127,8 @@ impl Incidents {
             let subject = self.subject_of(cx, verdicts, pauses, slot);
             self.note_gap(slot, subject.as_ref());
             let subject = subject.map(|it| self.holds.apply(cx, verdicts, slot, it));
-            if let Some(subject) = subject.filter(|_| self.is_watching) {
+            if let Some(mut subject) = subject.filter(|_| self.is_watching) {
+                self.partial_outages.apply(cx.now, slot, &mut subject);
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
