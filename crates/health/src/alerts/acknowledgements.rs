@@ -150,11 +150,9 @@ impl Alerts {
             return alerts;
         }
 
-        // Release 0.4.0 sends the outage after a gap with the gap's key. If it becomes the sender, an
-        // acknowledged key would hide that outage.
         let is_covered = |(id, record): (&Arc<str>, &DeliveryRecord)| {
             let alert = self.alert_of(id, record.kind, wall);
-            alert.is_some_and(|alert| alert.id.kind != AlertKind::Gap && all.cover(&alert))
+            alert.is_some_and(|alert| all.cover(&alert))
         };
         for &group in delivery.members.keys() {
             if !delivery.members(group).all(is_covered) {

@@ -3,8 +3,8 @@
 //! A record is written to the store before a message is sent, updated when it is delivered, and
 //! deleted when the incident's end is delivered. Any node can therefore take over as sender.
 
-use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
+use base::{Wall, hash64};
 
 use super::doubt::Doubt;
 use super::{CERTAIN, Incident, Kind, Subject};
@@ -13,6 +13,8 @@ use super::{CERTAIN, Incident, Kind, Subject};
 const RECORD_TAG: u64 = 1;
 /// The tag of the ring and the flags of the preceding record.
 const RING_TAG: u64 = 2;
+/// The tag of an empty field that marks the preceding record as a [spare](DeliveryRecord::spare).
+const SPARE_TAG: u64 = 3;
 
 /// Which message has made the sink ring for an outage. Of two concurrent values, the later variant wins,
 /// because it leads to another ring.
@@ -141,31 +143,52 @@ impl DeliveryRecord {
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
-            w.field(RECORD_TAG, |w| {
-                w.number(record.kind.number());
-                w.signed(record.began.0);
-                w.number(u64::from(record.level));
-                // Write 0 if the alert was not delivered, 1 if it was, and 2 if it was and the record comes
-                // from a backup. Older releases read 2 as not delivered, and resend the alert at once.
-                w.number(u64::from(record.is_delivered) << u8::from(record.is_restored));
-                w.signed(record.at.0);
-                w.number(u64::from(record.times));
-                w.number(record.group);
-                // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing values.
-                if !record.reached.is_empty() || record.doubt.is_some() {
-                    w.number(u64::from(record.is_ending));
-                    w.number(record.reached.len() as u64);
-                    record.reached.iter().for_each(|one| w.number(*one));
-                }
-                if let Some(doubt) = record.doubt {
-                    w.signed(doubt.at.0);
-                    w.number(doubt.attempts.into());
-                    w.number(doubt.level.into());
-                }
-            });
+            w.field(RECORD_TAG, |w| record.encode(w));
             w.field(RING_TAG, |w| record.encode_ring(w));
+
+            if let Some(spare) = record.spare() {
+                w.field(RECORD_TAG, |w| spare.encode(w));
+                w.field_bytes(SPARE_TAG, &[]);
+            }
         }
         w.finish()
+    }
+
+    /// A record with an unused key, which only releases up to 0.4.0 read.
+    ///
+    /// They send the outage after a gap with the key of the latest record. If that key were acknowledged at the
+    /// pager, the outage would wake nobody after a rollback. A pager ignores the recovery of an unused key.
+    fn spare(&self) -> Option<Self> {
+        (self.is_gap && self.is_acknowledged).then(|| Self {
+            at: Wall(self.at.0.saturating_add(1)),
+            group: hash64(&self.group.to_le_bytes()).max(1),
+            ..self.clone()
+        })
+    }
+
+    /// Writes the values that every release reads.
+    fn encode(&self, w: &mut Writer) {
+        w.number(self.kind.number());
+        w.signed(self.began.0);
+        w.number(u64::from(self.level));
+        // Write 0 if the alert was not delivered, 1 if it was, and 2 if it was and the record comes
+        // from a backup. Older releases read 2 as not delivered, and resend the alert at once.
+        w.number(u64::from(self.is_delivered) << u8::from(self.is_restored));
+        w.signed(self.at.0);
+        w.number(u64::from(self.times));
+        w.number(self.group);
+
+        // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing values.
+        if !self.reached.is_empty() || self.doubt.is_some() {
+            w.number(u64::from(self.is_ending));
+            w.number(self.reached.len() as u64);
+            self.reached.iter().for_each(|one| w.number(*one));
+        }
+        if let Some(doubt) = self.doubt {
+            w.signed(doubt.at.0);
+            w.number(doubt.attempts.into());
+            w.number(doubt.level.into());
+        }
     }
 
     fn encode_ring(&self, w: &mut Writer) {
@@ -243,6 +266,9 @@ impl DeliveryRecord {
                 let Ok(Some(mut record)) = Self::decode(field) else {
                     continue;
                 };
+                if fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some() {
+                    continue;
+                }
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
                     && record.decode_ring(field).is_err()
                 {
@@ -319,7 +345,7 @@ mod tests {
             Ring::Shared,
             Ring::Recheck(Wall(70)),
         ] {
-            for (is_gap, is_acknowledged) in [(true, false), (false, true)] {
+            for (is_gap, is_acknowledged) in [(true, false), (false, true), (true, true)] {
                 let record = DeliveryRecord {
                     ring,
                     is_gap,
@@ -344,6 +370,30 @@ mod tests {
             ..RECORD
         };
         assert_eq!(DeliveryRecord::decode_all([&*old.finish()]), [expected]);
+    }
+
+    #[test]
+    fn an_older_release_finds_an_unused_key_for_the_outage_after_an_acknowledged_gap() {
+        let gap = DeliveryRecord {
+            is_delivered: true,
+            is_gap: true,
+            is_acknowledged: true,
+            ..RECORD
+        };
+        let value = DeliveryRecord::encode_all(std::slice::from_ref(&gap));
+
+        let mut old = Writer::new();
+        let mut fields = Reader::new(&value);
+        while let Some((tag, mut field)) = fields.field().unwrap() {
+            if tag == 1 {
+                old.field_bytes(tag, field.raw(field.left()).unwrap());
+            }
+        }
+        let read = DeliveryRecord::decode_all([&*old.finish()]);
+
+        let latest = read.iter().max_by_key(|record| record.at).unwrap();
+        assert!(latest.is_delivered && latest.group != gap.group);
+        assert!(read.iter().any(|record| record.group == gap.group));
     }
 
     #[test]

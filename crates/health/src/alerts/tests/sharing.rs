@@ -264,6 +264,7 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
     {
         let mut harness = pager();
         harness.plan.sinks[0].repeat = repeat;
+        harness.plan.sinks[0].takes_acknowledgements = repeat.is_none();
         harness.boot();
         let subject_of = |status: &Status, wall| {
             Subject::of(
@@ -297,7 +298,8 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
             harness.boot();
         }
         harness.acknowledges("web");
-        assert_eq!(harness.acknowledged_keys(), 0);
+        harness.seconds(5);
+        assert_eq!(harness.acknowledged_keys(), expected - 1);
 
         for (state, reason) in [(State::Down, Reason::Refused), (State::Up, Reason::None)] {
             assert!(harness.received.iter().all(|it| it.act != Act::Ends));
