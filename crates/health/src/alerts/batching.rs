@@ -393,6 +393,7 @@ impl Alerts {
                 alerts: alerts.to_vec(),
                 priority,
                 failures,
+                closes_group: false,
             };
             delivery.queue.extend(alerts.chunks(ITEMS_MAX).map(batch));
         }

@@ -162,6 +162,8 @@ pub(super) struct Batch {
     pub(super) priority: Priority,
     /// How often the message has failed; `None` if this node has not attempted to send it.
     pub(super) failures: Option<u32>,
+    /// Whether the message, once it has been built, is the last recovery of its group.
+    pub(super) closes_group: bool,
 }
 
 /// A message in flight.
@@ -206,7 +208,9 @@ impl Delivery {
             .collect();
         let mut counts = BTreeMap::new();
         for alert in due.iter().filter(|alert| alert.act == Act::Ends) {
-            if self.is_unattempted(alert) && !in_flight.contains(&alert.key()) {
+            // A recovery may have been delivered since an earlier slice of the evaluation found it.
+            let is_owed = self.record_in(alert.record.group, &alert.id).is_some();
+            if is_owed && self.is_unattempted(alert) && !in_flight.contains(&alert.key()) {
                 *counts.entry(alert.record.group).or_default() += 1;
             }
         }

@@ -156,6 +156,7 @@ impl Alerts {
         }
 
         let message = self.message(sink, delivery, &batch, wall);
+        batch.closes_group = message.items.iter().any(|item| item.closes_group);
         delivery.attempts.push(Attempt {
             id: message.id,
             unsent: Some(Box::new(message)),

@@ -222,7 +222,7 @@ impl Alerts {
             && sink.is_keyed
         {
             let group = alert.record.group;
-            if delivery.awaits_recovery(group) {
+            if !batch.closes_group || delivery.awaits_recovery(group) {
                 delivery.left_open.insert(group, alert.clone());
                 let key = Key::OpenGroup(Arc::clone(&sink.name), group);
                 self.write(key, Some(alert.encode_recovery()));
