@@ -174,7 +174,7 @@ pub(super) fn groups<'a>(truth: &'a Truth<'_>) -> Vec<Group<'a>> {
             ),
             _ => (
                 truth.first_shown(target, request.at),
-                truth.next_recovery(target, request.at),
+                truth.end_of_outage(target, request.at),
             ),
         };
         let closed = ends[&(request.sink, &alert.key)];

@@ -301,3 +301,24 @@ fn a_rack_that_fails_at_once_and_boots_over_90_seconds_usually_rings_once_and_at
     );
     assert!(single * 10 >= counts.len() * 9, "{counts:?}");
 }
+
+/// The timeouts of `d2` make the node probe `d3`, which passes until long after `d2` has gone down.
+#[test]
+fn a_pass_counts_even_if_another_witness_has_responded_first() {
+    let run = crate::script::simulate(
+        "seed 0\nend 300s\nsite office\nnode n1\nnode n2 site=office zone=office\nnode n3
+         target a count=1 interval=30s
+         target b count=1 from=office interval=30s site=office
+         target c count=2 interval=30s
+         target d count=3 fall=1 from=office interval=30s site=office timeout=5s
+         sink pager after=60s keyed=true
+         103.032s.. drop b1\n121.748s.. drop d1\n127.257s.. drop d2\n164.395s.. hang d3",
+    );
+
+    let key_of = |name: &str| {
+        let mut requests = about_outages(&run.record);
+        let first = requests.find(|request| request.alerts.iter().any(|it| &*it.name == name));
+        first.expect("the target is notified").group
+    };
+    assert_ne!(key_of("d2"), key_of("d3"));
+}

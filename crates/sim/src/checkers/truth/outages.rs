@@ -43,6 +43,20 @@ impl Truth<'_> {
         later.first().unwrap_or(NEVER)
     }
 
+    /// Returns when the outage that is shown at `at` ends. A node that is cut off shows the target as up
+    /// throughout, so the state is no recovery before a check has passed. A job has no checks.
+    pub(crate) fn end_of_outage(&self, target: usize, at: Time) -> Time {
+        if self.record.probes[target].is_empty() {
+            return self.next_recovery(target, at);
+        }
+
+        let began = self.first_shown(target, at);
+        let mut later = self.own_checks(target).filter(|probe| end(probe) >= began);
+        let pass = later.find(|probe| probe.response == Response::Good);
+
+        pass.map_or(NEVER, |pass| self.next_recovery(target, at.max(end(pass))))
+    }
+
     /// Returns when a gap that `node` has at `at` ends with a passed check. The API may show the target as up
     /// throughout a gap, so its state alone does not tell.
     pub(crate) fn end_of_gap(&self, target: usize, node: usize, at: Time) -> Time {
