@@ -107,8 +107,6 @@ fn begin(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
     let inherited = interval * i64::from(active.counters.failures);
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
 
-    // An earlier process may have probed the target until the moment of the restart.
-    let due = due.max(cx.clock.wall(cx.continuity.woke()));
     let passed_here = active.passed.get().and_then(|it| it.time());
     let was_away = passed_here.is_some_and(|at| cx.continuity.was_behind_since(at));
     let passed_at = match passed_here.map(|at| cx.clock.wall(at)) {

@@ -73,18 +73,6 @@ impl Truth<'_> {
         probes.filter(|probe| !probe.is_vote)
     }
 
-    /// A target's checks, and the probes that it passed as a witness of the node that checks it.
-    fn results_of_owners(&self, target: usize) -> impl Iterator<Item = &Probe> {
-        let mut owner = None;
-
-        self.record.probes[target].iter().filter(move |probe| {
-            if !probe.is_vote {
-                owner = Some(probe.node);
-            }
-            !probe.is_vote || probe.response == Response::Good && owner == Some(probe.node)
-        })
-    }
-
     /// The passed checks of a target, apart from those that a partition hides from `node`.
     fn passes_for(&self, target: usize, node: usize) -> impl Iterator<Item = &Probe> {
         self.own_checks(target).filter(move |probe| {
@@ -116,7 +104,7 @@ impl Truth<'_> {
 
     /// Returns the onset of an outage that was first shown at `shown`.
     pub(crate) fn onset_of_outage(&self, target: usize, shown: Time) -> Onset {
-        let probes = self.results_of_owners(target);
+        let probes = self.own_checks(target);
         let probes = Vec::from_iter(probes.take_while(|probe| end(probe) <= shown));
 
         // A target that is down may still pass in another zone, or for an outvoted node.
