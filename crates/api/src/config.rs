@@ -78,6 +78,9 @@ pub struct ConfigDiff {
     /// The keys that take effect only after a restart.
     pub restart: Vec<String>,
     pub notes: Vec<String>,
+    /// The sinks, maintenance windows, silences, pauses and status pages that would lose or gain existing targets.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// The node's values of the variables in the names, labels and schedules of targets.
     pub variables: BTreeMap<String, String>,
     /// Such variables whose values the node does not reveal. The comparison uses stand-ins for them.

@@ -152,6 +152,9 @@ pub enum Each {
 pub struct Written {
     pub version: Version,
     pub target: Option<Target>,
+    /// The sinks, maintenance windows, silences, pauses and status pages that the target has lost or gained.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// The heartbeat was accepted.

@@ -7,6 +7,7 @@ pub mod acknowledgements;
 pub mod changes;
 mod exclusions;
 pub mod export;
+pub mod filters;
 pub mod hosts;
 pub mod import;
 mod items;

@@ -15,6 +15,18 @@ pub fn strings<'a>(names: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<String>
     names.into_iter().map(ToString::to_string).collect()
 }
 
+/// The first names of a list in quotes, as in "'a', 'b' and 3 more".
+#[must_use]
+pub fn some_names(names: &[String]) -> String {
+    const SHOWN: usize = 20;
+
+    let quoted = Vec::from_iter(names.iter().take(SHOWN).map(|name| format!("'{name}'")));
+    match names.len() - quoted.len() {
+        0 => quoted.join(", "),
+        more => format!("{} and {more} more", quoted.join(", ")),
+    }
+}
+
 /// Labels as a mapping.
 pub fn labels(pairs: &[(Arc<str>, Arc<str>)]) -> api::Labels {
     let pairs = pairs.iter();

@@ -101,6 +101,8 @@ fn print(report: &ConfigDiff, status: u8) {
         )
     }));
     lines.extend(report.notes.iter().map(|note| format!("! {}", plain(note))));
+    let warnings = report.warnings.iter();
+    lines.extend(warnings.map(|warning| format!("! warning: {}", plain(warning))));
     let count = |kind: &str| {
         let is_counted = |it: &&Change| it.section == "targets" && it.change == kind;
         let count = changes.iter().filter(is_counted).count();

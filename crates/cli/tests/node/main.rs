@@ -19,6 +19,7 @@ mod crash;
 mod diff;
 mod discover;
 mod domains;
+mod effects;
 mod excerpts;
 mod export;
 mod exporter;

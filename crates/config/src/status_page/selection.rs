@@ -49,6 +49,12 @@ impl Selection {
         labels.all(|values| values.iter().any(|it| has(it)))
     }
 
+    /// One matcher for each label.
+    #[must_use]
+    pub const fn matchers(&self) -> &[Matcher] {
+        &self.matchers
+    }
+
     /// Whether the target is selected.
     #[must_use]
     pub fn selects(&self, target: &Definition) -> bool {

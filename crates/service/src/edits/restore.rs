@@ -196,7 +196,7 @@ async fn item(
     Ok(())
 }
 
-/// Defines a target, and returns a warning for each sink that is gone, and if it could not be paused again.
+/// Defines a target, and warns of sinks that are gone, of its effect on filters, and if it could not be paused again.
 async fn target(
     editor: &Editor,
     name: &Arc<str>,
@@ -224,6 +224,7 @@ async fn target(
         )
     };
     let mut warnings = Vec::from_iter(gone.map(warning));
+    warnings.extend(super::targets::effect(handle, &definition));
     editor.define_with_any_sinks(definition).await?;
 
     let now = handle.clock.wall().0;

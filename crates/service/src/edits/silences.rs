@@ -9,6 +9,7 @@ use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Scope, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 
+use crate::effects::accepted_values;
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::submission::{self, derived_id};
@@ -61,6 +62,28 @@ pub async fn post(handle: &Arc<NodeHandle>, posted: PostedSilence) -> Result<Sil
         id,
         targets: Some(count),
     })
+}
+
+/// Replaces the matchers of a silence.
+pub(super) async fn set_matchers(
+    handle: &NodeHandle,
+    id: &str,
+    matchers: &[Matcher],
+) -> Result<(), Error> {
+    let current = find(handle, id)?;
+    let posted = PostedSilence {
+        id: Some(id.to_owned()),
+        matchers: matchers.iter().map(api::Matcher::from).collect(),
+        starts_at: time(current.from),
+        ends_at: time(current.until),
+        created_by: current.by.to_string(),
+        comment: current.why.to_string(),
+    };
+
+    // Two updates in one millisecond must still be told apart.
+    let mut changed = silence(handle, posted)?;
+    changed.updated = changed.updated.max(Wall(current.updated.0 + 1));
+    save(handle, vec![changed]).await
 }
 
 /// Silences one target from now on.
@@ -118,20 +141,6 @@ pub async fn silence_targets(
         comment: String::new(),
     };
     store_all(handle, vec![silence(handle, posted)?]).await
-}
-
-/// The accepted values, unless the matcher is a negation or a real pattern.
-pub fn accepted_values(matcher: &Matcher) -> Option<Vec<String>> {
-    let values = notify::config::listed_values(matcher);
-    let mut characters = matcher.value.chars();
-    while let Some(character) = characters.next().filter(|_| matcher.is_regex) {
-        match character {
-            '\\' if characters.next()?.is_ascii_punctuation() => {}
-            '\\' | '.' | '*' | '+' | '?' | '(' | '[' | '{' | '^' | '$' => return None,
-            _ => {}
-        }
-    }
-    matcher.is_equal.then_some(values)
 }
 
 /// Replaces the titles in a matcher that lists targets, so that the silence survives a rename.

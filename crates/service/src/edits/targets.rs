@@ -12,18 +12,20 @@ use serde_json::Value;
 use super::{Author, Editor};
 use super::{pages, pauses, titles};
 use crate::change_log::{self, TargetVersion};
+use crate::effects::{self, Edit};
 use crate::error::{Error, ErrorKind};
 use crate::published::listing;
 use crate::state::Service;
 use crate::targets::routing::{Routing, can_be_named};
 
-/// Creates or replaces the target `name` from JSON. Most such writes need not wait for each other.
+/// Creates or replaces the target `name` from JSON, and returns the warnings about its effect. Most such writes
+/// need not wait for each other.
 pub async fn put(
     service: &Service,
     author: Author,
     name: &str,
     body: &str,
-) -> Result<Defined, Error> {
+) -> Result<(Defined, Vec<String>), Error> {
     let keys: Value = serde_json::from_str(body)
         .map_err(|why| Error::malformed(format!("the body is not JSON: {why}")))?;
     // Two requests must not take the same title.
@@ -40,7 +42,19 @@ pub async fn put(
             None => definition.with_notify(Routing::of(handle).defaults()),
         };
     }
-    editor.define_target(definition).await
+
+    let warnings = effect(handle, &definition);
+    Ok((editor.define_target(definition).await?, warnings))
+}
+
+/// What replacing the present target with `new` would detach or attach.
+pub(super) fn effect(handle: &NodeHandle, new: &Definition) -> Vec<String> {
+    let Some(old) = handle.view.load().get(&new.name).map(Row::definition) else {
+        return Vec::new();
+    };
+
+    let new = Arc::new(new.clone());
+    effects::of_target(handle, &Edit { old, new })
 }
 
 /// Like [`Editor::remove_target`], but waits for other edits only if a status page must change too.

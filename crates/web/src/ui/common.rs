@@ -13,6 +13,7 @@ pub(super) mod layout;
 mod navigation;
 pub(super) mod parts;
 pub(super) mod picker;
+pub(super) mod review;
 pub(super) mod timeline;
 pub(super) mod undo;
 pub(super) mod untouched;

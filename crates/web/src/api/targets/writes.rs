@@ -29,7 +29,7 @@ pub(crate) async fn put(
 ) -> Result<Response, Problem> {
     let handle = &*app.handle;
     let body = read_body(body).await?;
-    let Defined { is_new, version } =
+    let (Defined { is_new, version }, warnings) =
         edits::targets::put(&app, caller.as_author(handle), &name, &body).await?;
     let status = if is_new {
         StatusCode::CREATED
@@ -37,18 +37,19 @@ pub(crate) async fn put(
         StatusCode::OK
     };
     let place = format!("/v1/targets/{}", encode_target(&name));
-    let body = Json(written(handle, &name, version));
+    let body = Json(written(handle, &name, version, warnings));
     Ok((status, [(header::LOCATION, place)], body).into_response())
 }
 
 /// The response to a write, which requires a token.
-fn written(handle: &NodeHandle, name: &str, version: Version) -> Written {
+fn written(handle: &NodeHandle, name: &str, version: Version, warnings: Vec<String>) -> Written {
     let view = handle.view.load_full();
     let row = view.get(name).map(Row::open);
     Written {
         version: version::token(handle, version).into(),
         target: row
             .map(|row| targets::of(handle, &row, handle.clock.now(), Audience::Authenticated)),
+        warnings,
     }
 }
 

@@ -17,7 +17,7 @@ use service::items::SINKS;
 use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
-use super::{PATH, export, failure, message, path};
+use super::{PATH, export, failure, message, path, ticks};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
@@ -283,6 +283,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
         Ok(Applied::Saved) => return viewer.redirect(&back(&form)),
         Ok(Applied::Invalid) => (html! {}, form.status()),
+        Ok(Applied::Unconfirmed(review)) => (review, form.status()),
         Ok(Applied::Changed(current)) => {
             service = current;
             (html! {}, form.status())
@@ -329,6 +330,8 @@ pub(super) fn page_status(problem: &Problem) -> StatusCode {
 enum Applied {
     /// The form has the errors.
     Invalid,
+    /// The user has yet to see this effect.
+    Unconfirmed(Markup),
     /// The form has the changes that were saved meanwhile. The sink now has this service.
     Changed(&'static Service),
     Deleted,
@@ -379,6 +382,13 @@ async fn apply(
         }
     };
     if form.get("action") != "test" {
+        if edited.is_some()
+            && sink.sink.matches_none
+            && let Some(review) = ticks::keep_targets(&editor, &name, form).await?
+        {
+            return Ok(Applied::Unconfirmed(review));
+        }
+
         let settings = document.root.into_value();
         match form.get(PAGE) {
             "" => save(viewer, &editor, &name, settings).await?,

@@ -18,7 +18,7 @@ use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use crate::ui::common::format;
 use crate::ui::{Form, Viewer};
-use action::{Input, Report};
+use action::Report;
 use change::Change;
 
 pub(in crate::ui) use action::Action;
@@ -112,40 +112,43 @@ pub(in crate::ui) async fn submit(
 async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Response, Problem> {
     let options = ListOptions::read(Parameters::read(form.get("filter")).by(viewer.audience()))?;
     let duration = (action == Action::Silence).then(|| pauses::duration(form.get("duration")));
-    let mut input = Input {
-        duration: duration.transpose()?.unwrap_or_default(),
-        ..Input::default()
-    };
+    let duration = duration.transpose()?.unwrap_or_default();
     let mut report = Report::default();
     let rows = selected(viewer, form, &options, &mut report).await?;
     let names = action.eligible(&rows, viewer.caller.role(), &mut report);
-    // A confirmation holds for these very targets, although a search may match others by now.
-    let digest = format!("{:x}", base::hash64(names.join("\n").as_bytes()));
-    if matches!(action, Action::Change | Action::Delete) && !names.is_empty() {
-        let is_confirmed = form.get("confirmed") == digest;
-        if is_confirmed && action == Action::Change {
-            input.change = Change::read(form).unwrap_or_default().into();
-        }
-        if !is_confirmed || !form.is_valid() {
-            return Ok(confirm(
-                viewer,
-                (action, form),
-                &options,
-                (&names, &digest),
-                &report,
-            ));
-        }
+
+    let question = Question {
+        action,
+        options: &options,
+        names: &names,
+    };
+    let needs_confirmation = matches!(action, Action::Change | Action::Delete) && !names.is_empty();
+    if needs_confirmation && form.get("confirmed") != question.digest() {
+        return Ok(question.show(viewer, form, &report, &html! {}));
     }
-    action.apply(viewer, names, &input, &mut report).await;
+
+    if needs_confirmation && action == Action::Change {
+        let Some(change) = Change::read(form) else {
+            return Ok(question.show(viewer, form, &report, &html! {}));
+        };
+        let editor = viewer.edit().await;
+        if let Some(review) = change.apply(&editor, form, &names, &mut report).await? {
+            return Ok(question.show(viewer, form, &report, &review));
+        }
+    } else {
+        action.apply(viewer, names, duration, &mut report).await;
+    }
+
     let effect = match action {
         Action::Pause | Action::Resume => Effect::Switched,
         Action::Silence | Action::Acknowledge | Action::Change | Action::Delete => Effect::Done,
     };
-    if report.skipped.is_empty() {
+    if report.skipped.is_empty() && report.warning.is_none() {
         let done = format!("{}-{}", action.name(), report.done);
         return Ok(effect.of(viewer.redirect(&options.address(&[("done", Some(&done))]))));
     }
     let content = html! {
+        @if let Some(warning) = &report.warning { p.why.unknown role="alert" { (format::sentence(warning)) } }
         (skipped(viewer, &report))
         p.buttons { a.button.primary href=(options.address(&[])) { "Back to the targets" } }
     };
@@ -186,34 +189,46 @@ async fn selected(
     Ok(rows)
 }
 
-fn confirm(
-    viewer: &Viewer,
-    (action, form): (Action, &Form),
-    options: &ListOptions,
-    (names, digest): (&[String], &str),
-    report: &Report,
-) -> Response {
-    let title = format!("{} {}", action.label(), targets(names.len()));
-    let is_deletion = action == Action::Delete;
-    let fields = html! {
-        @for key in ["filter", "all"] { input type="hidden" name=(key) value=(form.get(key)); }
-        @for name in form.checked(PREFIX) { input type="hidden" name={ (PREFIX) (name) } value="on"; }
-        input type="hidden" name="confirmed" value=(digest);
-        @if !is_deletion { (change::fields(&viewer.app.handle, form)) }
-        p.buttons {
-            button #confirm class=(if is_deletion { "danger" } else { "primary" }) { (title) }
-            a.button href=(options.address(&[])) { "Cancel" }
-        }
-    };
-    let content = html! {
-        (form.alert())
-        @if !["", digest].contains(&form.get("confirmed")) { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
-        @if is_deletion { p { "This stops their checks on all nodes. You can restore them under Changes." } }
-        (list(viewer, names))
-        (skipped(viewer, report))
-        (viewer.form(&action.path(), &fields))
-    };
-    viewer.page(form.status(), &format!("{title}?"), &content)
+/// The page that asks for the confirmation of a change or a deletion.
+struct Question<'a> {
+    action: Action,
+    options: &'a ListOptions,
+    names: &'a [String],
+}
+
+impl Question<'_> {
+    /// A confirmation holds for these very targets, although a search may match others by now.
+    fn digest(&self) -> String {
+        format!("{:x}", base::hash64(self.names.join("\n").as_bytes()))
+    }
+
+    /// `review` is the effect of the entered change, if it has one.
+    fn show(&self, viewer: &Viewer, form: &Form, report: &Report, review: &Markup) -> Response {
+        let digest = self.digest();
+        let title = format!("{} {}", self.action.label(), targets(self.names.len()));
+        let is_deletion = self.action == Action::Delete;
+
+        let fields = html! {
+            @for key in ["filter", "all"] { input type="hidden" name=(key) value=(form.get(key)); }
+            @for name in form.checked(PREFIX) { input type="hidden" name={ (PREFIX) (name) } value="on"; }
+            input type="hidden" name="confirmed" value=(digest);
+            (review)
+            @if !is_deletion { (change::fields(&viewer.app.handle, form)) }
+            p.buttons {
+                button #confirm class=(if is_deletion { "danger" } else { "primary" }) { (title) }
+                a.button href=(self.options.address(&[])) { "Cancel" }
+            }
+        };
+        let content = html! {
+            (form.alert())
+            @if !["", &digest].contains(&form.get("confirmed")) { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }
+            @if is_deletion { p { "This stops their checks on all nodes. You can restore them under Changes." } }
+            (list(viewer, self.names))
+            (skipped(viewer, report))
+            (viewer.form(&self.action.path(), &fields))
+        };
+        viewer.page(form.status(), &format!("{title}?"), &content)
+    }
 }
 
 fn skipped(viewer: &Viewer, report: &Report) -> Markup {

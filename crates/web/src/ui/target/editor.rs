@@ -24,12 +24,15 @@ use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
 use service::Parameters;
-use service::edits::{targets, titles};
+use service::edits::filters::Written;
+use service::edits::{Editor, targets, titles};
+use service::effects::{Edit, Offer, Review, removed_ticks};
 use service::targets::containers::{self, Choice};
 
 use crate::extract::{Query, TargetName};
 use crate::problem::Problem;
 use crate::ui::common::parts::target_path;
+use crate::ui::common::review;
 use crate::ui::{Form, Viewer};
 use draft::Origin;
 use fields::{ADDRESS, KIND, NAME, SETTINGS};
@@ -235,8 +238,35 @@ async fn act(
     if !form.is_valid() {
         return Ok(None);
     }
-    editor.define_target(definition).await?;
+    let Some(current) = current else {
+        editor.define_target(definition).await?;
+        return Ok(Some(name));
+    };
+
+    let edit = Edit {
+        old: Arc::new(current.clone()),
+        new: Arc::new(definition),
+    };
+    let review = Review::of(handle, std::slice::from_ref(&edit), &removed_ticks(&edit)).await;
+    match review::confirm(form, review) {
+        Ok(offers) => replace(&editor, &edit, &offers).await?,
+        Err(question) => {
+            *result = question;
+            return Ok(None);
+        }
+    }
     Ok(Some(name))
+}
+
+/// Saves an edit together with the accepted updates of filters.
+async fn replace(editor: &Editor, edit: &Edit, offers: &[Offer]) -> Result<(), service::Error> {
+    editor.begin_updates(offers).await?;
+
+    let defined = editor.define_target(Definition::clone(&edit.new)).await;
+    let written = defined.as_ref().map_or(Written::None, |_| Written::All);
+
+    editor.end_updates(offers, written).await?;
+    defined.map(drop)
 }
 
 fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Option<Definition> {

@@ -1,7 +1,6 @@
 //! Applies one action to many targets, with one write or with concurrent writes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
 use base::{Duration, Wall};
@@ -14,7 +13,6 @@ use service::items::submission;
 use service::published;
 use tokio::task::JoinSet;
 
-use super::change::Change;
 use crate::problem::Problem;
 use crate::ui::Viewer;
 
@@ -28,25 +26,26 @@ pub(in crate::ui) enum Action {
     Delete,
 }
 
-/// What the user has entered for an action.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Input {
-    /// Of a silence.
-    pub(super) duration: Duration,
-    pub(super) change: Arc<Change>,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) done: usize,
     /// The names of the other targets, by reason.
     pub(super) skipped: BTreeMap<String, Vec<String>>,
+    /// A failure that concerns no single target.
+    pub(super) warning: Option<String>,
 }
 
 impl Report {
     pub(super) fn skip(&mut self, name: &str, why: &str) {
         let names = self.skipped.entry(why.to_owned()).or_default();
         names.push(name.to_owned());
+    }
+
+    pub(super) fn merge(&mut self, other: Self) {
+        self.done += other.done;
+        for (why, names) in other.skipped {
+            self.skipped.entry(why).or_default().extend(names);
+        }
     }
 }
 
@@ -110,11 +109,12 @@ impl Action {
         })
     }
 
+    /// `duration` is that of a silence. A change has its own form, and is applied by `change.rs`.
     pub(super) async fn apply(
         self,
         viewer: &Viewer,
         mut names: Vec<String>,
-        input: &Input,
+        duration: Duration,
         report: &mut Report,
     ) {
         // One action at a time, so that the writes cannot fill the driver's queue.
@@ -128,11 +128,10 @@ impl Action {
         for batch in self.batches(&names) {
             let editor = editor.clone();
             let batch = batch.to_vec();
-            let input = input.clone();
             // Each of these rewrites the status page's settings, so they must not overlap.
             let is_listed =
                 self == Self::Delete && published::listing(editor.handle(), &batch[0]).is_some();
-            let write = async move { (self.write(&editor, role, &batch, &input).await, batch) };
+            let write = async move { (self.write(&editor, role, &batch, duration).await, batch) };
             match is_listed {
                 true => results.push(write.await),
                 false => drop(writes.spawn(submission::inherit(write))),
@@ -175,12 +174,12 @@ impl Action {
         editor: &Editor,
         role: Role,
         names: &[String],
-        input: &Input,
+        duration: Duration,
     ) -> Result<(), Problem> {
         let handle = editor.handle();
         let by = editor.by();
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
-        let until = Wall(handle.clock.wall().0 + input.duration.as_millis() as i64);
+        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
             Self::Resume => drop(editor.resume(&all(), role).await?),
@@ -190,7 +189,7 @@ impl Action {
                 alerts.retain(|it| !it.is_acknowledged);
                 acknowledgements::acknowledge(handle, &alerts, by, "").await?;
             }
-            Self::Change => input.change.apply(editor, &names[0]).await?,
+            Self::Change => unreachable!("a change is not written in batches"),
             Self::Delete => _ = editor.remove_target(&names[0]).await?,
         }
         Ok(())

@@ -5,16 +5,22 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::Duration;
-use health::Definition;
+use health::{Definition, Row};
 use maud::{Markup, html};
 use probes::target::parse_target_node;
 use service::edits::Editor;
+use service::edits::filters::Written;
+use service::effects::{Edit, Review};
+use service::items::submission;
 use service::targets::routing::Routing;
+use tokio::task::JoinSet;
 
+use super::action::Report;
 use crate::problem::Problem;
 use crate::ui::Form;
 use crate::ui::common::document::{self, Control, Document, Setting};
 use crate::ui::common::form::Field;
+use crate::ui::common::review;
 
 const GROUP: Setting = Setting {
     field: Field::new("group", "Group", "Unchanged", ""),
@@ -50,7 +56,7 @@ const UNTICK: Field = Field::new(
 const TICK_PREFIX: &str = "tick:";
 const UNTICK_PREFIX: &str = "untick:";
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Change {
     /// `Some(None)` removes the group.
     group: Option<Option<Arc<str>>>,
@@ -138,38 +144,100 @@ impl Change {
         })
     }
 
-    /// Starts from the stored definition, which has the target's secrets.
-    pub(super) async fn apply(&self, editor: &Editor, name: &str) -> Result<(), Problem> {
-        let current = editor
-            .handle()
-            .view
-            .load()
-            .get(name)
-            .map(health::Row::definition);
-        let current = current.ok_or_else(|| Problem::not_found("no longer there"))?;
-        let kept = current
-            .labels
-            .iter()
-            .filter(|label| !self.removed.iter().any(|it| **it == *label.0));
+    /// The target after the change. This starts from the stored definition, which has the target's secrets.
+    fn applied(&self, current: &Definition) -> Definition {
+        let is_kept = |label: &str| self.removed.iter().all(|removed| removed != label);
+        let kept = current.labels.iter().filter(|(label, _)| is_kept(label));
         let labels = BTreeMap::from_iter(kept.chain(&self.labels).cloned());
+
         let interval = self.interval.unwrap_or(current.interval);
         let new = Definition {
             group: self.group.as_ref().unwrap_or(&current.group).clone(),
             labels: labels.into_iter().collect(),
             interval,
             timeout: current.timeout.min(interval),
-            ..Definition::clone(&current)
+            ..current.clone()
         };
-        let sinks = current
-            .notify()
-            .iter()
-            .filter(|name| !self.unticked.contains(name));
-        let new = new.with_notify(sinks.chain(&self.ticked).cloned());
-        new.check()
-            .map_err(|why| Problem::bad_request(why.to_string()))?;
-        if new != *current {
-            editor.define_target(new).await?;
+
+        let sinks = current.notify().iter();
+        let sinks = sinks.filter(|name| !self.unticked.contains(name));
+        new.with_notify(sinks.chain(&self.ticked).cloned())
+    }
+
+    /// Changes the targets `names`, unless the user has yet to see the returned effect of that.
+    pub(super) async fn apply(
+        &self,
+        editor: &Editor,
+        form: &Form,
+        names: &[String],
+        report: &mut Report,
+    ) -> Result<Option<Markup>, Problem> {
+        let mut outcome = Report::default();
+        let mut edits = self.edits(editor.handle(), names, &mut outcome);
+
+        let review = Review::of(editor.handle(), &edits, &self.unticked).await;
+        let offers = match review::confirm(form, review) {
+            Ok(offers) => offers,
+            Err(question) => return Ok(Some(question)),
+        };
+
+        for edit in edits.extract_if(.., |edit| edit.old == edit.new) {
+            outcome.skip(&edit.old.name, "nothing to change");
         }
-        Ok(())
+
+        editor.begin_updates(&offers).await?;
+        let written = write(editor, edits, &mut outcome).await;
+        report.merge(outcome);
+
+        if let Err(error) = editor.end_updates(&offers, written).await {
+            report.warning = Some(format!(
+                "a filter has kept its old values beside the new ones: {}",
+                error.detail()
+            ));
+        }
+        Ok(None)
+    }
+
+    /// The edits of the targets that can be changed. The others are reported as skipped.
+    fn edits(&self, handle: &NodeHandle, names: &[String], report: &mut Report) -> Vec<Edit> {
+        let view = handle.view.load();
+        let mut edits = Vec::new();
+        for name in names {
+            let Some(old) = view.get(name).map(Row::definition) else {
+                report.skip(name, "no longer there");
+                continue;
+            };
+
+            let new = Arc::new(self.applied(&old));
+            match new.check() {
+                Ok(()) => edits.push(Edit { old, new }),
+                Err(why) => report.skip(name, &why.to_string()),
+            }
+        }
+        edits
+    }
+}
+
+/// Writes the targets concurrently.
+async fn write(editor: &Editor, edits: Vec<Edit>, report: &mut Report) -> Written {
+    let count = edits.len();
+    let mut writes = JoinSet::new();
+    for Edit { new, .. } in edits {
+        let editor = editor.clone();
+        let write = async move { (editor.define_target(Definition::clone(&new)).await, new) };
+        writes.spawn(submission::inherit(write));
+    }
+
+    for (result, target) in writes.join_all().await {
+        match result {
+            Ok(_) => report.done += 1,
+            Err(why) => report.skip(&target.name, why.detail()),
+        }
+    }
+
+    match report.done {
+        0 => Written::None,
+        done if done == count => Written::All,
+        _ => Written::Some,
     }
 }
