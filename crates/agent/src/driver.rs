@@ -13,6 +13,7 @@ mod faults;
 mod heartbeats;
 mod history;
 mod measure;
+mod missing_secrets;
 mod outputs;
 mod prepare;
 mod reload;
@@ -414,6 +415,7 @@ impl Driver {
         if self.handle.clock.now() >= self.wall_at {
             self.report_refusals();
             self.report_too_new();
+            self.report_missing_secrets();
             self.report_faults();
             self.update_wall_clock();
         }

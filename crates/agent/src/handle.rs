@@ -97,7 +97,7 @@ pub struct NodeHandle {
     pub config_source: ConfigSource,
     /// The token from the data directory. It acts as `api.token` while no member's config has a credential.
     pub generated_token: OnceLock<Secret>,
-    /// The directory for uploaded files. It is set during the boot.
+    /// The data directory, which also holds uploaded files. It is set during the boot.
     pub upload_dir: OnceLock<std::path::PathBuf>,
     /// Set once checks have started, and cleared during a handover.
     pub ready: AtomicBool,
@@ -414,7 +414,9 @@ impl NodeHandle {
         let all = self.applied.config_warnings.load();
         let is_closed = self.are_reads_closed();
         let applies = |it: &&Private| !is_closed || !it.for_node().contains(config::CLOSE_READS);
-        all.iter().filter(applies).cloned().collect()
+        let missing_secrets = self.applied.missing_secrets.load();
+        let warnings = missing_secrets.iter().chain(all.iter().filter(applies));
+        warnings.cloned().collect()
     }
 
     /// Reloads the config file. On any error, the previous config stays in effect. With

@@ -29,6 +29,7 @@ use config::Config;
 use config::status_page::StatusPage;
 use config_reader::error::{ConfigError, Position};
 use config_reader::secret::SecretFiles;
+use config_reader::text::shell_word;
 use config_reader::watch::Inputs;
 use net::clock::Clock;
 use probes::docker::Daemons;
@@ -113,14 +114,6 @@ impl RunOptions {
             .filter_map(|(flag, value)| Some(format!("--{flag} {}", shell_word(&value?))));
         let flags = flags.chain(self.docker_sd.then(|| "--docker-sd".to_owned()));
         ConfigSource::Flags(Vec::from_iter(flags).join(" "))
-    }
-}
-
-fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.,:_-".contains(c);
-    match text.chars().all(is_plain) {
-        true => text.to_owned(),
-        false => format!("'{}'", text.replace('\'', "'\\''")),
     }
 }
 

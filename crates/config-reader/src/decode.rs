@@ -37,6 +37,7 @@ pub struct Decoder<'e> {
     stand_ins: Option<&'e StandIns>,
     /// The keys and names of the variables in typed values.
     substituted: BTreeSet<(String, String)>,
+    lacks_secret: bool,
     checked: HashMap<(&'static str, Box<str>), Result<usize, Diagnostic>>,
     /// The estimated size of the patterns of the target that is being read.
     pub compiled: Option<usize>,
@@ -53,6 +54,7 @@ impl<'e> Decoder<'e> {
             reads_files: true,
             stand_ins: None,
             substituted: BTreeSet::new(),
+            lacks_secret: false,
             checked: HashMap::new(),
             compiled: None,
             interned: HashSet::new(),

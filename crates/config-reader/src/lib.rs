@@ -16,6 +16,7 @@ pub mod host;
 pub mod indent;
 pub mod json;
 pub mod pattern;
+pub mod placeholder;
 pub mod quantity;
 pub mod regexes;
 pub mod secret;

@@ -54,6 +54,7 @@ pub(crate) fn parse_with<'a>(
         builder.parse_file(file);
     }
     builder.names.resolve_titles(&mut builder.config);
+    builder.mark_missing_secrets();
     builder.check_cluster_names();
     builder.check_page_addresses();
     builder.check_defaults();
@@ -147,6 +148,13 @@ impl<'a> Builder<'a> {
         // The module file's errors follow those of the file that refers to it.
         let modules = std::mem::take(&mut self.modules);
         self.errors.extend(errors.into_iter().chain(modules));
+    }
+
+    fn mark_missing_secrets(&mut self) {
+        // Without the environment, every variable would seem to be unset.
+        if self.decoder.stand_ins().is_none() {
+            self.config.shared.mark_missing_secrets(self.decoder.env());
+        }
     }
 
     /// Applies the limits on `node` that hold only if `cluster` is set.
@@ -388,7 +396,15 @@ impl<'a> Builder<'a> {
 
     fn target(&mut self, item: Tree<'_>, defaults: &Defaults) {
         (self.count)();
-        let (name, definition) = target::item(&mut self.decoder, item, defaults);
+        // An earlier section may have set the flag.
+        self.decoder.take_lacks_secret();
+        let (name, mut definition) = target::item(&mut self.decoder, item, defaults);
+        if self.decoder.take_lacks_secret()
+            && let Some(definition) = &mut definition
+        {
+            probes::missing_secrets::mark(&mut definition.probe);
+        }
+
         if let Some((name, at)) = name {
             let title = definition.as_ref().and_then(|it| it.title.clone());
             if let Err(message) = self

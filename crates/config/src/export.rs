@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use config_reader::Decoder;
+use config_reader::placeholder::is_unset;
 use config_reader::secret::is_public_header;
 use model::redact::{self, HIDDEN};
 use model::section::Item;
@@ -14,9 +15,7 @@ use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::replication;
 use crate::{Outline, SharedSections};
 
-/// The start of the name of each variable that stands for a secret.
-pub const VARIABLE_PREFIX: &str = "ROUNDSMAN_SECRET_";
-/// The default of such a variable. It is public, so no node accepts it as a token or a password.
+/// The default of a variable that stands for a secret. It is public, so no node accepts it as a token or a password.
 pub const UNSET: &str = "secret-not-set.invalid";
 
 /// Warns about the variables of an export whose placeholders are in effect in the file `text`.
@@ -28,9 +27,9 @@ pub(crate) fn warn_about_placeholders(decoder: &mut Decoder<'_>, text: &str) {
     let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
     let references = lines.flat_map(|line| line.split("${").skip(1));
     for (name, _) in references.filter_map(|it| it.split('}').next()?.split_once(":-")) {
-        if name.starts_with(VARIABLE_PREFIX) && decoder.env()(name).is_none_or(|it| it.is_empty()) {
-            let message =
-                "exported secrets are missing, so their items do not work; set these variables";
+        if is_unset(name, decoder.env()) {
+            let message = "exported secrets are missing, so their items do not work, unless items with \
+                the same names were saved through the web UI or the API; set these variables";
             decoder.warnings.add(message, name);
         }
     }

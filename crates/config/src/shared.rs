@@ -5,6 +5,7 @@
 //! in its own file can resolve.
 
 pub(crate) mod literals;
+pub(crate) mod missing_secrets;
 #[cfg(test)]
 mod tests;
 

@@ -127,8 +127,9 @@ fn is_durable(cx: &Context<'_>, write: Version) -> bool {
     !cx.cluster.store.is_behind() || cx.cluster.store.claims(write)
 }
 
-/// The row in slot `index`, if its target comes from the config file and is not one zone's copy of a target.
+/// The row in slot `index`, if the config file has its target, and it is not one zone's copy of a target.
 fn file_row<'a>(cx: &Context<'a>, index: usize) -> Option<&'a Row> {
     let row = cx.targets.rows().get(Slot(u32::try_from(index).ok()?))?;
-    (row.source == Source::File && row.zone().is_none()).then_some(row)
+    let is_in_file = row.source == Source::File || cx.targets.is_set_aside(row.slot);
+    (is_in_file && row.zone().is_none()).then_some(row)
 }

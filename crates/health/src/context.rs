@@ -28,7 +28,12 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(cluster: Cluster, is_alone: bool, defect: Option<Defect>) -> Self {
+    pub(crate) fn new(
+        cluster: Cluster,
+        targets: Targets,
+        is_alone: bool,
+        defect: Option<Defect>,
+    ) -> Self {
         Self {
             now: Time::ZERO,
             continuity: Continuity::default(),
@@ -36,7 +41,7 @@ impl Shared {
             cluster,
             freshness: FreshnessTracker::default(),
             active: ActiveChecks::default(),
-            targets: Targets::default(),
+            targets,
             staging: Staging::default(),
             is_alone,
             is_booting: false,

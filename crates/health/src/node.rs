@@ -105,8 +105,9 @@ impl Node {
             config.slice,
             config.defect,
         );
+        let targets = crate::targets::Targets::new(config.probes);
         Ok(Self {
-            shared: Shared::new(cluster, config.cluster.is_alone, config.defect),
+            shared: Shared::new(cluster, targets, config.cluster.is_alone, config.defect),
             config_sync: ConfigSync::new(config.probes, config.targets_max),
             scheduler: Scheduler::new(config.in_flight_max, config.slice),
             verdicts: Verdicts::default(),
@@ -566,6 +567,12 @@ impl Node {
     #[must_use]
     pub const fn targets_missing(&self) -> usize {
         self.orphans.missing()
+    }
+
+    /// The targets of the config file that yield to those of the API, because they lack a secret.
+    pub fn targets_set_aside(&self) -> impl Iterator<Item = &model::Definition> {
+        let definitions = self.shared.targets.catalogue().set_aside().values();
+        definitions.map(Arc::as_ref)
     }
 
     /// A target's row, including changes that the view does not show yet.

@@ -17,10 +17,11 @@ pub(crate) mod streak;
 pub(crate) mod testing;
 mod zones;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base::Slot;
-use model::{Definition, Source, definition};
+use model::{Definition, ProbeKinds, Source, definition};
 
 use crate::cluster::definition_key;
 pub(crate) use active::{ActiveCheck, ActiveChecks, Role};
@@ -50,6 +51,13 @@ pub(crate) struct Targets {
 }
 
 impl Targets {
+    pub(crate) fn new(probes: ProbeKinds) -> Self {
+        Self {
+            catalogue: Catalogue::new(probes),
+            ..Self::default()
+        }
+    }
+
     pub(crate) const fn rows(&self) -> &Rows {
         &self.rows
     }
@@ -73,6 +81,27 @@ impl Targets {
     /// The slot of a name, and which sources define it.
     pub(crate) fn get(&self, name: &str) -> Option<Entry> {
         self.catalogue.get(name, &self.rows)
+    }
+
+    /// Whether the file's definition in this slot yields to that of the API.
+    pub(crate) fn is_set_aside(&self, slot: Slot) -> bool {
+        self.catalogue.set_aside().contains_key(&slot)
+    }
+
+    /// The encoded definition that the config file has for a name, even if it is not in effect.
+    pub(crate) fn file_content(&self, name: &str) -> Option<Cow<'_, [u8]>> {
+        let entry = self.get(name).filter(|entry| entry.in_file)?;
+        Some(match self.catalogue.set_aside().get(&entry.slot) {
+            Some(file) => definition::encode(file).into(),
+            None => self.row(entry.slot).packed().into(),
+        })
+    }
+
+    /// The definition by which all nodes know a target. That is the file's even if it is set aside, because
+    /// other nodes may have its secret.
+    pub(crate) fn common_definition(&self, slot: Slot) -> Arc<Definition> {
+        let file = self.catalogue.set_aside().get(&slot).cloned();
+        file.unwrap_or_else(|| self.row(slot).definition())
     }
 
     /// Sets or removes one source's definition of a name. Returns the slot, and the definitions in

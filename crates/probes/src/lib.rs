@@ -12,6 +12,7 @@ pub mod discovered;
 pub mod fuzz;
 mod kind;
 mod lookup;
+pub mod missing_secrets;
 mod pattern;
 mod prepare;
 pub mod profile;

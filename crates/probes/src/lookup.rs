@@ -4,12 +4,14 @@ use base::wire::{DecodeError, Reader};
 use model::{Definition, ProbeKinds, ProbeSpec, redact};
 
 use crate::kind::Entry;
+use crate::missing_secrets::lacks_secret;
 use crate::{KINDS, Probe};
 
 /// The table through which a node validates and describes probes.
 pub const PROBE_KINDS: ProbeKinds = ProbeKinds {
     canonical: |spec| Some(Probe::decode(spec).ok()?.spec()),
     address: safe_address,
+    lacks_secret,
 };
 
 fn entry(tag: u64) -> Option<&'static Entry> {

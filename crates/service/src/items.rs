@@ -1,6 +1,7 @@
 //! The replicated items: sinks, maintenance windows, status pages and settings.
 //!
-//! An item comes from a config file or from the API. As with targets, the file wins.
+//! An item comes from a config file or from the API. As with targets, the file wins unless its item lacks a
+//! secret.
 
 pub(crate) mod records;
 pub mod submission;
@@ -108,10 +109,7 @@ impl Section {
         let running = handle.applied.running.load();
         let stored = handle.items.load();
         let in_files = running
-            .sections
-            .get(self.key)
-            .into_iter()
-            .flat_map(|it| &it.items)
+            .items(self.key, &stored)
             .filter(|item| is_wanted(&item.name));
         let in_files = in_files.map(|item| api::Item {
             name: item.name.to_string(),

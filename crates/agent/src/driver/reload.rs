@@ -227,6 +227,8 @@ impl Driver {
                  them, or set `targets: []` to delete their history"
             );
         }
+        // The response to a reload has the warnings.
+        self.report_missing_secrets();
         diff.sections = self.sections.changes();
         let meters = &self.handle.meters;
         meters.reload_ok.set(u64::from(!self.has_reload_failed));

@@ -1,7 +1,8 @@
 //! Applies the cluster-wide sections other than `targets` with this node's secrets.
 //!
 //! Items of this node's file were resolved when it was read. Those of other nodes are resolved on a
-//! separate thread, because they may refer to files. Items from the API apply unless a file has their name.
+//! separate thread, because they may refer to files. Items from the API apply unless a file has their name
+//! in an item that has its secrets.
 
 mod pages;
 
@@ -174,6 +175,19 @@ impl Sections {
         })
     }
 
+    /// Whether an item of a file yields to the API's, because it lacks a secret.
+    fn yields(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
+        self.local.file.yields(section, item, stored)
+    }
+
+    /// The sections and names of the items that yield.
+    pub(super) fn yielding(&self, stored: &ApiItems) -> Vec<(&str, &str)> {
+        self.all()
+            .filter(|(section, _, item)| self.yields(section, item, stored))
+            .map(|(section, _, item)| (&**section, &*item.name))
+            .collect()
+    }
+
     /// The secret files that this node has read for the items of other nodes' files.
     pub(super) fn secret_files(&self) -> impl Iterator<Item = &SecretFiles> {
         self.foreign_files.values()
@@ -244,7 +258,11 @@ impl Sections {
             daemons: settings.daemons.clone(),
         };
         let mut all = Assignment::default();
-        for (kind, section, item) in self.all() {
+        let stored = handle.items.load();
+        let in_effect = self
+            .all()
+            .filter(|(kind, _, item)| !self.yields(kind, item, &stored));
+        for (kind, section, item) in in_effect {
             let id = item.id();
             let name = Arc::clone(&item.name);
             let result = self
@@ -296,7 +314,7 @@ impl Sections {
                 },
             );
         }
-        all.add(&handle.items.load());
+        all.add(&stored);
         all.lists.is_applied = true;
         if settings.discovers_containers {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);

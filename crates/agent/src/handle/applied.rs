@@ -30,6 +30,8 @@ pub struct Applied {
     pub running: ArcSwap<Running>,
     /// The warnings about the config file that was loaded last.
     pub config_warnings: ArcSwap<Vec<Private>>,
+    /// The warnings about the items of files that yield to those of the API.
+    pub(crate) missing_secrets: ArcSwap<Vec<Private>>,
     pub deliveries: Deliveries,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
     list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,

@@ -7,10 +7,11 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use config::{Config, Outline, SharedSections};
-use health::section::Section;
+use health::section::{Item, Section};
 use transport::Address;
 
 use super::Identity;
+use super::items::ApiItems;
 
 /// This node's config file as it was last loaded, and the cluster's sections.
 #[derive(Clone, Debug, Default)]
@@ -27,6 +28,22 @@ pub struct Running {
     pub targets_written: Option<u64>,
 }
 
+impl Running {
+    /// The items of a section that come from config files and are in effect.
+    pub fn items<'a>(
+        &'a self,
+        section: &'a str,
+        stored: &'a ApiItems,
+    ) -> impl Iterator<Item = &'a Item> {
+        let items = self
+            .sections
+            .get(section)
+            .into_iter()
+            .flat_map(|section| &section.items);
+        items.filter(move |item| !self.file.yields(section, item, stored))
+    }
+}
+
 /// The parts of a [`Config`] that are kept for comparison.
 #[derive(Debug, Default)]
 pub struct LoadedFile {
@@ -36,6 +53,14 @@ pub struct LoadedFile {
     pub shared: SharedSections,
     /// The hash of the text of the file's targets.
     pub targets_written: Option<u64>,
+}
+
+impl LoadedFile {
+    /// Whether `item`, which comes from any node's file, yields to the API's item of that name. An export
+    /// has placeholders for secrets, and must not replace the working items that it was made from.
+    pub(crate) fn yields(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
+        stored.get(section, &item.name).is_some() && self.shared.lacks_secret(section, item)
+    }
 }
 
 /// Settings that change only with a restart. `None` means that a flag overrides the file.

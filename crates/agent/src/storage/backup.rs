@@ -9,7 +9,8 @@ use std::io::{self, ErrorKind, Read, Write};
 use ring::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use thiserror::Error;
 
-const HEAD: &[u8] = b"roundsman backup ";
+/// The start of every backup. The number of its format follows.
+pub const HEAD: &[u8] = b"roundsman backup ";
 /// The format of this version's backups; one with a higher number is refused.
 pub const FORMAT: u32 = 2;
 /// The number for clients of version 0.1.0, the first release of which rejects any other. The records

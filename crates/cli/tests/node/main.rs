@@ -40,6 +40,7 @@ mod overload;
 mod overview;
 mod paths;
 mod pauses;
+mod placeholders;
 mod private;
 mod proxy;
 mod push;

@@ -7,6 +7,7 @@ use model::SecretSource;
 
 use super::Decoder;
 use crate::expand::{Piece, Pieces, expand};
+use crate::placeholder::is_unset;
 use crate::secret::resolve;
 use crate::stand_in::{self, Input, StandIns};
 use crate::{Check, Diagnostic, Env, Node, Position, Secret};
@@ -70,6 +71,11 @@ impl<'e> Decoder<'e> {
         std::mem::take(&mut self.substituted)
     }
 
+    /// Whether [`Self::expanded`] has met the unset placeholder of a secret since the last call.
+    pub const fn take_lacks_secret(&mut self) -> bool {
+        std::mem::replace(&mut self.lacks_secret, false)
+    }
+
     /// Like [`Self::expanded`], for a value that must be one of `names`.
     pub(super) fn expanded_among(
         &mut self,
@@ -81,6 +87,7 @@ impl<'e> Decoder<'e> {
         for piece in Pieces(written) {
             if let Ok(Piece::Variable { name, .. }) = piece {
                 self.substituted.insert((key.to_owned(), name.to_owned()));
+                self.lacks_secret |= is_unset(name, self.env);
             }
         }
         let result = match self

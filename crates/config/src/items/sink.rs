@@ -35,7 +35,8 @@ pub fn validate(
     }
     set_name(&mut decoder, &mut node, name);
     let sink = read(&mut decoder, node, Source::Request);
-    // A password may look like a shell variable. All other warnings are about settings without effect.
+    // A password may look like a shell variable. The other warnings are about settings without effect,
+    // because the sink itself carries those about its templates.
     let warnings = Vec::from_iter(decoder.warnings.lines());
     for warning in warnings.iter().filter(|it| !it.starts_with(BARE_VARIABLE)) {
         let warning = warning

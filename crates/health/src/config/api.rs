@@ -12,7 +12,9 @@ impl ConfigSync {
         let now = cx.now;
         let entry = cx.known(&definition.name);
         // A definition in the config file overrides one from the API, so this write would have no effect.
-        if entry.is_some_and(|entry| entry.in_file) || self.is_about_to_define(&definition.name) {
+        let is_overridden =
+            entry.is_some_and(|entry| entry.in_file && !cx.targets.is_set_aside(entry.slot));
+        if is_overridden || self.is_about_to_define(&definition.name) {
             return self.answer(request, Answer::FromFile);
         }
         let is_new = entry.is_none_or(|entry| !entry.in_api);

@@ -81,7 +81,8 @@ impl Comparison {
         }
         let row = file_row(cx, self.next_slot);
         if let Some(row) = row.filter(|row| !self.targets.contains(row.name())) {
-            match cx.members().is_sole && row.shadowed() {
+            let is_in_api = row.shadowed() || cx.targets.is_set_aside(row.slot);
+            match cx.members().is_sole && is_in_api {
                 true => self.uncovered.insert(row.shared_name()),
                 false => self.removed.insert(row.shared_name()),
             };
@@ -98,9 +99,13 @@ impl Comparison {
         let Some((name, content)) = self.targets.get(order, self.next_target) else {
             return false;
         };
-        match cx.known(name).filter(|entry| entry.in_file || is_sole) {
+        let of_api = || {
+            let entry = cx.known(name).filter(|_| is_sole)?;
+            Some(cx.row(entry.slot).packed().into())
+        };
+        match cx.targets.file_content(name).or_else(of_api) {
             None => self.diff.added.push(name.into()),
-            Some(entry) if cx.row(entry.slot).packed() == content => self.diff.unchanged += 1,
+            Some(current) if *current == *content => self.diff.unchanged += 1,
             Some(_) => self.diff.changed.push(name.into()),
         }
         self.next_target += 1;

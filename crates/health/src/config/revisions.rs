@@ -17,7 +17,6 @@ use crate::cluster::LogEvent;
 use crate::cluster::definition_key;
 use crate::cluster::manifest_key;
 use crate::context::Context;
-use crate::targets::Row;
 use crate::timing::Slice;
 
 /// How long a revision's entries may be missing before a node with the same targets rewrites them.
@@ -72,10 +71,10 @@ impl Revisions {
         }
     }
 
-    /// Saves the previous value of an entry that has changed in the store, taking it from the target's `row`.
-    fn save_overwritten(&mut self, name: &Arc<str>, row: Option<&Row>) {
+    /// Saves the previous value of an entry that has changed in the store. `applied` is the value that this node has applied.
+    fn save_overwritten(&mut self, name: &Arc<str>, applied: Option<&[u8]>) {
         if let Some(Held::Stored(_, overwritten)) = &mut self.held {
-            let old = || row.map(|row| row.packed().to_vec());
+            let old = || applied.map(<[u8]>::to_vec);
             overwritten.entry(Arc::clone(name)).or_insert_with(old);
         }
     }
@@ -255,10 +254,9 @@ impl ConfigSync {
         let now = cx.now;
         match source {
             Source::File => {
-                let entry = cx.known(name).filter(|entry| entry.in_file);
-                let row = entry.map(|entry| cx.row(entry.slot));
-                self.revisions.save_overwritten(name, row);
-                let row = row.map(|row| hash64(row.packed()));
+                let applied = cx.targets.file_content(name);
+                self.revisions.save_overwritten(name, applied.as_deref());
+                let row = applied.as_deref().map(hash64);
                 let content = cx.cluster.store.get(key);
                 self.files.revisions.entry(now, name, content, row);
             }
@@ -268,8 +266,7 @@ impl ConfigSync {
 
     /// The hash of the file definition in effect for `name`.
     fn row_hash(&self, cx: &Context<'_>, name: &str) -> Option<u64> {
-        let entry = cx.known(name).filter(|entry| entry.in_file)?;
-        Some(hash64(cx.row(entry.slot).packed()))
+        cx.targets.file_content(name).as_deref().map(hash64)
     }
 
     fn apply(&mut self, cx: &mut Context<'_>, source: Source, name: &Arc<str>) {

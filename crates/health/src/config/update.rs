@@ -132,12 +132,12 @@ fn excluding(name: &Arc<str>) -> Bound<Arc<str>> {
 /// The change that sets a target's file definition to `content`; `None` if it already has that content.
 fn change(cx: &Context<'_>, name: &str, content: Option<&[u8]>) -> Option<Change> {
     let current = if cx.members().is_sole {
-        let entry = cx.known(name).filter(|entry| entry.in_file);
-        entry.map(|entry| cx.row(entry.slot).packed())
+        cx.targets.file_content(name)
     } else {
-        cx.cluster.store.get(&definition_key(Source::File, name))
+        let stored = cx.cluster.store.get(&definition_key(Source::File, name));
+        stored.map(Into::into)
     };
-    (current != content).then(|| (name.into(), content.map(<[u8]>::to_vec)))
+    (current.as_deref() != content).then(|| (name.into(), content.map(<[u8]>::to_vec)))
 }
 
 impl ConfigSync {

@@ -1,8 +1,9 @@
 //! The index of all target definitions by name, from the config file and the API.
 //!
 //! A name has at most one definition from each source. If both define it, the file's definition wins, and the
-//! API's is kept and shown as *shadowed*. The winning definition is stored only in the target's row. It stays
-//! encoded there, because most targets are checked by other nodes.
+//! API's is kept and shown as *shadowed*. Only a definition that lacks a secret is *set aside* for the API's.
+//! The winning definition is stored only in the target's row. It stays encoded there, because most targets are
+//! checked by other nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -10,12 +11,12 @@ use std::sync::Arc;
 
 use base::{Slot, hash64};
 use model::definition::is_zone_check;
-use model::{Definition, Source};
+use model::{Definition, ProbeKinds, Source};
 
 use super::row::Row;
 use super::rows::{Rows, grow_to};
 
-/// Maps names to slots and sources. The only definitions stored here are API ones that the file overrides.
+/// Maps names to slots and sources. The only definitions stored here are those that are not in effect.
 #[derive(Debug, Default)]
 pub(crate) struct Catalogue {
     /// A hash table from name to slot number plus one, with linear probing. At most three quarters full.
@@ -26,7 +27,10 @@ pub(crate) struct Catalogue {
     /// The hash of each slot's name, cached because rehashing a million names would stall the node.
     hashes: Vec<u32>,
     shadowed_by_file: BTreeMap<Slot, Arc<Definition>>,
+    /// The file's definitions that lack a secret, where the API has one too.
+    set_aside: BTreeMap<Slot, Arc<Definition>>,
     free: Vec<Slot>,
+    probes: ProbeKinds,
 }
 
 /// The sources that define a name.
@@ -72,20 +76,39 @@ fn name_of(slot: Slot, rows: &Rows) -> &str {
     rows.get(slot).map_or("", Row::name)
 }
 
-fn winner(file: Option<&Arc<Definition>>, api: Option<&Arc<Definition>>) -> Option<Winner> {
-    let (definition, source) = match (file, api) {
-        (Some(file), _) => (file, Source::File),
-        (None, Some(api)) => (api, Source::Api),
-        (None, None) => return None,
-    };
-    Some(Winner {
-        definition: Arc::clone(definition),
-        source,
-        shadowed: file.is_some() && api.is_some(),
-    })
-}
-
 impl Catalogue {
+    pub(crate) fn new(probes: ProbeKinds) -> Self {
+        Self {
+            probes,
+            ..Self::default()
+        }
+    }
+
+    fn winner(
+        &self,
+        file: Option<&Arc<Definition>>,
+        api: Option<&Arc<Definition>>,
+    ) -> Option<Winner> {
+        let (definition, source) = match (file, api) {
+            (Some(file), Some(api)) if (self.probes.lacks_secret)(&file.probe) => {
+                (api, Source::Api)
+            }
+            (Some(file), _) => (file, Source::File),
+            (None, Some(api)) => (api, Source::Api),
+            (None, None) => return None,
+        };
+        Some(Winner {
+            definition: Arc::clone(definition),
+            source,
+            shadowed: source == Source::File && api.is_some(),
+        })
+    }
+
+    /// The file's definitions that yield to those of the API, because they lack a secret.
+    pub(crate) const fn set_aside(&self) -> &BTreeMap<Slot, Arc<Definition>> {
+        &self.set_aside
+    }
+
     pub(crate) const fn len(&self) -> usize {
         self.count
     }
@@ -177,18 +200,21 @@ impl Catalogue {
         let shown = || rows.get(slot).map(Row::definition);
         let Sources { file, api } = self.sources[slot.index()];
         let (mut file, mut api) = match (file, api) {
-            (true, true) => (shown(), self.shadowed_by_file.remove(&slot)),
+            (true, true) => match self.set_aside.remove(&slot) {
+                Some(file) => (Some(file), shown()),
+                None => (shown(), self.shadowed_by_file.remove(&slot)),
+            },
             (true, false) => (shown(), None),
             (false, true) => (None, shown()),
             (false, false) => (None, None),
         };
         let was_in_file = file.is_some();
-        let before = winner(file.as_ref(), api.as_ref());
+        let before = self.winner(file.as_ref(), api.as_ref());
         match source {
             Source::File => file = definition,
             Source::Api => api = definition,
         }
-        let after = winner(file.as_ref(), api.as_ref());
+        let after = self.winner(file.as_ref(), api.as_ref());
         if !is_zone_check(name) {
             self.in_file = self.in_file + usize::from(file.is_some()) - usize::from(was_in_file);
         }
@@ -196,8 +222,11 @@ impl Catalogue {
             file: file.is_some(),
             api: api.is_some(),
         };
-        if let Some(api) = api.filter(|_| file.is_some()) {
-            self.shadowed_by_file.insert(slot, api);
+        if let (Some(file), Some(api), Some(after)) = (file, api, &after) {
+            match after.source {
+                Source::File => self.shadowed_by_file.insert(slot, api),
+                Source::Api => self.set_aside.insert(slot, file),
+            };
         }
         if after.is_none() {
             self.remove_from_index(name, rows);

@@ -130,7 +130,7 @@ impl Verdicts {
         let request = VoteRequest {
             vote_round: id,
             target: Arc::clone(&definition.name),
-            sum: definition_sum(&definition),
+            sum: definition_sum(&cx.targets.common_definition(slot)),
         };
         let vote_round = self.vote_rounds.of(slot).expect("it was opened above");
         // A reopened round keeps its recent votes, so only the missing ones are requested.
@@ -219,7 +219,7 @@ impl Verdicts {
     }
 
     fn repeat_request(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
-        let definition = cx.row(vote_round.slot).definition();
+        let definition = cx.targets.common_definition(vote_round.slot);
         let request = VoteRequest {
             vote_round: vote_round.id,
             target: Arc::clone(&definition.name),

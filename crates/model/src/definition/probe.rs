@@ -100,6 +100,8 @@ pub struct ProbeKinds {
     pub canonical: fn(&ProbeSpec) -> Option<ProbeSpec>,
     /// The probe's address without secrets, for notifications.
     pub address: fn(&ProbeSpec) -> String,
+    /// Whether the probe has a placeholder for a secret that this process lacks. The result never changes.
+    pub lacks_secret: fn(&ProbeSpec) -> bool,
 }
 
 impl ProbeKinds {
@@ -125,6 +127,7 @@ impl Default for ProbeKinds {
                 let text = first.and_then(|(_, field)| field.rest_text().ok());
                 redact::url(text.unwrap_or_default()).into_owned()
             },
+            lacks_secret: |_| false,
         }
     }
 }

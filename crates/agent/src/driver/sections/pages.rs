@@ -14,6 +14,7 @@ use health::section::{Item, Section};
 use serde_json::Value;
 
 use super::{Driver, Sections, items};
+use crate::handle::items::ApiItems;
 use crate::handle::{NodeHandle, NodeRequest, deleted_pages};
 
 const SECTIONS: [&str; 2] = [STATUS_PAGE, STATUS_PAGES];
@@ -57,7 +58,7 @@ impl Sections {
     }
 
     /// The versions that are not in effect. This node's own come first, so that it uses its own password.
-    fn other_versions(&self) -> Vec<Version> {
+    fn other_versions(&self, stored: &ApiItems) -> Vec<Version> {
         let is_replaced = |it: &str| self.current.get(it).is_some_and(|it| it.is_file_replaced);
         let mut all: Vec<(&str, &Item)> = Vec::new();
         for section in SECTIONS.into_iter().filter(|it| !is_replaced(it)) {
@@ -66,6 +67,7 @@ impl Sections {
             }
         }
         all.extend(self.pending_pages().map(|(name, _, item)| (&**name, item)));
+        all.retain(|(section, item)| !self.yields(section, item, stored));
         all.sort_by_cached_key(|(_, item)| !self.local.resolved.contains_key(&item.id()));
         let version = |(section, item)| self.version(section, item);
         all.into_iter().map(version).collect()
@@ -75,12 +77,14 @@ impl Sections {
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
         let before = handle.pages();
         let from_api = api_pages(handle);
+        let stored = handle.items.load();
         let mut in_effect = Vec::new();
         for section in SECTIONS {
             let items = items(self.current.get(section)).iter();
+            let items = items.filter(|item| !self.yields(section, item, &stored));
             in_effect.extend(items.map(|item| self.version(section, item)));
         }
-        let others = self.other_versions();
+        let others = self.other_versions(&stored);
         let versions = || in_effect.iter().chain(&others);
         let all = versions().map(|it| &it.page).chain(&from_api);
         let all = all.filter(|it| it.name.is_some() || it.host.is_some());

@@ -167,8 +167,8 @@ impl Verdicts {
     fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
         let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
-            let row = cx.row(*slot);
-            cx.may_probe(*slot) && definition_sum(&row.definition()) == request.sum
+            cx.may_probe(*slot)
+                && definition_sum(&cx.targets.common_definition(*slot)) == request.sum
         });
         let Some(slot) = slot else {
             // Abstain if the target is unknown, paused, defined differently here or meant for other zones.

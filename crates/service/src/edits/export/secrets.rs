@@ -4,9 +4,10 @@
 
 use std::collections::HashMap;
 
-use config::export::{UNSET, VARIABLE_PREFIX, is_free_text};
+use config::export::{UNSET, is_free_text};
 use config::shared::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
+use config_reader::placeholder::VARIABLE_PREFIX;
 use config_reader::yaml;
 use health::redact::HIDDEN;
 use probes::profile::{Address, Profile};
@@ -56,7 +57,7 @@ impl Secrets {
             false => "secrets are left out",
         };
         (!self.variables.is_empty()).then(|| {
-            format!("{what}, so their items do not work until you set the variables at the top of the file")
+            format!("{what}, so their items do not work until you set the variables at the top of the file; until then, a node keeps its stored items of the same names")
         })
     }
 
@@ -82,9 +83,10 @@ impl Secrets {
                 "https://SERVER/TOPIC",
             ));
         }
+        let lacks_only_body = matches!(&found[..], [(path, _)] if is_body(section, path));
         let mut secrets = Vec::new();
         for (path, shown) in found {
-            if section == ALERTS && path == ["webhook", "body"] {
+            if is_body(section, &path) {
                 // A template has no variables.
                 real["webhook"]
                     .as_object_mut()
@@ -105,6 +107,9 @@ impl Secrets {
                 defaults,
             });
         }
+        if lacks_only_body {
+            self.mark_incomplete(name, &mut real["webhook"]["url"]);
+        }
         while !secrets.is_empty() {
             for secret in &secrets {
                 *at(&mut real, &secret.path) = secret.reference().into();
@@ -115,6 +120,21 @@ impl Secrets {
             }
         }
         real
+    }
+
+    /// Makes the harmless `url` of a webhook the default of a variable. Without any placeholder, the sink
+    /// would replace the stored one that has the body.
+    fn mark_incomplete(&mut self, name: &str, url: &mut Value) {
+        // A default cannot contain a variable or a closing brace.
+        let Some(default) = url.as_str().filter(|text| !text.contains(['$', '}'])) else {
+            return;
+        };
+
+        let variable = self.variable(name, &["url".to_owned()]);
+        self.variables.push(format!(
+            "{variable}: the whole value of 'webhook.url' of '{name}' in 'alerts' ({default}); add its body too"
+        ));
+        *url = format!("${{{variable}:-{default}}}").into();
     }
 
     /// Collects the path and the shown form of each value that must not or cannot be written.
@@ -164,6 +184,10 @@ impl Secrets {
             number => format!("{VARIABLE_PREFIX}{stem}__{number}"),
         }
     }
+}
+
+fn is_body(section: &str, path: &[String]) -> bool {
+    section == ALERTS && path == ["webhook", "body"]
 }
 
 /// Whether an earlier export has written `value`.

@@ -395,6 +395,7 @@ fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Op
     let collision = match (row.source, found_by(&old)) {
         (Source::File, _) if *old == *new => return None,
         (Source::File, _) => None,
+        (Source::Api, _) if probes::missing_secrets::lacks_secret(&new.probe) => return None,
         (Source::Api, None) => Some("overrides_api"),
         (Source::Api, Some(_)) => Some("overrides_discovered"),
     };

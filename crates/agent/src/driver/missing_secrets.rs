@@ -1,0 +1,50 @@
+//! Warns about the items of config files that lack a secret, and therefore yield to those of the API.
+//!
+//! Unlike other warnings about the config, these also depend on the store and on other nodes' files.
+
+use std::sync::Arc;
+
+use config::shared::ALERTS;
+use config_reader::Warnings;
+use health::Private;
+use health::section::MAINTENANCE;
+
+use super::Driver;
+
+impl Driver {
+    /// Publishes the warnings, and logs those that are new.
+    pub(super) fn report_missing_secrets(&self) {
+        let mut names = Warnings::default();
+        for target in self.node.targets_set_aside() {
+            names.add("targets", target.title());
+        }
+        for (section, name) in self.sections.yielding(&self.handle.items.load()) {
+            names.add(plural(section), name);
+        }
+
+        let warnings = Vec::from_iter(names.lines().map(|list| warning(&list)));
+        let published = &self.handle.applied.missing_secrets;
+        let before = published.swap(Arc::new(warnings.clone()));
+        for warning in warnings.iter().filter(|warning| !before.contains(warning)) {
+            tracing::warn!(event = "config_warning", "{}", warning.for_log());
+        }
+    }
+}
+
+fn plural(section: &str) -> &'static str {
+    match section {
+        ALERTS => "sinks",
+        MAINTENANCE => "maintenance windows",
+        _ => "status pages",
+    }
+}
+
+/// `list` has the kind of the items, followed by their names.
+fn warning(list: &str) -> Private {
+    let text = format!(
+        "the config file lacks the secrets of these {list}; the versions that were saved through the \
+         web UI or the API stay in effect; to use the file's, set their ROUNDSMAN_SECRET_* variables \
+         and restart, or write the secrets into the file"
+    );
+    text.into()
+}
