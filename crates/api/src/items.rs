@@ -20,7 +20,8 @@ pub struct Items {
 #[serde(default)]
 pub struct Item {
     pub name: String,
-    /// An item from a config file is read-only, and overrides one of the same name from the API.
+    /// An item from a config file is read-only, and overrides one of the same name from the API, unless a
+    /// `ROUNDSMAN_SECRET_*` variable in it is not set.
     #[schemars(extend("enum" = ["file", "api"]))]
     pub source: String,
     /// The keys of the item in the config file, with *** in place of values that may be secrets. Without a
@@ -32,6 +33,19 @@ pub struct Item {
     pub updated_by: Option<String>,
     /// Why this node cannot use the item.
     pub error: Option<String>,
+    /// Only in the response to a write: what may not work as intended, although the item is saved.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
+/// The result of a test of an unsaved sink.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
+#[serde(default)]
+pub struct SinkTested {
+    pub status: String,
+    /// What the sink's templates may not send as intended.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]

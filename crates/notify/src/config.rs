@@ -2,6 +2,7 @@
 //!
 //! Each node resolves secrets when it reads the config.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Duration;
@@ -132,6 +133,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         every: None,
         hosts: Vec::new(),
         source,
+        template_warnings: BTreeSet::new(),
     };
     let settings = fields.take(kind.name)?;
     crate::lint::placeholders(&mut parser, &settings, false);
@@ -157,7 +159,11 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         parser.warn("Alertmanager decides about reminders; remove 'remind' from");
     }
     let Parser {
-        sink, every, hosts, ..
+        sink,
+        every,
+        hosts,
+        template_warnings,
+        ..
     } = parser;
     fields.finish(decoder, &[]);
     (decoder.errors.count() == before).then_some(SinkConfig {
@@ -166,6 +172,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         every,
         hosts,
         is_restricted: source != Source::File,
+        template_warnings,
     })
 }
 

@@ -1,5 +1,6 @@
 //! The interface of a kind of sink, and the macro that registers the kinds.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Duration;
@@ -65,6 +66,7 @@ pub(crate) struct Parser<'a, 'e> {
     pub(crate) hosts: Vec<String>,
     pub(crate) source: Source,
     pub(crate) style: Style,
+    pub(crate) template_warnings: BTreeSet<&'static str>,
 }
 
 impl Parser<'_, '_> {
@@ -89,6 +91,14 @@ impl Parser<'_, '_> {
     /// Reports a setting of the sink that has no effect.
     pub(crate) fn warn(&mut self, message: &'static str) {
         self.decoder.warnings.add(message, &self.sink.name);
+    }
+
+    /// Reports a template that may not send what its author intends. It may well work, so the API accepts it.
+    pub(crate) fn warn_about_template(&mut self, message: &'static str) {
+        self.template_warnings.insert(message);
+        if self.source == Source::File {
+            self.warn(message);
+        }
     }
 }
 

@@ -30,6 +30,7 @@ mod template;
 mod tests;
 mod wording;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
@@ -69,9 +70,20 @@ pub struct SinkConfig {
     pub hosts: Vec<String>,
     /// Whether it was created through the API, and therefore needs a restricted client.
     pub is_restricted: bool,
+    /// The name of the sink follows each message.
+    template_warnings: BTreeSet<&'static str>,
 }
 
 impl SinkConfig {
+    /// How its templates may differ from what their author intends. Incomplete for a sink from the store,
+    /// whose templates are not rendered.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let name = &self.sink.name;
+        let complete = |message| format!("{message} the sink '{name}'");
+        self.template_warnings.iter().map(complete).collect()
+    }
+
     /// Like [`Channel::deliver`], but a sink with `alerts: false` gets a test without links and names, because
     /// customers read it.
     pub async fn deliver(

@@ -11,20 +11,24 @@ pub(crate) fn message(parser: &mut Parser<'_, '_>) {
     for it in Vec::from_iter(parser.style.templates()) {
         template(parser, &it);
         if matches!(&it, Template::Text(text) if text.replace("${{", "").contains("${")) {
-            parser.warn("variables are not replaced in 'message'; write the text itself in");
+            parser.warn_about_template(
+                "variables are not replaced in 'message'; write the text itself in",
+            );
         }
     }
 }
 
 pub(crate) fn template(parser: &mut Parser<'_, '_>, template: &Template) {
     if template.compares_in_vain() {
-        parser.warn(
+        parser.warn_about_template(
             "'state' is down, unknown, warning or up, and 'event' is problem, recovery or notice; \
              correct the comparison in the template of",
         );
     }
     if template.has_single_braces() {
-        parser.warn("a field needs double braces, as in {{ title }}, in the template of");
+        parser.warn_about_template(
+            "a field needs double braces, as in {{ title }}, in the template of",
+        );
     }
 }
 
@@ -39,11 +43,11 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
             };
             match found {
                 Some(TEMPLATE) if is_template => {}
-                Some(BARE_VARIABLE) if is_template => parser.warn(
+                Some(BARE_VARIABLE) if is_template => parser.warn_about_template(
                     "variables are not replaced in 'body'; use a field such as {{ title }}, or \
                      pass the value in 'headers' or 'url', in",
                 ),
-                Some(message) => parser.warn(message),
+                Some(message) => warn(parser, message, is_template),
                 None => {}
             }
         }
@@ -56,12 +60,20 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
         Kind::Map(pairs) => {
             for (key, value) in pairs {
                 if let Some(message) = foreign_placeholder(&key.text) {
-                    parser.warn(message);
+                    warn(parser, message, is_template);
                 }
                 placeholders(parser, value, is_template || key.text == "body");
             }
         }
         Kind::Refused => {}
+    }
+}
+
+fn warn(parser: &mut Parser<'_, '_>, message: &'static str, is_template: bool) {
+    if is_template {
+        parser.warn_about_template(message);
+    } else {
+        parser.warn(message);
     }
 }
 

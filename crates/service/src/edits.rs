@@ -29,6 +29,7 @@ use agent::handle::NodeHandle;
 use tokio::sync::OwnedMutexGuard;
 
 use crate::state::Service;
+pub use items::SavedItem;
 
 /// Who makes a change.
 #[derive(Clone, Debug, Default)]

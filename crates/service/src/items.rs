@@ -134,6 +134,7 @@ impl Section {
                     .resolved
                     .as_ref()
                     .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
+                warnings: Vec::new(),
             });
         let mut all = Vec::from_iter(in_files.chain(in_api));
         // The sort is stable, so the file's item stays.

@@ -1,7 +1,7 @@
 //! The operations on sinks, maintenance windows and the status page settings.
 
 use crate::openapi::Operation;
-use crate::{Accepted, Item, ItemSettings, Items, Settings};
+use crate::{Item, ItemSettings, Items, Settings, SinkTested};
 
 const READ_ONLY: &str = "The item is defined in a config file, or a node runs an older release.";
 
@@ -54,7 +54,7 @@ pub fn test_sink() -> Operation {
         "Send a test notification without saving the sink",
     )
     .body::<ItemSettings>()
-    .json::<Accepted>(200, "The service accepted the notification.")
+    .json::<SinkTested>(200, "The service accepted the notification.")
     .error(422, "The settings are invalid.")
     .error(429, "Too many tests are running.")
     .error(502, "Delivery failed.");

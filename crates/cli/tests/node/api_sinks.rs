@@ -147,10 +147,6 @@ fn a_sink_runs_no_program_and_reads_no_file_or_variable() {
             "template error",
         ),
         (hook("body", "{{ env.PRIVATE }}".into()), "template error"),
-        (
-            hook("body", "${PRIVATE}".into()),
-            "variables are not replaced",
-        ),
     ] {
         let tested = node.send("POST", "/v1/sinks/s/test", &settings.to_string());
         for Response { status, text, .. } in [tested, put(&node, "s", &settings)] {

@@ -54,7 +54,7 @@ impl SinkKind for Webhook {
             caveats.extend(body.caveats(&sample));
         }
         for caveat in caveats {
-            parser.warn(caveat);
+            parser.warn_about_template(caveat);
         }
         crate::lint::template(parser, &body);
         if !has_body && endpoint.url.host_str() == Some("discord.com") {

@@ -11,19 +11,38 @@ use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 
+/// The result of writing an item.
+#[derive(Clone, Debug)]
+pub struct SavedItem {
+    /// Whether the API had no item of that name.
+    pub is_new: bool,
+    /// What may not work as its author intends.
+    pub warnings: Vec<String>,
+}
+
+/// An item that meets the rules of its kind.
+struct Admitted {
+    /// The settings to store.
+    settings: Value,
+    warnings: Vec<String>,
+}
+
 impl Editor {
-    /// Creates or replaces an item. Returns whether it is new.
+    /// Creates or replaces an item.
     pub async fn put_item(
         &self,
         section: Section,
         name: &str,
         settings: Value,
-    ) -> Result<bool, Error> {
+    ) -> Result<SavedItem, Error> {
         let handle = self.handle();
         let by = self.by();
         section.reject_from_file(handle, name)?;
         compat::require_item(handle, section, name, &settings)?;
-        let mut settings = self.admit(section, name, settings).await?;
+        let Admitted {
+            mut settings,
+            warnings,
+        } = self.admit(section, name, settings).await?;
         settings.as_object_mut().and_then(|it| it.remove("name"));
 
         let stored = handle.items.load_full();
@@ -45,20 +64,27 @@ impl Editor {
             "config item defined through the API"
         );
         change_log::item(handle, (section.key, name), (&stored, Some(&settings)), by).await;
-        Ok(matches!(answer, Answer::Created(_)))
+        let is_new = matches!(answer, Answer::Created(_));
+        Ok(SavedItem { is_new, warnings })
     }
 
-    /// Applies the rules of the item's kind, and returns the settings to store.
+    /// Applies the rules of the item's kind.
     async fn admit(
         &self,
         section: Section,
         name: &str,
         mut settings: Value,
-    ) -> Result<Value, Error> {
+    ) -> Result<Admitted, Error> {
         let handle = self.handle();
         titles::resolve_settings(&handle.view.load(), section.key, &mut settings);
+
+        let mut warnings = Vec::new();
         match section.kind {
-            ItemKind::Sink => (_, settings) = sinks::admit(handle, name, &settings).await?,
+            ItemKind::Sink => {
+                let (sink, with_secrets) = sinks::admit(handle, name, &settings).await?;
+                settings = with_secrets;
+                warnings.extend(sink.warnings());
+            }
             ItemKind::Settings => settings = settings::admit(handle, &settings)?,
             ItemKind::Window => {
                 if let Resolved::Window(window) = resolve(section, name, &settings)? {
@@ -74,7 +100,7 @@ impl Editor {
                 }
             }
         }
-        Ok(settings)
+        Ok(Admitted { settings, warnings })
     }
 
     /// Deletes an item that was created through the API, also if a config file overrides it.

@@ -95,11 +95,15 @@ pub async fn all(
 ) -> (Vec<Error>, Vec<String>) {
     let handle = editor.handle();
     let mut errors = Vec::new();
+    let mut warnings = Vec::new();
     let mut targets = Vec::new();
     for entry in entries {
         let (section, name, _) = subject(entry);
         let done = match (version(handle, caller, entry), Section::named(section)) {
-            (Ok(version), Some(section)) => item(editor, section, name, version).await,
+            (Ok(version), Some(section)) => {
+                let restored = item(editor, section, name, version).await;
+                restored.map(|more| warnings.extend(more))
+            }
             (Ok(version), None) => {
                 let version: TargetVersion = serde_json::from_value(version).unwrap_or_default();
                 targets.push((Arc::<str>::from(name), version));
@@ -129,7 +133,7 @@ pub async fn all(
         }
     }
     let places = Vec::from_iter(defined.iter().flat_map(|it| &it.0.places));
-    let mut warnings = pages::restore_places(editor, &places).await;
+    warnings.extend(pages::restore_places(editor, &places).await);
     warnings.extend(defined.into_iter().flat_map(|(_, warnings)| warnings));
     (errors, warnings)
 }
@@ -170,19 +174,19 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
     Ok(version)
 }
 
-/// Writes an item. A status page shows the notices again that its deletion has withdrawn.
+/// Writes an item, and returns its warnings. A status page shows the notices again that its deletion has withdrawn.
 async fn item(
     editor: &Editor,
     section: Section,
     name: &str,
     mut version: Value,
-) -> Result<(), Error> {
+) -> Result<Vec<String>, Error> {
     let handle = editor.handle();
     let by = editor.by();
     let shown = version
         .as_object_mut()
         .and_then(|it| it.remove(SHOWN_NOTICES));
-    editor.put_item(section, name, version).await?;
+    let saved = editor.put_item(section, name, version).await?;
     let withdrawn = handle
         .items
         .load()
@@ -193,7 +197,7 @@ async fn item(
         let others = Value::from_iter(ids.filter(|it| !shown.contains(it)).cloned());
         store(handle, deleted_pages::SECTION, name, Some((&others, by))).await?;
     }
-    Ok(())
+    Ok(saved.warnings)
 }
 
 /// Defines a target, and returns a warning for each sink that is gone, and if it could not be paused again.

@@ -115,12 +115,13 @@ async fn write(
 ) -> Result<Response, Problem> {
     let ItemSettings(settings) = read_json(body, section.noun).await?;
     let editor = caller.edit(app).await;
-    let is_new = editor.put_item(section, name, settings.into()).await?;
-    let status = if is_new {
+    let saved = editor.put_item(section, name, settings.into()).await?;
+    let status = if saved.is_new {
         StatusCode::CREATED
     } else {
         StatusCode::OK
     };
-    let item = section.get_for(&app.handle, name, Audience::Authenticated)?;
+    let mut item = section.get_for(&app.handle, name, Audience::Authenticated)?;
+    item.warnings = saved.warnings;
     Ok((status, Json(item)).into_response())
 }

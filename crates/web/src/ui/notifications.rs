@@ -4,6 +4,7 @@ pub(super) mod editor;
 mod export;
 mod message;
 mod services;
+mod warnings;
 
 use agent::handle::{NodeHandle, found_by};
 use axum::response::Response;

@@ -458,3 +458,74 @@ async fn the_form_sets_hours_and_the_list_shows_that_a_sink_is_outside_them() {
     let page = admin.get("/notifications").await.text;
     assert!(page.contains("Outside its hours until") && page.contains(&ranges.join("; ")));
 }
+
+/// Sinks whose templates a config file accepts with a warning, each with a part of that warning.
+fn doubtful_sinks(server: &Server) -> Vec<(Value, &'static str)> {
+    let headers = json!({ "Content-Type": "application/x-www-form-urlencoded" });
+    let hook =
+        |body: &str| json!({ "webhook": { "url": server.url, "headers": headers, "body": body } });
+    let chat = |title: &str| json!({ "slack": server.url, "message": { "title": title } });
+    vec![
+        (
+            hook("To={{ items[0].labels.phone | default('+49') }}"),
+            "urlencode",
+        ),
+        (hook("a=${PRIVATE}"), "variables are not replaced in 'body'"),
+        (hook("a=[ENDPOINT_NAME]"), "a placeholder of Gatus"),
+        (chat("{title}"), "double braces"),
+        (
+            chat("${PRIVATE}"),
+            "variables are not replaced in 'message'",
+        ),
+    ]
+}
+
+#[tokio::test]
+async fn every_route_accepts_a_template_that_a_file_accepts_and_returns_its_warning() {
+    let server = Server::start(|_| empty(200));
+    for (sink, warning) in doubtful_sinks(&server) {
+        let router = start().await.1;
+        let import =
+            json!({ "items": [{ "section": "alerts", "name": "copy", "settings": sink }] });
+
+        let tested = call(&router, "POST", "/v1/sinks/s/test", &sink.to_string()).await;
+        let saved = put(&router, "s", sink).await;
+        let plain = put(&router, "s", json!({ "slack": server.url })).await;
+        let changes = read(&router, "/v1/changes").await;
+        let id = changes["items"][0]["id"].as_str().unwrap();
+        let restored = call(&router, "POST", &format!("/v1/changes/{id}/restore"), "").await;
+        let imported = call(&router, "POST", "/v1/import", &import.to_string()).await;
+
+        for (reply, status) in [(tested, 200), (saved, 201), (restored, 200)] {
+            assert_eq!(reply.status, status, "{}", reply.text);
+            assert_text(
+                reply.json()["warnings"][0].as_str().unwrap(),
+                &[warning, "'s'"],
+                &[],
+            );
+        }
+        assert_eq!(plain.json().get("warnings"), None);
+        assert_eq!(imported.json()["items"][0]["outcome"], "added");
+        assert_text(
+            imported.json()["warnings"][0]["text"].as_str().unwrap(),
+            &[warning],
+            &[],
+        );
+    }
+}
+
+#[tokio::test]
+async fn the_form_shows_the_warning_about_a_template_after_a_test_and_after_saving() {
+    let (handle, router, admin) = start().await;
+    let server = Server::start(|_| empty(200));
+    let sink = json!({ "slack": server.url, "message": { "title": "{title}" } });
+    put(&router, "s", sink).await;
+    let path = "/notifications/s/edit";
+
+    let tested = submit(&admin, path, &[("action", "test")]).await;
+    let saved = submit(&admin, path, &[("after", "5m")]).await;
+
+    assert_text(&tested.text, &["was delivered", "double braces"], &[]);
+    assert_text(&saved.text, &["is saved", "double braces"], &[]);
+    assert_eq!(stored(&handle, "s")["after"], "5m");
+}

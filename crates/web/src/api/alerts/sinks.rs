@@ -1,6 +1,7 @@
 //! Tests a sink before it is saved.
 
-use api::{Accepted, ItemSettings};
+use api::{Accepted, ItemSettings, SinkTested};
+use axum::Json;
 use axum::body::Body;
 use axum::extract::State;
 use service::edits::sinks::{admit, trial};
@@ -14,9 +15,12 @@ pub(crate) async fn test(
     Name(name): Name,
     _: NoQuery,
     body: Body,
-) -> JsonResult<Accepted> {
+) -> JsonResult<SinkTested> {
     let ItemSettings(settings) = read_json(body, "sink").await?;
     let (sink, _) = admit(&app.handle, &name, &settings.into()).await?;
+    let warnings = sink.warnings();
     trial(&app, sink).await?;
-    Ok(alerts::heard())
+
+    let Json(Accepted { status }) = alerts::heard();
+    Ok(Json(SinkTested { status, warnings }))
 }

@@ -17,7 +17,7 @@ use service::items::SINKS;
 use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
-use super::{PATH, export, failure, message, path};
+use super::{PATH, export, failure, message, path, warnings};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
@@ -281,7 +281,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
         return response;
     }
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
-        Ok(Applied::Saved) => return viewer.redirect(&back(&form)),
+        Ok(Applied::Saved(sink)) => return warnings::saved(viewer, &sink, &back(&form)),
         Ok(Applied::Invalid) => (html! {}, form.status()),
         Ok(Applied::Changed(current)) => {
             service = current;
@@ -291,9 +291,10 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
             edited = None;
             (html! {}, form.status())
         }
-        Ok(Applied::Tested) => {
+        Ok(Applied::Tested(caveats)) => {
             let text = html! { b { "The test notification was delivered." } " Nothing has been saved yet." };
-            let result = html! { p.why.up #result role="status" { (text) } };
+            let result =
+                html! { p.why.up #result role="status" { (text) } (warnings::list(&caveats)) };
             let mut response = page(viewer, (service, edited), &form, &result);
             *response.status_mut() = StatusCode::OK;
             return Effect::Tested.of(response);
@@ -332,8 +333,9 @@ enum Applied {
     /// The form has the changes that were saved meanwhile. The sink now has this service.
     Changed(&'static Service),
     Deleted,
-    Tested,
-    Saved,
+    /// With the warnings about the sink.
+    Tested(Vec<String>),
+    Saved(Box<notify::SinkConfig>),
 }
 
 async fn apply(
@@ -384,12 +386,13 @@ async fn apply(
             "" => save(viewer, &editor, &name, settings).await?,
             page => editor.add_channel(page, &name, settings).await?,
         }
-        return Ok(Applied::Saved);
+        return Ok(Applied::Saved(Box::new(sink)));
     }
     drop(editor);
     sinks::check_addresses(handle, &sink).await?;
+    let caveats = sink.warnings();
     sinks::trial(&viewer.app, sink).await?;
-    Ok(Applied::Tested)
+    Ok(Applied::Tested(caveats))
 }
 
 /// The page that the form has come from.
