@@ -31,7 +31,7 @@ pub struct ImportItem {
 pub struct ImportResult {
     /// In the order of the request.
     pub items: Vec<ImportOutcome>,
-    /// How the result differs from the request.
+    /// How the result differs from the request, and what the templates of added sinks may not send as intended.
     pub warnings: Vec<ImportWarning>,
 }
 

@@ -130,7 +130,8 @@ pub(crate) enum Command {
     Import(commands::import::Import),
     /// Print the targets, sinks, windows and pages of a node as one config file (requires the API token)
     ///
-    /// What the file lacks is listed on standard error and in its first comment.
+    /// What the file lacks is listed on standard error and in its first comment. To save all data of a
+    /// node, use `roundsman backup`.
     Export {
         /// Include passwords and tokens. Otherwise each becomes an environment variable
         #[arg(long)]

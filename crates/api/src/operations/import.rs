@@ -7,7 +7,7 @@ use crate::{ImportRequest, ImportResult, KumaResponse};
 
 pub fn import() -> Operation {
     Operation::write("import", "Add many targets, sinks, windows and pages")
-        .description("No existing item is changed, except that a target gets the sinks that an earlier import left out. An item that fails does not affect the others.")
+        .description("No existing item is changed, except that a target gets the sinks that an earlier import left out. An item that fails does not affect the others. A sink, window or page keeps its 'match' or 'targets'. Without one, or if the User-Agent begins with 'roundsman/', it applies only to the targets that the request adds, if the request has targets.")
         .body::<ImportRequest>()
         .json::<ImportResult>(200, "The outcome for each item.")
 .error(409, "A member runs a release whose targets cannot name sinks.")

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use api::{ImportItem, ImportOutcome, ImportRequest, ImportResult};
 use clap::{Args, ValueEnum};
 use import::{APPRISE_URL, Cause, Items, Options, Refusal, Report, Source, Summary};
+use service::edits::import::own_files;
 
 use crate::client::Client;
 use crate::failure::Failure;
@@ -58,6 +59,12 @@ pub(crate) fn import(
     node: impl FnOnce() -> Result<Client, Failure>,
     options: &Import,
 ) -> Result<(), Failure> {
+    for file in &options.files {
+        if let Some(explanation) = own_files::explain_file(file) {
+            return Err(Failure::Input(format!("{}: {explanation}", file.display())));
+        }
+    }
+
     let source = match options.from {
         Origin::Gatus => Source::Gatus,
         Origin::List => Source::List,

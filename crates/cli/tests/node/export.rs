@@ -1,12 +1,15 @@
 //! `export`: an empty node that starts from the file has the same setup.
 
+use std::path::Path;
+use std::process::Command;
+
 use serde_json::{Value, json};
 use testkit::http::{Server, empty};
 
 use crate::support::assert_has;
-use crate::support::client::{TOKEN, list};
-use crate::support::node::Node;
-use crate::support::process::{roundsman, roundsman_with};
+use crate::support::client::{TOKEN, list, request};
+use crate::support::node::{IN_OWN_DIRECTORY, Node};
+use crate::support::process::{roundsman, roundsman_with, run};
 
 const ODD: &str = "Büro #1: \"a\" 'b' $${HOME} ☕";
 
@@ -220,4 +223,175 @@ fn an_export_without_secrets_is_valid_and_no_placeholder_is_a_password() {
     assert_eq!(status(&format!("/v1/push/job?token={unset}")), 503);
     assert_eq!(status(&format!("/api/push/{unset}")), 404);
     assert_eq!(status("/status/vip"), 503);
+}
+
+/// Whether the top-level `section` of an export has `key`.
+fn has_key(export: &str, section: &str, key: &str) -> bool {
+    let mut lines = export
+        .lines()
+        .skip_while(|line| *line != format!("{section}:"));
+    lines.next();
+    let mut keys = lines.take_while(|line| line.starts_with(' '));
+    keys.any(|line| line.starts_with(&format!("  {key}:")))
+}
+
+/// A new key fails this test until the node here sets it and the export has it, or the comment names it.
+#[test]
+fn every_key_of_the_config_is_exported_or_named_as_omitted() {
+    let server = Server::start(|_| empty(200));
+    let mut node = Node::prepare(&[], &[], "");
+    let at = server.address;
+    let socket = node.path("docker.sock");
+    let modules = node.write("modules.yaml", "modules: { tcp: { prober: tcp } }");
+    let found = node.write("found.json", "[]");
+    node.write_api_config(
+        &format!("token: {TOKEN}, url: 'http://{at}', read: tokens, allow_targets: [127.0.0.1/32]"),
+        &format!(
+            "node: {{ exec: true, retention_months: 3, docker: {{ own: '{socket}', proxy: 'tcp://{at}' }} }}
+metrics: {{ per_target: false, labels: [team] }}
+probe_modules: '{modules}'
+alerts: [{{ name: hook, webhook: 'http://{at}/' }}]
+maintenance: [{{ name: nightly, cron: '0 3 * * *', for: 1h }}]
+status_page: {{ title: Acme }}
+status_pages: [{{ name: staff }}]
+discover: [{{ name: found, file_sd: {{ files: '{found}' }}, probe: tcp }}]
+targets: []"
+        ),
+    );
+    node.boot();
+
+    let exported = node.cli(&["export"]);
+
+    let omitted = exported.err.clone();
+    let text = exported.success();
+    let schema = roundsman(&["schema"]).json();
+    for section in schema["properties"].as_object().unwrap().keys() {
+        // The items of the other sections are written whole, which the round trip above checks.
+        if !["node", "api", "cluster", "metrics"].contains(&&**section) {
+            let is_exported = text.contains(&format!("\n{section}:"));
+            assert!(
+                is_exported || omitted.contains(&format!("section '{section}'")),
+                "{section}"
+            );
+            continue;
+        }
+        for key in schema["definitions"][section]["properties"]
+            .as_object()
+            .unwrap()
+            .keys()
+        {
+            // A node would connect to another machine, so `import.rs` of the web tests covers this key.
+            if section == "node" && key == "uplink" {
+                continue;
+            }
+            let is_named = omitted.contains(&format!("'{section}.{key}'"));
+            assert!(is_named || has_key(&text, section, key), "{section}.{key}");
+        }
+    }
+    assert_has(&text, &[&socket, &format!("tcp://{at}")]);
+    roundsman(&["validate", &node.write("export.yaml", &text)]).success();
+    let stored = [
+        "history",
+        "incidents",
+        "notes",
+        "exclusions",
+        "silences",
+        "acknowledgements",
+        "notices",
+        "subscribers",
+        "tokens",
+        "changes",
+    ];
+    assert_has(&omitted, &stored);
+}
+
+#[test]
+fn an_export_has_the_daemon_of_a_flag_and_names_the_flag_that_discovers_its_containers() {
+    let daemon = Server::start(|_| testkit::http::json("[]"));
+    let address = format!("tcp://{}", daemon.address);
+    let node = Node::start_with(&["--docker", &address, "--docker-sd"], "targets: []");
+    node.wait_ready();
+
+    let text = node.cli(&["export"]).success();
+
+    assert_has(
+        &text,
+        &[&address, "Not exported: the containers that --docker-sd"],
+    );
+}
+
+#[test]
+fn the_import_command_says_how_to_use_an_export_and_a_backup() {
+    let node = Node::start("targets: []");
+    let export = node.write("export.yaml", node.cli(&["export"]).success());
+    let backup = node.backup();
+
+    for (file, advice) in [
+        (export, "`roundsman run FILE`"),
+        (backup, "`roundsman restore FILE"),
+    ] {
+        for tool in ["kuma", "gatus", "list"] {
+            node.cli(&["import", tool, &file]).assert_error(2, advice);
+            node.cli(&["import", tool, &file, "--apply"])
+                .assert_error(2, advice);
+        }
+    }
+}
+
+/// Runs the command of `page` that begins with `start`, in a shell and in another directory than the node's.
+fn run_shown(page: &str, start: &str, directory: &Path) {
+    let command =
+        &page[page.find(&format!("<code>{start}")).expect("a command") + "<code>".len()..];
+    let command = command.split("</code>").next().expect("an end");
+    let script = format!("roundsman() {{ \"$0\" \"$@\"; }}; {command}");
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", &script, testkit::roundsman!()])
+        .current_dir(directory);
+    run(shell
+        .env_remove("ROUNDSMAN_API")
+        .env_remove("ROUNDSMAN_TOKEN"))
+    .success();
+}
+
+#[test]
+fn the_commands_on_the_backup_page_bring_back_a_secret_as_they_are_written() {
+    let mut node = Node::prepare(IN_OWN_DIRECTORY, &[], "");
+    node.write("the token", TOKEN);
+    node.write_api_config("token_file: the token", "targets: []");
+    node.boot();
+    node.create(
+        "job",
+        r#"{ "push": { "every": "1d", "token": "zq-push" } }"#,
+    );
+    let elsewhere = tempfile::tempdir().unwrap();
+
+    let link = node.cli(&["sign-in"]).success();
+    let link = link
+        .split_whitespace()
+        .find(|word| word.contains("/sign-in?code="));
+    let cookie = request("GET", link.unwrap(), &[], "").cookie();
+
+    let page = request(
+        "GET",
+        &node.url("/access/backup"),
+        &[("cookie", &cookie)],
+        "",
+    )
+    .text;
+    run_shown(&page, "roundsman backup", elsewhere.path());
+    assert_eq!(node.delete("job"), Some(204));
+    node.stop();
+    run_shown(&page, "roundsman restore", elsewhere.path());
+    node.boot();
+
+    assert_eq!(
+        node.visit("/v1/push/job?token=zq-push").unwrap().status,
+        200
+    );
+    assert_has(
+        &page,
+        &["<h2>Backup</h2>", "<h2>Export</h2>", "Download export"],
+    );
+    assert!(!page.contains("Download backup"));
 }

@@ -3,6 +3,7 @@
 //! Every target is complete, so the file has no `defaults`. Variables and secret files stay
 //! references, and are never read.
 
+mod omissions;
 mod secrets;
 
 use std::sync::Arc;
@@ -16,15 +17,16 @@ use config_reader::yaml;
 use health::redact::split_userinfo;
 use health::section::MAINTENANCE;
 use health::{Row, Selector, Source, View};
+use probes::docker::{DaemonAddress, Daemons};
 use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Map, Value, json};
 
-use crate::access::named::{self, OWNER};
 use crate::state::Service;
 use secrets::Secrets;
 
-const ALWAYS_OMITTED: &str = "history, notices, silences, tokens, and the names, addresses and \
-    certificates of nodes";
+/// The first comment of the export of every release. The import recognizes an export by it.
+pub(super) const FIRST_LINE: &str = "Written by `roundsman export`.";
+const PURPOSE: &str = "This is a config file with the setup only. To save all data of a node, run `roundsman backup FILE`.";
 
 /// The setup as a config file. With `secrets`, it has the secrets that were entered through the API.
 pub async fn generate(service: &Service, secrets: bool, by: &str) -> String {
@@ -50,7 +52,7 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
     let mut export = Export {
         handle,
         secrets: Secrets::new(has_secrets),
-        omitted: vec![ALWAYS_OMITTED.to_owned()],
+        omitted: omissions::list(handle),
     };
     let mut parts = export.settings();
     for section in [ALERTS, MAINTENANCE, STATUS_PAGE, STATUS_PAGES, DISCOVER] {
@@ -62,7 +64,7 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
     }
     parts.push(export.targets(&handle.view.load_full()));
     let body = parts.join("\n");
-    let mut lines = vec!["Written by `roundsman export`.".to_owned()];
+    let mut lines = vec![FIRST_LINE.to_owned(), PURPOSE.to_owned()];
     let omitted = export.omitted.iter().chain(&export.secrets.omitted);
     lines.extend(omitted.map(|it| format!("{EXPORT_OMITTED}{it}")));
     let warnings = warnings(&body).into_iter().chain(export.secrets.warning());
@@ -107,6 +109,7 @@ impl Export<'_> {
         let ranges = Vec::from_iter(own.allow_targets.iter().map(ToString::to_string));
         let usual = config::Config::default().node.retention_months;
         let node = json!({
+            "docker": daemons(&own.daemons),
             "exec": own.runs_programs.then_some(true),
             "uplink": texts(own.uplink.iter().map(|it| &**it).collect()),
             "retention_months": Some(own.retention_months).filter(|it| ![0, usual].contains(it)),
@@ -120,7 +123,6 @@ impl Export<'_> {
             "per_target": (!own.metrics.per_target).then_some(false),
             "labels": texts(own.metrics.labels.iter().map(|it| &**it).collect()),
         });
-        self.note_credentials();
         let sections = [
             ("node", without_nulls(node)),
             ("api", without_nulls(api)),
@@ -148,21 +150,7 @@ impl Export<'_> {
         }
     }
 
-    fn note_credentials(&mut self) {
-        let own = self.handle.settings.load();
-        let tokens = named::list(self.handle).into_iter().map(|it| it.name);
-        let tokens = tokens.filter(|it| ![OWNER, config::Token::DEFAULT_NAME].contains(&&**it));
-        self.omitted
-            .extend(tokens.map(|name| format!("the token '{name}'")));
-        if own.readers.as_ref().is_some_and(|it| it.basic.is_some()) {
-            self.omitted.push("the login in 'api.read'".to_owned());
-        }
-        if own.oidc.is_some() {
-            self.omitted.push("single sign-on, 'api.oidc'".to_owned());
-        }
-    }
-
-    /// The items of a section, by name. As on the node, one from a file overrides one from the API.
+    /// The items of a section, by name. Of two with the same name, it has the one in effect.
     fn items(&mut self, section: &'static str) -> Vec<Value> {
         let running = self.handle.applied.running.load();
         let stored = self.handle.items.load();
@@ -178,12 +166,7 @@ impl Export<'_> {
             }
             all.insert(Arc::clone(name), (without_secrets(section, &real), real));
         }
-        for item in running
-            .sections
-            .get(section)
-            .iter()
-            .flat_map(|it| &it.items)
-        {
+        for item in running.items(section, &stored) {
             let mut forms =
                 [false, true].map(|revealed| running.file.shared.written(section, item, revealed));
             if section == DISCOVER {
@@ -269,6 +252,18 @@ impl Export<'_> {
             self.omitted.push(text);
         }
     }
+}
+
+/// The value of `node.docker`, also for the daemons that a flag or a variable names.
+fn daemons(daemons: &Daemons) -> Value {
+    let addresses = daemons.iter().map(|(name, address)| {
+        let address = match address {
+            DaemonAddress::Socket(path) => path.display().to_string(),
+            DaemonAddress::Tcp(endpoint) => format!("tcp://{endpoint}"),
+        };
+        (name.to_string(), Value::from(escape(&address)))
+    });
+    without_nulls(addresses.collect())
 }
 
 /// A mapping without its null values, or null if it has no others.

@@ -1,11 +1,14 @@
 //! Adds many items at once, for `POST /v1/import` and the upload in the web UI.
 //!
 //! Only `pending` changes an existing item, so an import can be repeated, also after it was interrupted.
-//! The sinks, windows and pages of an import with targets apply only to the targets that it adds.
+//! The sinks, windows and pages of an import with targets apply only to the targets that it adds, unless
+//! their author has written a filter. See [`Origin`].
 //! A preview takes the same steps as a save, without the writes. Start reading at `Run::steps`.
 
 mod names;
+mod origin;
 mod outcomes;
+pub mod own_files;
 mod pages;
 mod pending;
 mod sinks;
@@ -34,6 +37,7 @@ use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, PAGE, Section};
 use crate::state::Service;
+pub use origin::Origin;
 use outcomes::Outcome;
 pub use outcomes::Outcomes;
 use targets::Target;
@@ -63,6 +67,7 @@ pub async fn import(
     service: &Arc<Service>,
     turn: Turn,
     request: ImportRequest,
+    origin: Origin,
     author: Author,
 ) -> Result<Outcomes, Error> {
     if request.items.len() > ITEMS_MAX {
@@ -90,7 +95,7 @@ pub async fn import(
             author,
             editor: None,
             outcomes: Outcomes::of(&request.items),
-            has_targets: request.items.iter().any(|it| it.section == TARGETS),
+            origin,
             new: Vec::new(),
             existing: Vec::new(),
             sink_names: HashMap::new(),
@@ -114,8 +119,7 @@ struct Run {
     /// `None` in a preview.
     editor: Option<Editor>,
     outcomes: Outcomes,
-    /// Without targets, the filters in the request can only be meant for those of the node.
-    has_targets: bool,
+    origin: Origin,
     /// The targets to add.
     new: Vec<Target>,
     /// The targets of the request whose names the node has.
@@ -134,6 +138,8 @@ struct Item {
     section: Section,
     name: String,
     settings: Value,
+    /// Whether it must apply only to the targets that the import adds.
+    is_confined: bool,
 }
 
 impl Item {
@@ -180,6 +186,8 @@ impl Run {
 
     /// Parses the targets, and returns the other items.
     fn read(&mut self, items: Vec<ImportItem>) -> Vec<Item> {
+        // Without targets, the filters in the request can only be meant for those of the node.
+        let has_targets = items.iter().any(|item| item.section == TARGETS);
         let mut others = Vec::new();
         let mut taken = HashSet::new();
         for (at, item) in items.into_iter().enumerate() {
@@ -196,11 +204,13 @@ impl Run {
                     .outcomes
                     .fail(at, format!("there is no section '{}'", item.section).into()),
                 Some(section) if taken.insert((section.key, name.clone())) => {
+                    let is_confined = has_targets && !self.origin.keeps_filter(&settings);
                     others.push(Item {
                         at,
                         section,
                         name,
                         settings,
+                        is_confined,
                     });
                 }
                 Some(_) => self.outcomes.fail(at, names::duplicate(&name)),

@@ -1,25 +1,112 @@
-//! `/access/backup`: the whole setup as one file. Stored secrets are not sent to a browser.
+//! `/access/backup`: the commands for a backup and a restore, and the download of the export.
+//!
+//! Stored secrets are not sent to a browser, so the page offers no download of a backup.
 
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+use agent::handle::NodeHandle;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use maud::html;
+use config_reader::expand_env;
+use config_reader::text::shell_word;
+use maud::{Markup, html};
 use service::edits::export;
 
 use super::Viewer;
 use super::common::parts;
 
+/// The name of the backup in the commands.
+const FILE: &str = "node.backup";
+
 /// `GET /access/backup`.
 pub(super) async fn show(viewer: Viewer) -> Response {
     let content = html! {
-        p { "All targets, notifications, maintenance windows and status pages, as one config file." }
-        p.buttons { a.button.primary #download href="/access/export" download { "Download backup" } }
-        p {
-            b { "The file has no secrets and no history." }
-            " It names a variable for each password or token. For a backup with both, run this on the node's machine:"
+        (backup(&viewer.app.handle))
+        section.card #export {
+            h2 { "Export" }
+            p { "An export is a config file with all targets, notifications, maintenance windows and status pages, to keep in Git or to set up another node." }
+            p {
+                b { "It has no secrets and no history, so it cannot restore this node." }
+                " It names a variable for each password or token, and its first comment lists everything that it omits."
+            }
+            p.buttons { a.button #download href="/access/export" download { "Download export" } }
         }
-        (parts::copyable("Copy command", "roundsman backup node.backup"))
     };
-    viewer.page(StatusCode::OK, "Backup", &content)
+    viewer.page(StatusCode::OK, "Backup and export", &content)
+}
+
+fn backup(handle: &NodeHandle) -> Markup {
+    let token_file = token_file(handle);
+    let finds_token =
+        handle.settings.load().allows_generated_token() && handle.generated_token.get().is_some();
+    html! {
+        section.card #backup {
+            h2 { "Backup" }
+            p {
+                "A backup has everything that was saved in the web UI or through the API, with its secrets, and the history."
+                " It does not have the config file, so keep a copy of that too."
+            }
+            p {
+                "To create one, run this on the machine or in the container of the node " b { (handle.identity.name) }
+                ", as its user or as root. The node keeps running."
+                @if token_file.is_none() && !finds_token {
+                    " First set " code { "ROUNDSMAN_TOKEN" } " to a token with the role admin."
+                }
+            }
+            (parts::copyable("Copy backup command", &backup_command(handle, token_file.as_deref())))
+            p { "To restore it, stop the node, run this, and start the node again. It replaces what was saved since the backup." }
+            (parts::copyable("Copy restore command", &restore_command(handle)))
+        }
+    }
+}
+
+fn backup_command(handle: &NodeHandle, token_file: Option<&str>) -> String {
+    let mut command = format!("roundsman backup {FILE}");
+    if let Some(url) = api_url(handle) {
+        command.push_str(" --api ");
+        command.push_str(&shell_word(&url));
+    }
+    if let Some(path) = token_file {
+        command.push_str(" --token-file ");
+        command.push_str(&path_word(Path::new(path)));
+    }
+    command
+}
+
+fn restore_command(handle: &NodeHandle) -> String {
+    let known = handle.upload_dir.get();
+    let directory = known.map_or_else(|| "DIR".to_owned(), |path| path_word(path));
+    format!("roundsman restore {FILE} --data-dir {directory} --force")
+}
+
+/// The address of the API on the node's own machine, unless it is the CLI's default.
+fn api_url(handle: &NodeHandle) -> Option<String> {
+    // The certificate is valid for the node's name, but rarely for a loopback address.
+    if handle.settings.load().secured.is_some() {
+        return Some(health::redact::url(&handle.page()).into_owned());
+    }
+
+    let mut address = handle.identity.address;
+    if address.ip().is_unspecified() {
+        address.set_ip(match address {
+            SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+            SocketAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+        });
+    }
+    (address != config::Api::LISTEN).then(|| format!("http://{address}"))
+}
+
+/// The path in `api.token_file`.
+fn token_file(handle: &NodeHandle) -> Option<String> {
+    let section = handle.applied.running.load().file.outline.section("api");
+    expand_env(section["token_file"].as_str()?).ok()
+}
+
+/// The path is absolute, because the reader may be in another directory than the node.
+fn path_word(path: &Path) -> String {
+    let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    shell_word(&absolute.display().to_string())
 }
 
 /// `GET /access/export`.

@@ -16,7 +16,7 @@ use axum::response::Response;
 use import::{Items, Refusal};
 use maud::{Markup, html};
 use service::edits::import::spool::Spool;
-use service::edits::import::{JSON_MAX, Outcomes, Turn, import, turn};
+use service::edits::import::{JSON_MAX, Origin, Outcomes, Turn, import, own_files, turn};
 
 use super::common::form::Field;
 use super::common::{assets, format};
@@ -110,9 +110,7 @@ async fn convert(viewer: &Viewer, form: &Form, file: Option<Spool>) -> Result<Co
     blocking(move || {
         let file = match file {
             _ if !previewed.is_empty() => sealed::open(&viewer, &previewed)?,
-            Some(file) if !file.is_empty() => {
-                import::Upload::read(file.path()).map_err(|it| refused(&it))?
-            }
+            Some(file) if !file.is_empty() => read(&file)?,
             _ => {
                 return Err(Problem::refused(vec![
                     "choose a file that is not empty".to_owned(),
@@ -138,6 +136,13 @@ async fn convert(viewer: &Viewer, form: &Form, file: Option<Spool>) -> Result<Co
     .await
 }
 
+fn read(file: &Spool) -> Result<import::Upload, Problem> {
+    if let Some(explanation) = own_files::explain_file(file.path()) {
+        return Err(Problem::refused(vec![explanation.to_owned()]));
+    }
+    import::Upload::read(file.path()).map_err(|refusal| refused(&refusal))
+}
+
 impl Converted {
     async fn run(&self, viewer: &Viewer, stage: Stage) -> Result<Outcomes, Problem> {
         let request = ImportRequest {
@@ -148,6 +153,7 @@ impl Converted {
             &viewer.app.service,
             Arc::clone(&self.turn),
             request,
+            Origin::Conversion,
             viewer.as_author(),
         )
         .await?)

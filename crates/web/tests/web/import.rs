@@ -1,5 +1,6 @@
 //! The upload of a file from Uptime Kuma or Gatus, `POST /v1/import`, and Kuma's push URLs.
 
+mod filters;
 mod losses;
 mod merging;
 mod property;
@@ -413,4 +414,36 @@ fn an_upload_that_would_fill_the_disk_is_refused_before_it_begins() {
     let (handle, _) = node(private);
     let error = service::edits::import::spool::Spool::create(&handle, 1 << 60).unwrap_err();
     assert_text(error.detail(), &["too little free space", "--apply"], &[]);
+}
+
+#[tokio::test]
+async fn an_upload_of_an_export_or_a_backup_says_what_it_is_and_how_to_use_it() {
+    let (user, _) = admin().await;
+    let export = user.get("/access/export").await.text;
+    let mut backup = Vec::new();
+    let records = [Ok((b"key".to_vec(), vec![0xff; 9]))].into_iter();
+    agent::storage::backup::write(agent::storage::backup::FORMAT, records, &mut backup).unwrap();
+
+    let of_export = upload(&user, export.as_bytes()).await;
+    let of_backup = upload(&user, &backup).await;
+
+    assert_text(
+        &of_export.text,
+        &["is an export of roundsman", "roundsman run FILE"],
+        &[],
+    );
+    assert_text(
+        &of_backup.text,
+        &["is a backup of roundsman", "roundsman restore FILE"],
+        &[],
+    );
+}
+
+#[tokio::test]
+async fn an_export_has_the_servers_of_the_uplink() {
+    let router = node(|settings| settings.uplink = vec!["192.0.2.1:443".into()]).1;
+
+    let export = get(&router, "/v1/export").await;
+
+    assert_text(&export.text, &["\n  uplink:", "192.0.2.1:443"], &[]);
 }

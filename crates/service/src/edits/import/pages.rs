@@ -21,7 +21,7 @@ impl Run {
     /// Keeps an imported default page, and the labels that belong to it, off the node's own.
     pub(super) fn place_pages(&mut self, mut items: Vec<Item>) -> Vec<Item> {
         let default = items.iter_mut().find(|it| it.section.key == PAGES.key);
-        let Some(default) = default.filter(|_| self.has_targets) else {
+        let Some(default) = default.filter(|item| item.is_confined) else {
             return items;
         };
         let bare = StatusPage::default();
@@ -76,7 +76,7 @@ impl Run {
         }
 
         let mut page = StatusPage::clone(&source);
-        if self.has_targets {
+        if item.is_confined {
             self.narrow(&mut page);
             self.compare_publication(&source, &page);
             let was_empty = source.targets.is_empty() && source.selection.is_none();

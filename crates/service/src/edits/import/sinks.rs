@@ -26,6 +26,7 @@ pub(super) struct Checked {
     item: Item,
     /// Why it cannot be added. An equal sink of the config file may still be usable.
     error: Option<Diagnostic>,
+    warnings: Vec<String>,
 }
 
 /// A sink that receives alerts, as in the request and as on the node.
@@ -42,11 +43,17 @@ pub(super) async fn check(handle: &Arc<NodeHandle>, items: Vec<Item>) -> Vec<Che
         let checks = batch.iter().cloned().map(|item| {
             let handle = Arc::clone(handle);
             async move {
-                let error = sinks::admit(&handle, &item.name, &item.settings)
-                    .await
-                    .err()
-                    .map(Into::into);
-                Checked { item, error }
+                let admitted = sinks::admit(&handle, &item.name, &item.settings).await;
+                let warnings = admitted
+                    .iter()
+                    .flat_map(|(sink, _)| sink.warnings())
+                    .collect();
+                let error = admitted.err().map(Into::into);
+                Checked {
+                    item,
+                    error,
+                    warnings,
+                }
             }
         });
         all.extend(JoinSet::from_iter(checks).join_all().await);
@@ -86,7 +93,7 @@ impl Run {
     async fn routes(&mut self, sinks: Vec<Checked>) -> Vec<Route> {
         let known = usable_sinks(&self.handle);
         let mut names = Names {
-            taken: names_in_use(&self.handle, self.has_targets),
+            taken: names_in_use(&self.handle, sinks.iter().any(|sink| sink.item.is_confined)),
             requested: sinks.iter().map(|it| it.item.name.clone()).collect(),
         };
         let mut routes = Vec::new();
@@ -95,7 +102,7 @@ impl Run {
             let source = filter_of(&sink.item.name, &sink.item.settings);
             let has_alerts = has_alerts(&sink.item, &source);
             let actual = match find_equal(&sink.item, &known) {
-                Some(equal) => Ok(self.reuse(at, &source, equal)),
+                Some(equal) => Ok(self.reuse(&sink.item, &source, equal)),
                 None => self.add_sink(sink, &source, &mut names).await,
             };
             let actual = actual.map_err(|error| self.outcomes.fail(at, error)).ok();
@@ -113,8 +120,14 @@ impl Run {
         routes
     }
 
-    fn reuse(&mut self, at: usize, source: &Sink, equal: &Sink) -> Sink {
-        self.outcomes.settle(at, Ok(Outcome::Exists));
+    fn reuse(&mut self, item: &Item, source: &Sink, equal: &Sink) -> Sink {
+        let outcome = if self.origin.keeps_filter(&item.settings) && source.of != equal.of {
+            Outcome::Skipped("a sink with this name has another filter")
+        } else {
+            Outcome::Exists
+        };
+        self.outcomes.settle(item.at, Ok(outcome));
+
         let matches_all = !equal.matches_none && equal.of.is_empty();
         if source.is_default && !equal.is_default && !matches_all {
             self.outcomes.warn(format!(
@@ -133,7 +146,7 @@ impl Run {
     ) -> Result<Sink, Diagnostic> {
         let mut item = sink.item;
         let name = &*source.name;
-        if !self.has_targets
+        if !item.is_confined
             && let Ok(current) = SINKS.get(&self.handle, name)
         {
             // No target would tick a copy, and its filter would send the node's alerts elsewhere.
@@ -146,7 +159,7 @@ impl Run {
         sink.error.map_or(Ok(()), Err)?;
 
         let view = self.handle.view.load_full();
-        let is_too_wide = self.has_targets
+        let is_too_wide = item.is_confined
             && !source.matches_none
             && has_alerts(&item, source)
             && view
@@ -155,9 +168,16 @@ impl Run {
         if is_too_wide {
             item.settings["match"] = MATCH_NONE.into();
         }
-        item.rename(&names.claim(name));
+        if item.is_confined {
+            item.rename(&names.claim(name));
+        } else {
+            item.rename(name);
+        }
         self.put(&item).await?;
 
+        for warning in sink.warnings {
+            self.outcomes.warn(warning);
+        }
         if is_too_wide {
             self.outcomes.warn(format!("the filter of the notification '{name}' would select existing targets, so the imported targets tick it instead"));
         }

@@ -99,7 +99,7 @@ impl Run {
         // A window keeps no name through a rename, so its times identify it.
         let equal = Vec::from_iter(known.iter().filter(|it| it.effect == window.effect));
         let admitted = windows::admit(&parsed, self.handle.clock.wall());
-        if !self.has_targets {
+        if !item.is_confined {
             if equal
                 .iter()
                 .any(|it| it.listed == window.listed && it.matchers == window.matchers)

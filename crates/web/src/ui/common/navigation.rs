@@ -39,7 +39,7 @@ const TABS: [Tab; 5] = [
         Page { path: "/nodes", label: "Nodes", role: Role::Read, below: &[] },
         Page { path: "/access", label: "Access", role: Role::Admin, below: &["/access/invite", "/access/revoke"] },
         Page { path: "/-/changes", label: "Changes", role: Role::Operate, below: &["/-/changes/"] },
-        Page { path: "/access/backup", label: "Backup", role: Role::Admin, below: &[] },
+        Page { path: "/access/backup", label: "Backup and export", role: Role::Admin, below: &[] },
     ] },
 ];
 
