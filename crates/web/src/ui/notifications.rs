@@ -5,6 +5,7 @@ mod export;
 mod message;
 mod services;
 mod ticks;
+mod warnings;
 
 use agent::handle::{NodeHandle, found_by};
 use axum::response::Response;
