@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::{Editor, pages, settings, sinks, titles, windows};
 use crate::change_log;
 use crate::compat;
+use crate::effects::{self, Filters};
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 
@@ -66,6 +67,25 @@ impl Editor {
         change_log::item(handle, (section.key, name), (&stored, Some(&settings)), by).await;
         let is_new = matches!(answer, Answer::Created(_));
         Ok(SavedItem { is_new, warnings })
+    }
+
+    /// Like [`Self::put_item`], but also warns of the targets that an existing item's new filter loses or gains.
+    pub async fn put_item_with_effect(
+        &self,
+        section: Section,
+        name: &str,
+        settings: Value,
+    ) -> Result<SavedItem, Error> {
+        let handle = self.handle();
+        let before = Filters::stored(handle, section.key, name);
+        let mut saved = self.put_item(section, name, settings).await?;
+
+        if !saved.is_new {
+            let after = Filters::stored(handle, section.key, name);
+            let effect = effects::of_filters(handle, before, after).await;
+            saved.warnings.extend(effect);
+        }
+        Ok(saved)
     }
 
     /// Applies the rules of the item's kind.

@@ -186,7 +186,7 @@ async fn item(
     let shown = version
         .as_object_mut()
         .and_then(|it| it.remove(SHOWN_NOTICES));
-    let saved = editor.put_item(section, name, version).await?;
+    let saved = editor.put_item_with_effect(section, name, version).await?;
     let withdrawn = handle
         .items
         .load()

@@ -115,7 +115,9 @@ async fn write(
 ) -> Result<Response, Problem> {
     let ItemSettings(settings) = read_json(body, section.noun).await?;
     let editor = caller.edit(app).await;
-    let saved = editor.put_item(section, name, settings.into()).await?;
+    let saved = editor
+        .put_item_with_effect(section, name, settings.into())
+        .await?;
     let status = if saved.is_new {
         StatusCode::CREATED
     } else {

@@ -228,6 +228,8 @@ fn finish(
         };
         let title = if errors.len() == entries.len() {
             "Nothing was restored"
+        } else if errors.is_empty() {
+            "Restored, with warnings"
         } else {
             "Restored in part"
         };

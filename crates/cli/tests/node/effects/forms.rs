@@ -87,7 +87,7 @@ fn a_renamed_group_keeps_its_filters_once_the_user_has_confirmed_that() {
         [&cart["group"], &cart["quiet"]["why"]],
         ["web $hop", "move"]
     );
-    assert_eq!(groups(&node), ["web $$hop"; 3]);
+    assert_eq!(groups(&node), ["web $hop"; 3]);
     node.wait_shows("/status/customers", "cart");
 
     let export = node.text("/v1/export?secrets=true");
