@@ -13,6 +13,7 @@ mod faults;
 mod heartbeats;
 mod history;
 mod measure;
+mod origins;
 mod outputs;
 mod prepare;
 mod reload;
@@ -156,6 +157,7 @@ pub struct Driver {
     plan_at: Time,
     fixed: RestartSettings,
     shortage: Shortage,
+    dropped_at_limit: origins::DroppedMessages,
     /// The clients that wait for the file to be read.
     reloading: Vec<ReloadReply>,
     /// The author of the latest of those requests.
@@ -286,6 +288,7 @@ impl Driver {
             plan_at: Time::ZERO,
             fixed: parts.fixed,
             shortage: Shortage::new(parts.capacity),
+            dropped_at_limit: origins::DroppedMessages::default(),
             reloading: Vec::new(),
             reloaded_by: String::new(),
             loads: VecDeque::new(),

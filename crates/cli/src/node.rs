@@ -74,6 +74,8 @@ pub(crate) struct RunOptions {
     pub(crate) docker_sd: bool,
     /// The highest wire version to use. Defaults to the highest that this build supports.
     pub(crate) wire: Option<u8>,
+    /// A lower limit on the store's origins, for tests.
+    pub(crate) origin_limit: Option<usize>,
     /// Signals received before the node started.
     pub(crate) signals: EarlySignals,
     /// The log queue, whose dropped lines are counted in `/metrics`.
@@ -178,6 +180,9 @@ pub(crate) enum RunError {
         /// The result of the last lookup.
         error: String,
     },
+    /// The store and `cluster.label` belong to different resets of the origins (exit status 2).
+    #[error(transparent)]
+    Reset(#[from] agent::storage::disk::AdmissionError),
     /// The cluster port cannot be opened.
     #[error(transparent)]
     Cluster(#[from] transport::OpenError),

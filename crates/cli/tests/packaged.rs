@@ -53,3 +53,21 @@ fn the_commands_of_unit_and_container_have_valid_arguments() {
         assert!(exit.code == 0, "{arguments:?}: {exit:?}");
     }
 }
+
+/// Each start uses up an origin, and the alerting guarantee allows 20 s for a restart with its boot.
+#[test]
+fn the_unit_restarts_slowly_and_never_gives_up() {
+    let unit = std::fs::read_to_string(packaging("roundsman.service")).expect("the unit");
+    let (general, service) = unit.split_once("[Service]").expect("two sections");
+    assert!(
+        general
+            .lines()
+            .any(|line| line == "StartLimitIntervalSec=0")
+    );
+
+    let delay = service
+        .lines()
+        .find_map(|line| line.strip_prefix("RestartSec="));
+    let seconds: u32 = delay.expect("a delay").parse().expect("seconds");
+    assert!((10..=15).contains(&seconds), "{seconds}");
+}

@@ -16,6 +16,7 @@ mod greeting;
 mod joining;
 pub(crate) mod keys;
 mod members;
+pub(crate) mod origin_limit;
 pub(crate) mod origins;
 mod outgoing;
 mod packet;

@@ -46,6 +46,7 @@ pub mod alerting {
 }
 pub use cluster::commits::{Answer, Batch, Request};
 pub use cluster::disk::{Key, Record, Write};
+pub use cluster::origin_limit::{OriginUsage, reset_origins};
 pub use cluster::view::{
     Accusation, ClusterView, Freshness, MemberView, Vote, Votes, format_votes,
 };

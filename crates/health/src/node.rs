@@ -513,6 +513,16 @@ impl Node {
         self.shared.continuity.settled()
     }
 
+    /// How much of the store's limit on origins is used.
+    #[must_use]
+    pub const fn origin_usage(&self) -> crate::OriginUsage {
+        let store = &self.shared.cluster.store;
+        crate::OriginUsage {
+            count: store.origin_count(),
+            limit: store.config().origin_limit,
+        }
+    }
+
     /// Counters of the messages from other nodes that were dropped.
     #[must_use]
     pub const fn dropped(&self) -> Dropped {

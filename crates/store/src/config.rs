@@ -6,6 +6,8 @@ use std::ops::RangeInclusive;
 use base::{Duration, NodeId, Origin};
 use thiserror::Error;
 
+use crate::ORIGINS_MAX;
+
 /// Settings that are fixed for the lifetime of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
@@ -32,6 +34,9 @@ pub struct Config {
     /// The maximum number of times that a node pushes each entry. The default, 0, means 7 + ⌈log10(n + 1)⌉
     /// for n nodes.
     pub transmissions: usize,
+    /// The number of origins at which messages with further origins are dropped. Only tests lower the
+    /// default, [`ORIGINS_MAX`], which is also the maximum.
+    pub origin_limit: usize,
     /// A deliberately injected bug, to verify that the tests detect it.
     #[doc(hidden)]
     pub defect: Option<Defect>,
@@ -52,6 +57,7 @@ impl Config {
             fan_out: 3,
             round: Duration::from_millis(100),
             transmissions: 0,
+            origin_limit: ORIGINS_MAX,
             defect: None,
         }
     }
@@ -64,6 +70,8 @@ impl Config {
         let round = Duration::from_millis(5)..=Duration::from_secs(10);
         check("round", self.round, round, "5 ms to 10 s")?;
         check("fan_out", self.fan_out, 1..=1_000, "1 to 1,000")?;
+        let limit = self.origin_limit;
+        check("origin_limit", limit, 1..=ORIGINS_MAX, "1 to 65,000")?;
         Ok(self)
     }
 }

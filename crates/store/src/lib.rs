@@ -27,6 +27,7 @@ mod origin_limit;
 mod push;
 mod record;
 mod reset;
+mod rewrite;
 mod seen;
 mod stability;
 mod staged;
@@ -37,6 +38,7 @@ mod tests;
 pub use config::{Config, ConfigError, Defect};
 pub use input::{FlushId, Input, Output, Record};
 pub use message::{CopyOf, DecodeError, Marker, Message, Sent, Vector, WIRE_VERSION};
+pub use origin_limit::ORIGINS_MAX;
 pub use seen::Seen;
 
 use std::borrow::Cow;
@@ -597,8 +599,11 @@ impl Store {
         if let Some(&slot) = self.slots.get(&origin) {
             return slot;
         }
-        let slot =
-            Slot::try_from(self.known.len()).expect("over 500 slots are reserved for restarts");
+        // Peers cannot add origins beyond the limit, so only this node's own restarts can use up the rest.
+        let slot = Slot::try_from(self.known.len()).expect(
+            "the store has 65,536 origins and no room for that of this process; back up the data \
+             directory, and restore it with `roundsman restore --reset-origins`",
+        );
         self.known.push(OriginState {
             origin,
             ..OriginState::default()

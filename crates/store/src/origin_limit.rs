@@ -2,7 +2,7 @@
 //!
 //! Every process that writes has its own origin. The store remembers an origin even after its process and its
 //! entries are gone, so that its old writes cannot reappear. A message that would exceed the limit is dropped
-//! and counted. Messages that name only known origins are still accepted.
+//! and counted. Messages that name only known origins are still accepted. `rewrite.rs` is the way out.
 
 use std::collections::BTreeSet;
 
@@ -13,23 +13,31 @@ use crate::{Slot, Store};
 
 /// The maximum number of origins accepted from peers. The remaining `Slot` values are reserved for this node,
 /// which needs a new origin after each restart.
-pub(crate) const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
+pub const ORIGINS_MAX: usize = Slot::MAX as usize - 535;
 
 impl Store {
+    /// The number of origins that count towards [`Config::origin_limit`](crate::Config::origin_limit).
+    #[must_use]
+    pub const fn origin_count(&self) -> usize {
+        self.known.len()
+    }
+
     /// Whether all origins in a message of `bytes` bytes fit within the limit.
     pub(crate) fn fits_origin_limit(&self, message: &Message, bytes: usize) -> bool {
+        let limit = self.config.origin_limit;
+
         // Fast path: each origin takes eight bytes, so the message's size bounds how many it can add.
-        if self.known.len() + bytes / size_of::<Origin>() <= ORIGINS_MAX {
+        if self.known.len() + bytes / size_of::<Origin>() <= limit {
             return true;
         }
         let mut fresh = origins(message);
         fresh.retain(|origin| !self.slots.contains_key(origin));
-        fresh.is_empty() || self.known.len() + fresh.len() <= ORIGINS_MAX
+        fresh.is_empty() || self.known.len() + fresh.len() <= limit
     }
 
     /// Whether this origin is already known, or there is room for another one.
     pub(crate) fn can_admit_origin(&self, origin: Origin) -> bool {
-        self.known.len() < ORIGINS_MAX || self.slots.contains_key(&origin)
+        self.known.len() < self.config.origin_limit || self.slots.contains_key(&origin)
     }
 }
 
@@ -89,7 +97,7 @@ mod tests {
     use base::{NodeId, Time, Way};
 
     use super::*;
-    use crate::{Config, CopyOf, Input, Seen};
+    use crate::{Config, CopyOf, Input, Record, Seen, record};
 
     fn store() -> Store {
         Store::new(Config::lan(NodeId(1), Origin(1), 7), Vec::new()).expect("an empty disk")
@@ -133,6 +141,20 @@ mod tests {
         store.handle(Time(2), Input::Put(b"key".to_vec(), b"value".to_vec()));
         assert_eq!(store.counters().crowded, 2);
         assert!(store.is_behind(), "the write is staged");
+    }
+
+    #[test]
+    #[should_panic(expected = "roundsman restore --reset-origins")]
+    fn a_node_without_a_slot_for_its_own_origin_names_the_remedy() {
+        let records = (0..=u64::from(Slot::MAX)).map(|number| {
+            let (key, content) = record::own(Origin(number));
+            let content = Some(content);
+            Record { key, content }
+        });
+        let config = Config::lan(NodeId(1), Origin(1), 7);
+        let mut store = Store::new(config, records.collect()).unwrap();
+
+        store.handle(Time(1), Input::Put(b"key".to_vec(), b"value".to_vec()));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use config_reader::secret::{ENVIRONMENT, SecretFiles};
 use health::Input;
 use health::alerting::Fault;
 
-use super::Driver;
+use super::{Driver, origins};
 
 /// How often the secret files in use are tested.
 const TEST_SECRETS_EVERY: Duration = Duration::from_secs(3);
@@ -44,6 +44,8 @@ impl Driver {
         if !self.handle.is_ready() {
             return;
         }
+        let shortage = origins::fault(self.node.origin_usage());
+        self.report(Fault::Origins, shortage.as_slice());
         if let Some(errors) = self.discovery_errors() {
             self.report(Fault::Discovery, &errors);
         }

@@ -11,6 +11,7 @@ use crate::telemetry::meters::IGNORED;
 impl Driver {
     pub(super) fn measure(&mut self) {
         self.count_dropped();
+        self.measure_origins();
         let totals = self.node.totals();
         self.shortage.observe(self.handle.clock.now(), &totals);
         let meters = &self.handle.meters;
@@ -32,6 +33,15 @@ impl Driver {
         meters
             .store_failing
             .set(u64::from(disk.is_failing.load(Relaxed)));
+    }
+
+    fn measure_origins(&mut self) {
+        let usage = self.node.origin_usage();
+        self.handle.meters.store_origins.set(usage.count as u64);
+
+        let now = self.handle.clock.now();
+        let dropped = self.node.dropped().origins;
+        self.dropped_at_limit.observe(now, dropped, usage);
     }
 
     /// Adds the packets that the node could not decode to those that the transport dropped.

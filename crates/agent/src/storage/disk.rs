@@ -10,6 +10,7 @@ mod backend;
 mod file;
 mod loss;
 mod pacer;
+mod reset;
 mod restore;
 mod snapshot;
 
@@ -32,7 +33,8 @@ use pacer::Pacer;
 
 pub use file::path_in;
 pub use file::{OpenError, Store, open};
-pub use restore::{RestoreError, Restored, restore};
+pub use reset::{AdmissionError, ResetTag, admit};
+pub use restore::{RestoreError, RestoreOptions, Restored, restore};
 pub use snapshot::{Snapshot, at_rest};
 
 /// How soon a failed commit is tried again.

@@ -70,6 +70,8 @@ pub struct Meters {
     pub store_unreadable: Meter,
     /// Records in the store file.
     pub store_records: Meter,
+    /// The origins that the replicated store knows.
+    pub store_origins: Meter,
     /// Batches of check results that were dropped because the history queue was full.
     pub history_dropped: Meter,
     /// Notifications by sink and result.

@@ -6,7 +6,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use agent::storage::backup::{FORMAT, InvalidBackup};
-use agent::storage::disk::{self, RestoreError, Restored};
+use agent::storage::disk::{self, RestoreError, RestoreOptions, Restored};
 use agent::storage::history::{self, RestoredHistory};
 use base::Wall;
 use clap::Args;
@@ -42,6 +42,11 @@ pub(crate) struct Restore {
     /// uptime history are merged with the backup
     #[arg(long)]
     force: bool,
+
+    /// Forget the store's record of earlier processes, to end the warning `OriginsRunningOut`. Stop all nodes
+    /// first. The others must then start with empty data directories, and all with a new cluster label
+    #[arg(long)]
+    reset_origins: bool,
 }
 
 /// Backs up a running node through its API.
@@ -113,7 +118,11 @@ fn fill_and_check(
 }
 
 pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
-    let restored = disk::restore(&arguments.data_dir, &arguments.file, arguments.force);
+    let options = RestoreOptions {
+        is_forced: arguments.force,
+        resets_origins: arguments.reset_origins,
+    };
+    let restored = disk::restore(&arguments.data_dir, &arguments.file, options);
     let restored = restored.map_err(|error| match error {
         RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
@@ -140,6 +149,12 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     out::print_line(
         "tokens that were revoked after the backup may be valid again; review the Access page",
     );
+    if let Some(tag) = &restored.reset {
+        out::print_line(format!(
+            "origins: reset; set cluster.label to '{tag}' on every node, start this node, and then \
+             start the others with empty data directories"
+        ));
+    }
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use agent::storage::disk::AdmissionError;
 use agent::telemetry::log::Log;
 use clap::Args;
 use clap::builder::{BoolishValueParser, TypedValueParser};
@@ -57,10 +58,19 @@ pub(crate) struct Run {
     /// Highest wire protocol version to use, to allow a rollback to an older release
     #[arg(long, value_name = "N", hide = true, value_parser = wire_version())]
     wire_version: Option<u8>,
+
+    /// Lower the store's limit on origins, for tests
+    #[arg(long, value_name = "N", hide = true, value_parser = origin_limit())]
+    origin_limit: Option<u16>,
 }
 
 fn wire_version() -> impl TypedValueParser<Value = u8> {
     clap::value_parser!(u8).range(i64::from(health::WIRE_OLDEST)..=i64::from(health::WIRE))
+}
+
+fn origin_limit() -> impl TypedValueParser<Value = u16> {
+    let most = i64::try_from(health::ClusterConfig::ORIGINS_MAX).expect("the limit is small");
+    clap::value_parser!(u16).range(1..=most)
 }
 
 pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<(), Failure> {
@@ -76,6 +86,7 @@ pub(crate) fn run(run: &Run, signals: EarlySignals, log: Option<Log>) -> Result<
         docker: run.docker.daemons(),
         docker_sd: run.docker_sd,
         wire: run.wire_version,
+        origin_limit: run.origin_limit.map(usize::from),
         signals,
         log,
     };
@@ -90,6 +101,7 @@ fn failure(error: RunError) -> Failure {
         RunError::Name(_)
         | RunError::Open(_)
         | RunError::Target(_)
+        | RunError::Reset(AdmissionError::OldStore { .. } | AdmissionError::OldLabel { .. })
         | RunError::MissingDaemon
         | RunError::SourceNameTaken(_)
         | RunError::MissingJoinName

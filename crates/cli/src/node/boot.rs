@@ -55,9 +55,12 @@ impl Boot {
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let is_first_start = !disk::path_in(&data_dir).exists();
-        let opened = disk::open(&data_dir)?;
-        service::edits::import::spool::prepare(&self.handle, &data_dir);
+        let (store, records) = disk::open(&data_dir)?;
         let is_member = self.config.cluster.listen.is_some();
+        if is_member {
+            disk::admit(&store, &records, &self.config.cluster.label)?;
+        }
+        service::edits::import::spool::prepare(&self.handle, &data_dir);
         self.handle
             .awaits_peers
             .store(is_member, std::sync::atomic::Ordering::Relaxed);
@@ -81,7 +84,7 @@ impl Boot {
         // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Requested);
-        let driver = self.driver(file, (transport, urgent, own), opened)?;
+        let driver = self.driver(file, (transport, urgent, own), (store, records))?;
         tracing::info!(target: "roundsman_agent::run::boot", event = "node_started",
             node = &*self.handle.identity.name,
             page = format!("{}/", health::redact::url(&self.handle.page())),
@@ -243,6 +246,10 @@ impl Boot {
             fresh_id: NodeId(entropy(clock)),
             wire: self.options.wire.unwrap_or(health::WIRE),
             wall_ms: clock.wall().0.max(0).unsigned_abs(),
+            origin_limit: self
+                .options
+                .origin_limit
+                .unwrap_or(ClusterConfig::ORIGINS_MAX),
         }
     }
 

@@ -35,6 +35,7 @@ mod maintenance;
 mod messages;
 mod names;
 mod notices;
+mod origins;
 mod outages;
 mod overload;
 mod overview;

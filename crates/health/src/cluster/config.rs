@@ -37,6 +37,8 @@ pub struct ClusterConfig {
     pub wire: u8,
     /// The wall clock at boot in milliseconds, used as the initial incarnation in the membership protocol.
     pub wall_ms: u64,
+    /// The number of origins that the store accepts: [`Self::ORIGINS_MAX`], unless a test lowers it.
+    pub origin_limit: usize,
 }
 
 /// The cluster config is invalid, or the stored records cannot be read.
@@ -55,6 +57,8 @@ impl ClusterConfig {
     pub const NAME_MAX: usize = membership::message::MAX_NAME;
     /// The maximum length of a zone name, in bytes.
     pub const ZONE_MAX: usize = membership::message::MAX_ZONE;
+    /// The default and the maximum of [`Self::origin_limit`].
+    pub const ORIGINS_MAX: usize = store::ORIGINS_MAX;
 
     /// The config of a standalone node, with all randomness derived from `seed`.
     #[must_use]
@@ -72,6 +76,7 @@ impl ClusterConfig {
             fresh_id: NodeId(base::hash64(&seed.to_le_bytes()) | 1),
             wire: super::WIRE,
             wall_ms: 0,
+            origin_limit: Self::ORIGINS_MAX,
         }
     }
 
@@ -101,7 +106,10 @@ impl ClusterConfig {
 
     pub(super) fn store(&self, me: NodeId) -> store::Config {
         let origin = Origin(base::hash64(&self.seed.to_le_bytes()));
-        store::Config::lan(me, origin, self.seed ^ 0x5702e)
+        store::Config {
+            origin_limit: self.origin_limit,
+            ..store::Config::lan(me, origin, self.seed ^ 0x5702e)
+        }
     }
 }
 

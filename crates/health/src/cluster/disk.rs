@@ -21,6 +21,8 @@ pub enum Key {
     /// An alert record of an older release's standalone node, a record of the journal that a restore has kept,
     /// or [`Self::RESTORED`]. The boot removes all of them.
     Alert(Vec<u8>),
+    /// The tag of the reset of origins from which the store descends, if any. Only the agent uses it.
+    Reset,
 }
 
 impl Key {
@@ -43,6 +45,7 @@ impl Key {
                 (b'e', &number[..])
             }
             Self::Alert(key) => (b'n', &key[..]),
+            Self::Reset => (b'z', &[][..]),
         };
         [&[kind], rest].concat()
     }
@@ -60,6 +63,7 @@ impl Key {
             b'r' => Some(Self::Store(rest.to_vec())),
             b'e' => Some(Self::Event(u64::from_be_bytes(rest.try_into().ok()?))),
             b'n' => Some(Self::Alert(rest.to_vec())),
+            b'z' => Some(Self::Reset),
             _ => None,
         }
     }
@@ -115,6 +119,7 @@ mod tests {
             Key::Members,
             Key::Store(vec![0, 255]),
             Key::Event(8_191),
+            Key::Reset,
         ];
         for key in keys {
             assert_eq!(Key::from_bytes(&key.to_bytes()), Some(key));

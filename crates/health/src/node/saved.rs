@@ -48,6 +48,7 @@ impl Saved {
                 self.store.push(record);
             }
             Key::Alert(key) => self.alerts.push((key, value)),
+            Key::Reset => {}
             Key::Origin => {
                 let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
                 (self.log.counter, self.log.is_ring_whole) = (Some(version), is_ring_whole);

@@ -122,6 +122,9 @@ kinds! {
         /// The node cannot start all checks that are due.
         Overload(11, "overload", "NodeOverloaded",
             "cannot keep up with the checks", "can keep up with the checks again"),
+        /// The replicated store has used half of its origins, of which each start of a node takes one.
+        Origins(13, "origins", "OriginsRunningOut",
+            "will run out of store origins", "have enough store origins again"),
     }
 }
 

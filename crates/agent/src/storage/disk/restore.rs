@@ -9,15 +9,25 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
 use base::Origin;
-use health::Key;
 use health::journal::Salvage;
+use health::{Key, Record};
 use net::clock::Clock;
 use redb::Database;
 use thiserror::Error;
 
 use super::file::{AT_ONCE, OpenError, RECORDS, Store, begin, open, path_in, remove_if_exists};
+use super::reset::ResetTag;
 use crate::storage::backup::{self, InvalidBackup, Pair};
 use crate::storage::history::{RestoredHistory, StagedHistory, ledger};
+
+/// How to restore.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions {
+    /// Whether to replace an existing store.
+    pub is_forced: bool,
+    /// Whether to rewrite the replicated entries under a new origin, and forget all others.
+    pub resets_origins: bool,
+}
 
 /// The result of a restore.
 #[derive(Debug)]
@@ -30,6 +40,8 @@ pub struct Restored {
     pub history: RestoredHistory,
     /// How many of the backup's chunks the ledger lacked.
     pub chunks: usize,
+    /// The tag of the reset of the origins, if one was requested.
+    pub reset: Option<ResetTag>,
     /// The previous files, each with its new path.
     pub set_aside: Vec<(PathBuf, PathBuf)>,
 }
@@ -65,12 +77,16 @@ pub enum RestoreError {
     Unfinished(PathBuf, io::Error),
 }
 
-/// Restores the backup `from` into `directory`. An existing store is replaced only if `is_forced`,
+/// Restores the backup `from` into `directory`. An existing store is replaced only if that is forced,
 /// and is then kept under another name. An existing history is merged with that of the backup.
 ///
 /// # Errors
 /// If the backup is invalid, a node uses the directory, or the directory already contains data.
-pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restored, RestoreError> {
+pub fn restore(
+    directory: &Path,
+    from: &Path,
+    options: RestoreOptions,
+) -> Result<Restored, RestoreError> {
     // Verify the backup before changing anything, so that a wrong file is the first error reported.
     let invalid = |error| RestoreError::InvalidBackup(from.to_owned(), error);
     let read = || {
@@ -84,7 +100,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
     let path = path_in(directory);
     let was_there = path.exists();
     // Hold the lock until the end, so that no node can start in the meantime.
-    let (held, salvage) = hold(directory, is_forced)?.unzip();
+    let (held, salvage) = hold(directory, options.is_forced)?.unzip();
     let new = path.with_extension("redb.restored");
     let backup = read().map_err(invalid)?;
     let unwritable = |why: String| {
@@ -92,7 +108,7 @@ pub fn restore(directory: &Path, from: &Path, is_forced: bool) -> Result<Restore
         RestoreError::Unwritable(directory.to_owned(), why)
     };
     let mut staged = StagedHistory::create(directory).map_err(|it| unwritable(it.to_string()))?;
-    let filled = fill(&new, &staged, backup, salvage);
+    let filled = fill(&new, &staged, backup, salvage, options.resets_origins);
     let mut restored = filled.map_err(|it| unwritable(it.to_string()))?;
     let finished = staged.finish(Clock::start().wall());
     restored.history = finished.map_err(|it| unwritable(it.to_string()))?;
@@ -140,6 +156,7 @@ fn fill(
     history: &StagedHistory,
     from: BufReader<File>,
     mut salvage: Option<Salvage>,
+    resets_origins: bool,
 ) -> Result<Restored, redb::Error> {
     remove_if_exists(new)?;
     let store = Store::closed(new);
@@ -148,6 +165,7 @@ fn fill(
     begin(&database)?;
     let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
     let mut waiting = vec![(Key::RESTORED.to_bytes(), Vec::new())];
+    let mut replicated = Vec::new();
     let mut records = 0;
     backup::read(from, |pair| {
         if let Some(at) = backup::history_offset(&pair.0) {
@@ -160,7 +178,12 @@ fn fill(
         if let Some(salvage) = &mut salvage {
             salvage.exclude(&pair.0, &pair.1);
         }
-        waiting.push(renumbered(pair, origin));
+        match Key::from_bytes(&pair.0) {
+            Some(key @ Key::Store(_)) if resets_origins => {
+                replicated.push(Record { key, value: pair.1 });
+            }
+            _ => waiting.push(renumbered(pair, origin)),
+        }
         match waiting.len() < AT_ONCE {
             true => Ok(()),
             false => insert(&database, &mut waiting),
@@ -170,13 +193,32 @@ fn fill(
     let journal = kept.as_ref().map(ExactSizeIterator::len);
     waiting.extend(kept.into_iter().flatten());
     insert(&database, &mut waiting)?;
+
+    let reset = resets_origins.then(|| insert_rewritten(&database, replicated));
     Ok(Restored {
+        reset: reset.transpose()?,
         records,
         journal,
         history: RestoredHistory::NotInBackup,
         chunks: 0,
         set_aside: Vec::new(),
     })
+}
+
+/// Writes the records of the replicated store under a new origin. The tag replaces that of an earlier reset.
+fn insert_rewritten(database: &Database, replicated: Vec<Record>) -> Result<ResetTag, redb::Error> {
+    let origin = Origin(getrandom::u64().map_err(io::Error::other)?);
+    let tag = ResetTag::new(origin);
+
+    let mut waiting = vec![tag.record()];
+    for Record { key, value } in health::reset_origins(replicated, origin) {
+        waiting.push((key.to_bytes(), value));
+        if waiting.len() >= AT_ONCE {
+            insert(database, &mut waiting)?;
+        }
+    }
+    insert(database, &mut waiting)?;
+    Ok(tag)
 }
 
 /// Switches to a new origin, so that versions issued since the backup are not reused.
@@ -194,7 +236,7 @@ impl From<InvalidBackup> for redb::Error {
     }
 }
 
-fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), redb::Error> {
+pub(super) fn insert(database: &Database, pairs: &mut Vec<Pair>) -> Result<(), redb::Error> {
     let write = database.begin_write()?;
     {
         let mut table = write.open_table(RECORDS)?;

@@ -209,6 +209,7 @@ impl TestCluster {
                 false => NodeId(at as u64 + 101),
             },
             wire: self.hosts[at].wire,
+            origin_limit: ClusterConfig::ORIGINS_MAX,
             wall_ms: (1_700_000_000_000 + self.now().0 / MS)
                 .saturating_add_signed(self.hosts[at].skew_ms),
         };

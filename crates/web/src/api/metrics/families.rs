@@ -389,6 +389,9 @@ fn queues(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_store_dots";
     let help = "Records in the store file.";
     out.single(name, "gauge", help, meters.store_records.get());
+    let name = "roundsman_store_origins";
+    let help = "Origins in the store, one for each start of a node. Replication fails at 65,000.";
+    out.single(name, "gauge", help, meters.store_origins.get());
     let name = "roundsman_store_failing";
     let help = "1 while the store file is not writable. Checks continue; API writes are refused.";
     out.single(name, "gauge", help, meters.store_failing.get());

@@ -1,0 +1,49 @@
+//! Describes how close the store is to its limit on origins, and logs the messages that the limit drops.
+
+use base::{Duration, Time};
+use health::OriginUsage;
+
+/// The minimum time between two errors in the log.
+const LOG_INTERVAL: Duration = Duration::from_mins(10);
+
+const REMEDY: &str = "stop any crash loop, then take a backup and follow \"Resetting the origins\" in the \
+                      backup guide, which uses `roundsman restore --reset-origins`";
+
+/// The description of the fault, which begins at half the limit.
+pub(super) fn fault(OriginUsage { count, limit }: OriginUsage) -> Option<String> {
+    let effect = match count < limit {
+        true => "at the limit, nodes that restart can no longer exchange changes",
+        false => "nodes that restart can no longer exchange changes",
+    };
+    (count * 2 >= limit).then(|| {
+        format!(
+            "the store has used {count} of {limit} origins, one for each start of a node; {effect}; {REMEDY}"
+        )
+    })
+}
+
+/// Detects messages that were dropped because of the limit.
+#[derive(Debug, Default)]
+pub(super) struct DroppedMessages {
+    logged: u64,
+    silent_until: Time,
+}
+
+impl DroppedMessages {
+    /// Logs an error if the total, `dropped`, has grown since the last one.
+    pub(super) fn observe(&mut self, now: Time, dropped: u64, usage: OriginUsage) {
+        if dropped == self.logged || now < self.silent_until {
+            return;
+        }
+
+        self.logged = dropped;
+        self.silent_until = now + LOG_INTERVAL;
+        tracing::error!(
+            event = "origin_limit_reached",
+            origins = usage.count,
+            limit = usage.limit,
+            dropped,
+            "changes from other nodes are dropped because the store has no room for their origins; {REMEDY} (logged at most every 10 minutes)"
+        );
+    }
+}
