@@ -36,6 +36,8 @@ pub struct Target {
     pub keys: Value,
     /// Differences between the row and the target.
     pub warnings: Vec<Warning>,
+    /// Whether the row has a value that may be a part of its check in a dropped column, which [`List::notes`] names.
+    pub has_dropped_cell: bool,
     /// The group, if the row has one.
     pub group: Option<String>,
     /// The labels in the order of the columns.
@@ -60,6 +62,8 @@ pub enum Effect {
     LostCheck,
     /// The check can miss an outage.
     WeakerCheck,
+    /// A column is dropped, and may have held a part of the check.
+    LostColumn,
     /// Any other difference.
     Changed,
 }
@@ -198,6 +202,7 @@ impl Target {
             probe,
             keys: row.keys.clone(),
             warnings,
+            has_dropped_cell: row.has_dropped_cell,
             group: Some(row.group.clone()).filter(|it| !it.is_empty()),
             labels: row.labels.clone(),
         })

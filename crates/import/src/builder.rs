@@ -42,6 +42,8 @@ pub(crate) struct Entry {
     /// The other keys. If there are none, only the warnings are written.
     pub(crate) keys: Keys,
     pub(crate) warnings: Vec<Warning>,
+    /// Whether a warning about the input as a whole affects this entry, which is then not exact.
+    pub(crate) has_shared_warning: bool,
     /// The names of the sinks that are notified about this target.
     pub(crate) sinks: Vec<String>,
     /// The names of the targets that this window covers.

@@ -26,6 +26,7 @@ pub(crate) struct Usage {
     pub(crate) is_paused: bool,
     /// The variable that enables all of these checks.
     pub(crate) enabled: Option<String>,
+    pub(crate) warnings: Vec<Warning>,
 }
 
 /// The usage of each registered domain.
@@ -48,6 +49,7 @@ impl Domains {
             Some(known) if known.is_paused == usage.is_paused => {
                 known.period = known.period.max(usage.period);
                 known.sinks.extend(usage.sinks);
+                known.warnings.extend(usage.warnings);
                 known
                     .enabled
                     .take_if(|it| Some(&*it) != usage.enabled.as_ref());
@@ -65,6 +67,7 @@ impl Domains {
         for (domain, mut usage) in self.0 {
             let mut target = Entry::named(format!("domain {domain}"));
             target.noun = Some(Noun::Domain);
+            target.warnings = usage.warnings;
             if let Some(note) = config::expiry::manual_date_note(&domain) {
                 target.warn(Warning::new(Harm::LostCheck, Message::foreign(&note)));
             }

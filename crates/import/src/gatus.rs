@@ -8,6 +8,7 @@ mod domain;
 mod endpoint;
 mod glob;
 mod http;
+mod intent;
 mod load;
 mod page;
 mod suite;

@@ -12,6 +12,7 @@ mod gatus;
 mod input;
 mod kuma;
 mod list;
+mod mistake;
 mod node;
 mod prometheus;
 mod render;

@@ -122,6 +122,7 @@ fn entry(target: Target) -> Entry {
     }
     let mut entry = Entry::named(target.name);
     entry.group = target.group;
+    entry.has_shared_warning = target.has_dropped_cell;
     entry.keys.put(target.kind, probe.short(key));
     for key in ["interval", "timeout"] {
         entry.keys.put_plain(key, target.keys[key].as_str());
@@ -142,6 +143,7 @@ fn warning(effect: Effect, text: &str) -> Warning {
         Effect::LostAlerts => Warning::new(Harm::LostAlerts, message),
         Effect::LostCheck => Warning::new(Harm::LostCheck, message),
         Effect::WeakerCheck => Warning::from(message).weaker(),
+        Effect::LostColumn => Warning::action(message),
         Effect::Changed => message.into(),
     }
 }

@@ -1,6 +1,7 @@
 //! Tests the subcommands of the binary.
 
 mod import;
+mod import_mistakes;
 mod simulate;
 #[path = "../support/mod.rs"]
 mod support;

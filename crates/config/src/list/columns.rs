@@ -65,6 +65,9 @@ const KNOWN: [(Role, &str, &str); 21] = [
          site location region zone datacenter dc rack cluster priority severity criticality"),
 ];
 
+/// The headers of dropped columns that only identify or describe a row. `#` folds to the empty one.
+const REMARKS: &str = " id no nr number note notes comment comments description remark remarks";
+
 /// The spellings of each unit of time.
 const UNITS: [(&str, &str); 5] = [
     ("ms", "milliseconds millisecond msec ms"),
@@ -133,11 +136,20 @@ impl Column {
         format!("the column '{title}' becomes {effect}{detail}")
     }
 
+    /// Whether a dropped column is known to hold no part of a check.
+    pub(super) fn is_remark(&self) -> bool {
+        let folded = fold(&self.title);
+        REMARKS.split(' ').any(|header| header == folded)
+    }
+
     /// The warning about a dropped column.
     pub(super) fn warning(&self) -> Warning {
         let folded = fold(&self.title);
         let has = |words: &str| words.split(' ').any(|it| folded.contains(it));
-        let mut effect = Effect::Changed;
+        let mut effect = match self.is_remark() {
+            true => Effect::Changed,
+            false => Effect::LostColumn,
+        };
         let remedy = if has("pass pwd secret token apikey credential auth user login") {
             "; if a check needs a login, set 'auth' in its target"
         } else if has(

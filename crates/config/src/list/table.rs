@@ -26,6 +26,7 @@ pub(super) struct Row {
     pub(super) probe: Value,
     pub(super) keys: Value,
     pub(super) warnings: Vec<Warning>,
+    pub(super) has_dropped_cell: bool,
     /// Such a row becomes no target, and needs no address.
     pub(super) is_heartbeat: bool,
 }
@@ -169,7 +170,7 @@ fn row(header: &Header, cells: Vec<String>) -> Result<Row, String> {
             ));
         };
         match column.role {
-            Role::Dropped => {}
+            Role::Dropped => row.has_dropped_cell |= !column.is_remark(),
             Role::Tags if cell.contains('=') => add_pairs(&mut row, &cell)?,
             Role::Tags | Role::Label => add_label(&mut row, &column.label(), &cell)?,
             role if others.contains_key(&role) => return Err(repeated(&column.label())),

@@ -10,6 +10,8 @@ pub(crate) enum Harm {
     LostCheck,
     /// A check can pass where the original fails.
     WeakerCheck,
+    /// A condition of the original does not do what its author meant.
+    MistakenCheck,
     ChangedSink,
     Changed,
     /// A matter of appearance, or a general difference in rare cases.

@@ -173,7 +173,7 @@ impl Builder {
         for entry in self.targets.iter().chain(&self.discover) {
             if !entry.is_valid || entry.is_unusable {
                 counts.left_out += 1;
-            } else if entry.warnings.is_empty() {
+            } else if entry.warnings.is_empty() && !entry.has_shared_warning {
                 counts.exact += 1;
             } else {
                 counts.with_warnings += 1;

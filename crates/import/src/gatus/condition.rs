@@ -6,12 +6,13 @@
 use regex::bytes::Regex;
 
 use super::glob::{self, Style};
+use super::intent;
 use super::load::has_variable;
 use crate::builder::{Entry, Message};
 use crate::input::Input;
 
 /// The part of a result that a condition examines.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Subject {
     Status,
     Connected,
@@ -24,7 +25,7 @@ pub(super) enum Subject {
     Json,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Function {
     Value,
     Len,
@@ -69,6 +70,10 @@ pub(super) struct Condition {
     pub(super) path: String,
     pub(super) operator: Operator,
     pub(super) literal: String,
+    /// The text from the second occurrence of the operator, which Gatus does not read.
+    pub(super) ignored: Option<String>,
+    /// Whether a warning says that the condition does not do what was meant.
+    pub(super) is_mistaken: bool,
     /// The compiled literal, if it is a `pat(…)`.
     pattern: Option<Regex>,
 }
@@ -76,9 +81,12 @@ pub(super) struct Condition {
 impl Condition {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (sign, operator, mirrored) = OPERATORS.iter().find(|(sign, ..)| text.contains(sign))?;
-        let mut sides = text.split(sign).map(str::trim);
+        let mut sides = text.splitn(3, sign).map(str::trim);
         let left = sides.next()?;
         let right = sides.next()?;
+        let ignored = sides
+            .next()
+            .map(|rest| format!("{}{rest}", sign.trim_start()));
         let (placeholder, operator, literal) = match (is_placeholder(left), is_placeholder(right)) {
             (true, false) => (left, *operator, right),
             (false, true) => (right, *mirrored, left),
@@ -108,8 +116,15 @@ impl Condition {
             path: path.unwrap_or_default().to_owned(),
             operator,
             literal: literal.to_owned(),
+            ignored,
+            is_mistaken: false,
             pattern,
         })
+    }
+
+    /// Equal for conditions that examine the same value.
+    pub(super) fn left_side(&self) -> (Subject, Function, &str) {
+        (self.subject, self.function, &self.path)
     }
 
     pub(super) fn has_variable(&self) -> bool {
@@ -213,7 +228,7 @@ fn unsupported(entry: &mut Entry, text: &str) {
 pub(super) struct Conditions(Vec<Condition>);
 
 impl Conditions {
-    /// Reports the conditions that cannot be parsed, and pauses `entry` if no other is left.
+    /// Reports the conditions that cannot be parsed or are mistaken, and pauses `entry` if no other is left.
     pub(super) fn read(endpoint: Input<'_>, entry: &mut Entry) -> Self {
         let mut all = Vec::new();
         for text in endpoint.get("conditions").strings() {
@@ -226,6 +241,15 @@ impl Conditions {
         if all.is_empty() {
             entry.pause("it has no supported condition");
         }
+
+        for condition in &mut all {
+            let warning = intent::warning(endpoint, condition);
+            condition.is_mistaken = warning.is_some();
+            entry.warnings.extend(warning);
+        }
+        entry
+            .warnings
+            .extend(intent::contradictions(endpoint, &all));
         Self(all)
     }
 
@@ -248,7 +272,11 @@ impl Conditions {
     /// Accounts for the conditions on placeholders that this type of endpoint does not set.
     pub(super) fn finish(self, entry: &mut Entry) {
         for condition in &self.0 {
-            constant(condition, condition.holds_if_unset(), entry);
+            let holds = condition.holds_if_unset();
+            constant(condition, holds, entry);
+            if holds && !condition.is_mistaken && !condition.has_variable() {
+                entry.warn(intent::always_true(condition));
+            }
         }
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::Importer;
 use super::condition::{Bound, Condition, Function, Subject};
 use super::endpoint::{INTERVAL, Span};
+use super::intent;
 use super::switch::Switch;
 use crate::builder::{Entry, Message, Node};
 use crate::domain::{Usage, registered};
@@ -44,7 +45,14 @@ impl<'a> Importer<'a> {
     fn domain(&mut self, owner: Input<'a>, endpoint: Input<'a>) -> bool {
         let conditions = endpoint.get("conditions").strings();
         let parsed = conditions.iter().filter_map(|text| Condition::parse(text));
-        let required = Vec::from_iter(parsed.filter_map(|it| requirement(endpoint, &it)));
+        let mut required = Vec::new();
+        let mut warnings = Vec::new();
+        for condition in parsed {
+            if let Some(requirement) = requirement(endpoint, &condition) {
+                required.push(requirement);
+                warnings.extend(intent::warning(endpoint, &condition));
+            }
+        }
         let Some((domain, period)) = required.iter().max().cloned() else {
             return false;
         };
@@ -66,6 +74,7 @@ impl<'a> Importer<'a> {
             sinks: routed.sinks,
             is_paused: enabled == Switch::Off,
             enabled: enabled.variable(),
+            warnings,
         };
         self.domains.add(domain, usage);
         is_alone

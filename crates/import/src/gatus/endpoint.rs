@@ -393,6 +393,8 @@ fn ssh(address: &str, endpoint: Input<'_>, conditions: &mut Conditions, entry: &
             it.drop_from(entry);
         }
     }
+    // Without a login, the status is 0 if the greeting arrives.
+    conditions.assume(Subject::Status, "0", entry);
     let port = if address.contains(':') { "" } else { ":22" };
     let mut keys = Keys::default();
     keys.put("address", Node::text(format!("{address}{port}")));

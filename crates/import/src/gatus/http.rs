@@ -155,11 +155,6 @@ pub(super) fn valid_for(conditions: &mut Conditions, entry: &mut Entry) -> Optio
                 let mut written = it.literal.clone();
                 if super::condition::duration(&written).is_none() {
                     written = format!("{}ms", millis.max(1));
-                    let text = &it.text;
-                    entry.warn(Message::new(
-                        "Gatus reads the limit in {} as {}; correct 'cert_valid_for'",
-                        [Message::value(text), Message::value(&written)],
-                    ));
                 }
                 longest = longest.max(Some((millis, written)));
             }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use hickory_proto::rr::Name;
 
 use super::monitor::Monitor;
-use super::{address, ignore};
+use super::{address, ignore, intent};
 use crate::builder::{Keys, Node};
 use crate::input::Input;
 
@@ -28,6 +28,7 @@ pub(super) fn dns(monitor: &mut Monitor<'_>) -> Option<f64> {
     if servers.next().is_some() {
         monitor.entry.warn("only the first name server is queried");
     }
+    intent::conditions(monitor, "record", &kind);
     probe.put("expect", conditions(monitor, &kind).map());
     monitor.entry.keys.put("dns", probe.short("name"));
     None

@@ -36,6 +36,7 @@ pub(super) fn collect(tables: Input<'_>, monitors: &[Monitor<'_>], domains: &mut
             && let Some(domain) = monitor.get(column).peek().as_str().and_then(registered)
         {
             let usage = Usage {
+                warnings: Vec::new(),
                 enabled: None,
                 period,
                 sinks: monitor.entry.sinks.clone(),

@@ -4,7 +4,7 @@ use serde_json::Value;
 use url::Url;
 
 use super::monitor::Monitor;
-use super::{address, ignore, is_listed, json, keyword};
+use super::{address, ignore, intent, is_listed, json, keyword};
 use crate::builder::{Keys, Message, Node};
 use crate::input::Input;
 
@@ -232,8 +232,11 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
         ))
     };
     let column = status_column(monitor);
-    let items = column.items().into_iter();
-    let mut given: Vec<(u16, u16)> = items.filter_map(|item| item.parse(range)).collect();
+    let mut given = Vec::new();
+    for text in column.strings() {
+        intent::status(monitor, &text, range(&text));
+        given.extend(range(&text));
+    }
     if given.is_empty() && column.exists() {
         monitor
             .entry

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use regex::{Regex, escape};
 use serde_json::Value;
 
+use super::intent;
 use super::monitor::Monitor;
 use crate::builder::{Entry, Keys, Message, Node};
 
@@ -54,6 +55,8 @@ pub(super) fn query(monitor: &mut Monitor<'_>) -> Keys {
             .warn("a failed JSON query is retried like any other failure");
     }
     let query = query.trim();
+    intent::json_query(monitor, query, &operator, &expected);
+
     let entry = &mut monitor.entry;
     let mut body = Keys::default();
     // Without a path, the body may also be plain text.

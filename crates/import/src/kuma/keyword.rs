@@ -7,6 +7,7 @@ use std::sync::LazyLock;
 
 use regex::{Regex, escape};
 
+use super::intent;
 use super::monitor::Monitor;
 use crate::builder::Node;
 
@@ -88,6 +89,9 @@ fn character(c: char, is_in_string: bool) -> String {
 /// The value of `expect.body`.
 pub(super) fn rule(monitor: &mut Monitor<'_>) -> Node {
     let keyword = monitor.get("keyword").text().unwrap_or_default();
+    let is_inverted = monitor.get("invert_keyword").is_true();
+    intent::keyword(monitor, &keyword, is_inverted);
+
     let plain = escape(&keyword);
     let pattern = match Excerpt::of(&keyword) {
         Some(excerpt) if excerpt.is_removed => {
@@ -105,7 +109,7 @@ pub(super) fn rule(monitor: &mut Monitor<'_>) -> Node {
         }
         _ => plain,
     };
-    match monitor.get("invert_keyword").is_true() {
+    match is_inverted {
         true => Node::single("not_matches", Node::Text(pattern)),
         false => Node::single("matches", Node::Text(pattern)),
     }

@@ -8,6 +8,7 @@ mod dns;
 mod docker;
 mod domain;
 mod http;
+mod intent;
 mod json;
 mod keyword;
 mod maintenance;

@@ -28,6 +28,7 @@ pub(super) fn mysql(monitor: &mut Monitor<'_>) -> Option<f64> {
     probe.put_text("password", password);
     probe.put("sslmode", Node::plain(sslmode(monitor, &url)));
     probe.put_text("query", database_query(monitor));
+    super::intent::conditions(monitor, "result", "");
     probe.put("expect", conditions(monitor).map());
     monitor.entry.keys.put("mysql", probe.map());
     None

@@ -374,6 +374,18 @@ async fn a_push_url_of_kuma_follows_its_token_while_reads_are_closed() {
 }
 
 #[tokio::test]
+async fn a_mistaken_condition_and_a_dropped_column_are_among_the_things_to_check() {
+    let gatus =
+        "endpoints: [{ name: a, url: 'https://192.0.2.1/', conditions: ['[STATUS] != 5xx'] }]";
+    let sheet = "Name,URL,Max latency\na,https://192.0.2.1/,2s\n";
+    for (file, named) in [(gatus, "[STATUS] != 5xx"), (sheet, "Max latency")] {
+        let (user, _) = admin().await;
+        let preview = upload(&user, file.as_bytes()).await;
+        assert!(section(&preview, "check").contains(named), "{file}");
+    }
+}
+
+#[tokio::test]
 async fn a_spreadsheet_gives_the_same_report_and_target_whether_uploaded_or_pasted() {
     let sheet =
         "Name,URL,Keyword,Interval,Password\nendpoints,https://192.0.2.1/,Basket,5,hunter2\n";
