@@ -85,6 +85,7 @@ fn restore() -> Node {
 
 fn node(id: u8) -> Node {
     let cluster = ClusterConfig {
+        origin_limit: ClusterConfig::ORIGINS_MAX,
         is_alone: false,
         wire: health::WIRE,
         name: format!("node-{id}").into(),

@@ -183,7 +183,15 @@ fn misread(condition: &Condition, values: Values) -> Option<Mistake> {
         let is_null = condition.subject == Subject::Json && choice == "null";
         let is_impossible = is_null || !values.contains(choice);
         let impossible = is_impossible.then(|| Mistake::Impossible(choice.to_owned()));
-        Mistake::in_value(choice).or(impossible)
+
+        // A whole body can be a JSON string. If it is not, such a check fails at once.
+        let is_json_string = choice.len() > 2 && serde_json::from_str::<String>(choice).is_ok();
+        let is_required =
+            condition.subject == Subject::Body && condition.operator == Operator::Equal;
+        match is_json_string && is_required {
+            true => None,
+            false => Mistake::in_value(choice).or(impossible),
+        }
     })
 }
 

@@ -186,10 +186,12 @@ fn an_imported_condition_has_the_same_verdict_unless_a_warning_describes_the_dif
                 panic!("not HTTP")
             };
             let prefix = format!("{}: ", target.name);
-            let warnings =
+            let mut warnings =
                 Vec::from_iter(found.left_out.iter().filter(|it| it.starts_with(&prefix)));
-            let is_weaker = warnings.iter().any(|it| it.contains("MAY PASS"));
             exact += usize::from(warnings.is_empty());
+            // A mistake in the original excuses no difference from it.
+            warnings.retain(|warning| !warning.contains("what was meant"));
+            let is_weaker = warnings.iter().any(|it| it.contains("MAY PASS"));
             compared += 1;
             let verdicts = probes::fuzz::body_verdicts(&http.expect, &bodies).unwrap();
             for ((value, body), passes) in cases.iter().zip(verdicts) {
