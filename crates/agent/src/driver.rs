@@ -14,6 +14,7 @@ mod heartbeats;
 mod history;
 mod measure;
 mod missing_secrets;
+mod origins;
 mod outputs;
 mod prepare;
 mod reload;
@@ -157,6 +158,7 @@ pub struct Driver {
     plan_at: Time,
     fixed: RestartSettings,
     shortage: Shortage,
+    dropped_at_limit: origins::DroppedMessages,
     /// The clients that wait for the file to be read.
     reloading: Vec<ReloadReply>,
     /// The author of the latest of those requests.
@@ -287,6 +289,7 @@ impl Driver {
             plan_at: Time::ZERO,
             fixed: parts.fixed,
             shortage: Shortage::new(parts.capacity),
+            dropped_at_limit: origins::DroppedMessages::default(),
             reloading: Vec::new(),
             reloaded_by: String::new(),
             loads: VecDeque::new(),

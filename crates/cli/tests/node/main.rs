@@ -36,6 +36,7 @@ mod maintenance;
 mod messages;
 mod names;
 mod notices;
+mod origins;
 mod outages;
 mod overload;
 mod overview;
