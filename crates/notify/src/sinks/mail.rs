@@ -2,6 +2,7 @@
 //!
 //! The server accepts or refuses each recipient separately (RFC 5321, 3.3).
 
+mod names;
 mod transport;
 
 use base::{Duration, hash64};
@@ -184,7 +185,7 @@ impl Mail {
     ) -> Result<lettre::Message, lettre::error::Error> {
         let items = content.items;
         let now = content.now;
-        let domain = self.from.email.domain();
+        let domain = names::id_domain(self.from.email.domain());
         let key = items.first().map_or(0, |item| item.group);
         let id = match delivery.bulletin {
             Some(bulletin) => format!("<{:x}.status@{domain}>", bulletin.id),
@@ -215,14 +216,15 @@ impl Mail {
         client.check_files(self.tls.as_ref()).map_err(refused)?;
         let stream = client.connect_to(&self.host, self.port).await;
         let stream = stream.map_err(refused)?;
+        let name = self.client_name(&stream);
         let transport = match self.encryption {
             Encryption::None => Transport::new(Box::new(stream)),
             Encryption::Tls => Transport::new(self.encrypt(stream).await?),
             Encryption::StartTls => {
-                Transport::upgraded(self.encrypt(self.request_tls(stream).await?).await?)
+                Transport::upgraded(self.encrypt(self.request_tls(stream, &name).await?).await?)
             }
         };
-        let mut connection = self.greet(transport).await?;
+        let mut connection = self.greet(transport, &name).await?;
         if let Some((user, password)) = &self.login {
             let credentials = Credentials::new(user.clone(), password.expose().to_owned());
             let login = connection.auth(DEFAULT_MECHANISMS, &credentials).await;
@@ -231,20 +233,23 @@ impl Mail {
         Ok(connection)
     }
 
-    async fn greet(&self, transport: Transport) -> Result<AsyncSmtpConnection, Answer> {
-        let name = ClientId::Domain(self.client_name());
-        let connection = AsyncSmtpConnection::connect_with_transport(Box::new(transport), &name);
+    async fn greet(
+        &self,
+        transport: Transport,
+        name: &ClientId,
+    ) -> Result<AsyncSmtpConnection, Answer> {
+        let connection = AsyncSmtpConnection::connect_with_transport(Box::new(transport), name);
         connection.await.map_err(|error| self.failure(&error))
     }
 
     /// Sends STARTTLS, and returns the connection once the server has agreed.
-    async fn request_tls(&self, stream: TcpStream) -> Result<TcpStream, Answer> {
+    async fn request_tls(&self, stream: TcpStream, name: &ClientId) -> Result<TcpStream, Answer> {
         // The library does not return its connection, so it gets a second handle. Dropping its
         // buffer also discards any plain text that follows the response (RFC 3207, section 4.2).
         let stream = stream.into_std().map_err(refused)?;
         let copy = stream.try_clone().and_then(TcpStream::from_std);
         let mut plain = self
-            .greet(Transport::new(Box::new(copy.map_err(refused)?)))
+            .greet(Transport::new(Box::new(copy.map_err(refused)?)), name)
             .await?;
         if !plain.server_info().supports_feature(Extension::StartTls) {
             return Err(refused(
@@ -388,14 +393,12 @@ impl Mail {
         secrets.excerpt(&error_chain(error))
     }
 
-    /// The name for EHLO. Some servers reject a name that is not fully qualified.
-    fn client_name(&self) -> String {
+    /// The name for EHLO on this connection.
+    fn client_name(&self, stream: &TcpStream) -> ClientId {
         let system = rustix::system::uname();
-        let name = system.nodename().to_string_lossy().into_owned();
-        match name.contains('.') {
-            true => name,
-            false => self.from.email.domain().to_owned(),
-        }
+        let host_name = system.nodename().to_string_lossy();
+        let address = stream.local_addr().ok().map(|address| address.ip());
+        names::client(&host_name, self.from.email.domain(), address)
     }
 }
 
@@ -627,6 +630,20 @@ mod tests {
             assert!(transcript.contains(header), "{header}\n{transcript}");
         }
         assert!(!transcript.contains("EHLO [127"), "{transcript}");
+    }
+
+    #[test]
+    fn a_sender_at_localhost_names_neither_the_client_nor_the_mail() {
+        let (port, server) = serve(false);
+        let sink =
+            mail(port, "to: boss@shop.example").replace("ops@shop.example", "root@localhost");
+        send(&sink);
+
+        let transcript = server.recv().unwrap();
+        for start in ["EHLO ", "Message-ID: "] {
+            let line = transcript.lines().find(|line| line.starts_with(start));
+            assert!(!line.unwrap().contains("localhost"), "{transcript}");
+        }
     }
 
     #[test]
