@@ -6,6 +6,7 @@
 mod maintenance;
 mod periods;
 mod plan;
+mod remainder;
 mod summaries;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::{Duration, Time, Wall};
-use health::history::ledger::{Month, Profile, Record, Span, Spans, Status, Timelines};
+use health::history::ledger::{Month, Profile, Record, Span, Spans, Status, Summary, Timelines};
 use health::history::{Ring, TargetHistory, name_of};
 use health::journal::Incident;
 use health::{Row, State, View};
@@ -24,6 +25,7 @@ use crate::error::Error;
 use maintenance::Maintenance;
 use periods::SLACK;
 use plan::span_of;
+use remainder::Recorded;
 
 pub use periods::Evidence;
 pub use plan::Plan;
@@ -42,6 +44,8 @@ pub(super) struct Conversion<'a> {
     handle: &'a NodeHandle,
     view: &'a View,
     plan: Plan,
+    /// From the start of the first unconverted span to the end of the last. They may share a period.
+    older: Span,
     maintenance: Maintenance,
     incidents: BTreeMap<Arc<str>, Vec<Incident>>,
     now: Wall,
@@ -62,7 +66,7 @@ impl<'a> Conversion<'a> {
             rows.iter().partition(|it| it.zone().is_some());
         for (older, rows) in [(&status.older, targets), (&status.older_zones, zones)] {
             for (span, _) in older.iter().filter(|_| !rows.is_empty()) {
-                if let Some(mut conversion) = Self::new((handle, view), *span, range)? {
+                if let Some(mut conversion) = Self::new((handle, view), older, *span, range)? {
                     silent.extend(conversion.convert(&rows, |record| timelines.add(record))?.0);
                 }
             }
@@ -70,9 +74,10 @@ impl<'a> Conversion<'a> {
         Ok(silent)
     }
 
-    /// Converts the periods of `span` that overlap `range`. Returns `None` if there are none.
+    /// Converts the periods of `span`, one of `pending`, that overlap `range`. Returns `None` if there are none.
     fn new(
         (handle, view): (&'a NodeHandle, &'a View),
+        pending: &[(Span, Option<Wall>)],
         span: Span,
         range: Span,
     ) -> Result<Option<Self>, Error> {
@@ -92,10 +97,16 @@ impl<'a> Conversion<'a> {
         let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);
         let extent = plan.extent().widened(SLACK);
         let windows = handle.applied.windows.load_full();
+        let others = pending.iter().filter(|(other, _)| !other.is_empty());
+        let older = others.fold(span, |all, (other, _)| Span {
+            from: all.from.min(other.from),
+            until: all.until.max(other.until + SLACK),
+        });
         Ok(Some(Self {
             handle,
             view,
             plan,
+            older,
             maintenance: Maintenance::new(&windows, extent.within(kept))?,
             incidents: outages(handle, view, extent),
             now,
@@ -127,31 +138,11 @@ impl<'a> Conversion<'a> {
             let response = self.handle.recall((view, rows), self.plan.slices());
             let response = Handle::current().block_on(response);
             silent.extend(response.silent);
+            let now = self.handle.clock.wall();
+            let ledger = self.read_ledger(rows)?;
             for (row, history) in rows.iter().zip(&response.histories) {
                 is_lacking |= self.lacks_history(row, history);
-                // An incident whose end was not recorded may have no length.
-                let incidents = self.incidents.get(row.name()).into_iter().flatten();
-                let mut incidents = Vec::from_iter(incidents.map(|it| {
-                    Span {
-                        from: it.began.0,
-                        until: it
-                            .ended
-                            .map_or(self.now, |(at, _)| at)
-                            .0
-                            .max(it.began.0 + 1),
-                    }
-                }));
-                let journaled = Spans::from_iter(incidents.iter().copied());
-                let listed = outages_in_status(row, self.now).into_iter();
-                incidents.extend(listed.filter(|outage| journaled.overlap(*outage) == 0));
-                let evidence = Evidence {
-                    history,
-                    incidents: &incidents,
-                    maintenance: self.maintenance.of(row)?,
-                    checked_at: row.status().recent.first().map(|it| it.at),
-                    lag_ms: 2 * row.pace().0.as_millis() as i64,
-                };
-                let summaries = summaries(&self.plan, &evidence, self.now);
+                let summaries = self.summarize(row, history, &ledger, now)?;
                 // The checks of a zone have no profile of their own.
                 if let Some((first, _)) = summaries.first().filter(|_| row.zone().is_none()) {
                     take(Record::Assume(Wall(first.from), Arc::new(Profile::of(row))));
@@ -166,6 +157,85 @@ impl<'a> Conversion<'a> {
             }
         }
         Ok((silent, is_lacking))
+    }
+
+    /// What the ledger has about `rows` in the periods that the older releases share with a newer one.
+    fn read_ledger(&self, rows: &[&Row]) -> Result<Timelines, Error> {
+        let mut timelines = Timelines::default();
+        for row in rows {
+            timelines.include(row.name());
+            timelines.describe(row);
+        }
+
+        let mut extent = self.plan.extent();
+        extent.until = extent.until.min(self.handle.clock.wall().0);
+        let shared = Vec::from_iter(Spans::from_iter([self.older]).outside(extent));
+        if let Some((first, last)) = shared.first().zip(shared.last()) {
+            let range = Span {
+                from: first.from,
+                until: last.until,
+            };
+            self.handle
+                .history
+                .read(range, &mut timelines)
+                .map_err(unreadable)?;
+        }
+
+        Ok(timelines)
+    }
+
+    /// A target's summaries. Its `history` and the `ledger` were read at `read_at`.
+    fn summarize(
+        &mut self,
+        row: &Row,
+        history: &TargetHistory,
+        ledger: &Timelines,
+        read_at: Wall,
+    ) -> Result<Vec<(Span, Summary)>, Error> {
+        let incidents = self.incidents_of(row, read_at);
+        let checked_at = row.status().recent.first().map(|transition| transition.at);
+        let lag_ms = 2 * row.pace().0.as_millis() as i64;
+        let started = self.handle.clock.wall_at(Time::ZERO);
+
+        let recorded = Recorded {
+            older: self.older,
+            course: &ledger.course_of(row.name(), read_at),
+            unsettled: Span {
+                from: started.0.max(read_at.0 - SLACK),
+                until: read_at.0,
+            },
+            outages: &Spans::from_iter(incidents.iter().copied()),
+            checked_at,
+            lag_ms,
+        };
+        let evidence = Evidence {
+            history: &recorded.subtract_from(history),
+            older: self.older,
+            incidents: &incidents,
+            maintenance: self.maintenance.of(row)?,
+            checked_at,
+            lag_ms,
+        };
+
+        Ok(summaries(&self.plan, &evidence, self.now))
+    }
+
+    /// A target's outages in the journal, and those that only its status has. An ongoing one ends at `now`.
+    fn incidents_of(&self, row: &Row, now: Wall) -> Vec<Span> {
+        let journaled = self.incidents.get(row.name()).into_iter().flatten();
+        let mut incidents = Vec::from_iter(journaled.map(|incident| {
+            let ended = incident.ended.map_or(now, |(at, _)| at);
+            Span {
+                from: incident.began.0,
+                // An incident whose end was not recorded may have no length.
+                until: ended.0.max(incident.began.0 + 1),
+            }
+        }));
+
+        let known = Spans::from_iter(incidents.iter().copied());
+        let listed = outages_in_status(row, now).into_iter();
+        incidents.extend(listed.filter(|outage| known.overlap(*outage) == 0));
+        incidents
     }
 
     /// Whether a target was up for the last hour of the span, but has no uptime in it.
@@ -266,7 +336,7 @@ fn convert_rows(
     };
     let deadline = handle.clock.now() + WAIT_FOR_ABSENT;
     for span in Spans::from_iter(spans).parts() {
-        if let Some(mut conversion) = Conversion::new((handle, view), span, span)? {
+        if let Some(mut conversion) = Conversion::new((handle, view), older, span, span)? {
             for rows in rows.chunks(BATCH) {
                 let Some(records) = by_month(&mut conversion, rows, deadline)? else {
                     return Ok(false);

@@ -129,6 +129,7 @@ impl Timeline {
         let incidents = Vec::from_iter(self.outages.iter().skip(self.evicted).map(millis));
         let evidence = Evidence {
             history: &history,
+            older: all,
             incidents: &incidents,
             maintenance: &Spans::from_iter(windows.iter().map(millis)),
             checked_at: Some(Wall(self.born * TICK)),

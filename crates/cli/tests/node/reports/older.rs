@@ -1,12 +1,14 @@
 //! Reports for the time in which an older release ran.
 
 use std::path::PathBuf;
+use std::process::Command;
+use std::time::Instant;
 
-use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage};
+use super::{assert_down, boot_at, boot_program_at, fail_and_recover, lasting, outage, report};
 use crate::cluster::config;
 use crate::history::{millis, uptime};
 use crate::support::node::Node;
-use crate::support::process::released;
+use crate::support::process::{released, run};
 use crate::support::targets::{Mode, Targets};
 
 #[test]
@@ -33,6 +35,60 @@ fn history_from_before_the_ledger_keeps_its_figures_once_its_target_is_deleted()
     node.write_config("targets: []");
     boot_at(&mut node, &faketime, "2027-06-02 12:00:00");
     assert_eq!(lasting(&node, "--month 2025-10"), first);
+}
+
+#[test]
+fn history_from_before_the_ledger_keeps_its_totals_if_the_node_was_stopped_during_an_outage() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let targets = Targets::start();
+    let mut old = Node::prepare(&[], &[], &config(&targets, 1));
+    boot_at(&mut old, &faketime, "2025-10-15 12:00:00");
+    outage(&targets, &old, 500);
+    targets.set(0, Mode::Status503);
+    old.wait("it is down again", || millis(&old, "t0", "down_ms") > 4_000);
+    let read_at = Instant::now();
+    let least_down = millis(&old, "t0", "down_ms");
+    let stored_up = millis(&old, "t0", "up_ms");
+    old.stop();
+    let until_stopped = read_at.elapsed();
+    std::fs::remove_dir_all(old.path("data/ledger")).unwrap();
+
+    // The finest buckets that are left have five minutes, an hour and a day.
+    for time in ["10-15 12:04", "10-15 18:00", "10-25 12:00"] {
+        for has_incidents in [true, false] {
+            let mut node = Node::prepare(&[], &[], &config(&targets, 1));
+            let mut copy = Command::new("cp");
+            run(copy.arg("-a").arg(old.path("data/.")).arg(node.data())).success();
+            for name in ["store.redb", "store.created"]
+                .iter()
+                .filter(|_| !has_incidents)
+            {
+                std::fs::remove_file(node.data().join(name)).unwrap();
+            }
+
+            let booted_at = Instant::now();
+            boot_at(&mut node, &faketime, &format!("2025-{time}:00"));
+            node.wait_log("ledger_converted");
+            let year = node.get("/v1/targets/t0/uptime?over=365d");
+            let report = report(&node, "--from 2025-10-01");
+
+            // The target is still down, and the buckets round up to tenths of a second.
+            let added = until_stopped + booted_at.elapsed();
+            let expected = least_down..=least_down + added.as_millis() as i64 + 100;
+            let context = format!("{time}, incidents: {has_incidents}: {year} {report}");
+            let reported = &report["total"]["without_maintenance"];
+            for down in [&year["down_ms"], &reported["down_ms"]] {
+                assert!(
+                    expected.contains(&down.as_i64().unwrap()),
+                    "{expected:?}; {context}"
+                );
+            }
+            let up = year["up_ms"].as_i64().unwrap();
+            assert!(up.abs_diff(stored_up) <= 100, "{stored_up} ms; {context}");
+        }
+    }
 }
 
 #[test]

@@ -15,8 +15,10 @@ pub(super) const SLACK: i64 = 5_000;
 /// What is known about a target.
 #[derive(Clone, Copy, Debug)]
 pub struct Evidence<'a> {
-    /// The result of a query for [`Plan::slices`].
+    /// The result of a query for [`Plan::slices`], with only what older releases have recorded.
     pub history: &'a TargetHistory,
+    /// The time in which they may have run. An incident stays open beyond it, but no total does.
+    pub older: Span,
     /// The incidents, none of them empty. An ongoing one ends now.
     pub incidents: &'a [Span],
     /// The occurrences of the maintenance windows that cover the target.
@@ -43,7 +45,7 @@ pub(super) struct Measured {
 #[derive(Debug)]
 struct Period {
     cell: Cell,
-    /// Its part between the first check and now.
+    /// Its part between the first check and the end of the older releases.
     span: Span,
     /// The part of `span` in the range.
     inside: Span,
@@ -64,6 +66,7 @@ pub(super) fn measure(
         from: first_check(plan, evidence, now).unwrap_or(i64::MAX / 2),
         until: now.0,
     };
+    let life = life.within(evidence.older);
     let periods = periods(plan, evidence.history, life);
     let mut is_paused = false;
     Vec::from_iter(periods.iter().rev().map(|period| {
@@ -74,9 +77,10 @@ pub(super) fn measure(
 
 /// The earliest time at which the target is known to have been checked.
 fn first_check(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Option<i64> {
+    let stopped = evidence.older.until.min(now.0);
     let observed = plan.periods.iter().find_map(|period| {
         let cell = evidence.history.get(period).filter(|it| !it.is_empty())?;
-        Some(span_of(*period).until.min(now.0) - cell.seen_ms().cast_signed())
+        Some(span_of(*period).until.min(stopped) - cell.seen_ms().cast_signed())
     });
     let failed = evidence.incidents.iter().map(|incident| incident.from);
     let changed = evidence.checked_at.map(|at| at.0);
