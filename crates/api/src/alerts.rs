@@ -43,6 +43,7 @@ pub struct Suppression {
     pub from: Time,
     /// null if the end is unknown.
     pub until: Option<Time>,
+    /// For a window, empty unless the caller has credentials.
     pub by: String,
     pub why: String,
     /// A readable description, in the window's time zone.

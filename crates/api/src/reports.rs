@@ -52,6 +52,7 @@ pub struct ReportExclusion {
     pub ended_at: Time,
     /// Only the part within the report's range.
     pub duration_ms: u64,
+    /// Empty for a caller without a token.
     pub reason: String,
 }
 

@@ -130,8 +130,10 @@ pub struct Api {
     pub listen: SocketAddr,
     /// The address of a second listener, which serves only the public page. Default none.
     pub public_listen: Option<SocketAddr>,
-    /// The external URL, for links in notifications. Default: the listen address.
+    /// The external URL, for links in notifications. It has no login. Default: the listen address.
     pub url: Option<Arc<str>>,
+    /// That URL as the file has it, if it has a login. Only an export with secrets uses it.
+    pub url_with_login: Option<Secret>,
     /// The unnamed admin token. Without any token, the node generates one.
     pub token: Option<Secret>,
     /// The named tokens. Their names and values are unique.
@@ -225,6 +227,7 @@ impl Default for Config {
                 listen: Api::LISTEN,
                 public_listen: None,
                 url: None,
+                url_with_login: None,
                 token: None,
                 tokens: Vec::new(),
                 readers: None,

@@ -52,6 +52,15 @@ pub fn is_reserved(path: &str) -> bool {
     }
 }
 
+/// A URL without its user name and password.
+#[must_use]
+pub fn without_login(url: &str) -> std::sync::Arc<str> {
+    match model::redact::split_userinfo(url) {
+        Some((scheme, _, rest)) => format!("{scheme}{rest}").into(),
+        None => url.into(),
+    }
+}
+
 /// The base URL of the web UI for a value of `api.url`.
 ///
 /// The UI cannot be served below a public path. Such a URL, or one that ends in `/status`, is taken

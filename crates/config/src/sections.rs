@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use config_reader::secret::Secret;
 use config_reader::values::check_node_name;
 use config_reader::yaml::{Container, Node as Tree, Reader, SyntaxError};
 use config_reader::{Decoder, narrow, network, quote};
@@ -9,6 +10,7 @@ use probes::docker::Daemons;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
 
+use crate::public_paths::without_login;
 use crate::{Api, Cluster, Metrics, Node};
 
 /// Keys of `cluster` that are reserved for future versions.
@@ -115,7 +117,7 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     let listen = fields.read(decoder, "listen", Decoder::socket);
     api.token = crate::tokens::secret(decoder, &mut fields);
     let has_url = fields.has("url");
-    let url = fields.read(decoder, "url", external_url);
+    let written = fields.read(decoder, "url", written_url);
     api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
     if let Some(node) = fields.take("read") {
         crate::api_access::read(decoder, node, api);
@@ -141,15 +143,25 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     }
     fields.finish(decoder, &[]);
     api.listen = listen.unwrap_or(api.listen);
-    api.url = url;
+    api.url = written.as_deref().map(without_login);
+    api.url_with_login = written
+        .filter(|written| api.url.as_deref() != Some(written.as_str()))
+        .map(|written| Secret::new(&written));
 }
 
-/// Reads the address at which browsers reach a node.
+/// Reads the address at which browsers reach a node. Links to it go to visitors, so its login is removed.
 pub(crate) fn external_url(
     decoder: &mut Decoder<'_>,
     key: &str,
     node: &Tree<'_>,
 ) -> Option<Arc<str>> {
+    written_url(decoder, key, node)
+        .as_deref()
+        .map(without_login)
+}
+
+/// Like [`external_url`], but keeps the login, and only warns about it.
+fn written_url(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<String> {
     let text = decoder.expanded(key, node)?;
     // The normalized form is safe to embed in links.
     let parsed = url::Url::parse(&text).ok();
@@ -157,8 +169,17 @@ pub(crate) fn external_url(
     let parsed = parsed.filter(|url| url.query().is_none() && url.fragment().is_none());
     let message = "'url' must be an http:// or https:// URL without a query or fragment, such as \
          https://status.example.org";
-    let url = parsed.map(|url| url.as_str().trim_end_matches('/').into());
-    decoder.value(node.at, url.ok_or_else(|| message.to_owned()))
+    let url = parsed.map(|url| url.as_str().trim_end_matches('/').to_owned());
+    let url = decoder.value(node.at, url.ok_or_else(|| message.to_owned()))?;
+
+    let public = without_login(&url);
+    if *public != *url {
+        let warning = "the login in 'url' is not used in links, because visitors would see it; \
+             remove it from this address";
+        decoder.warnings.add(warning, &public);
+    }
+
+    Some(url)
 }
 
 pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut Cluster) {

@@ -67,6 +67,12 @@ impl Principal {
         }
     }
 
+    /// Whether the response may contain the notes and exclusion reasons of incidents, their excerpts, and the
+    /// authors of notices and items. Unlike private text, these are also withheld from the readers of `api.read`.
+    pub const fn reads_internal_notes(&self) -> bool {
+        self.token.is_some()
+    }
+
     /// Whether the token has been removed or changed, or open reads have been closed, since the request began.
     pub async fn is_revoked(&self, handle: &NodeHandle) -> bool {
         match &self.token {

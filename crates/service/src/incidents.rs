@@ -116,7 +116,7 @@ fn describe(
     caller: &Principal,
 ) -> api::Incident {
     let audience = caller.audience();
-    let excerpt = incident.excerpt().filter(|_| caller.token.is_some());
+    let excerpt = incident.excerpt().filter(|_| caller.reads_internal_notes());
     let end = incident.ended.map_or(now, |(at, _)| at);
     let code = |seen: &Observation| match incident.kind {
         IncidentKind::Outage => seen.reason.code(),
@@ -176,7 +176,7 @@ fn describe(
         note: None,
         exclusion: None,
     };
-    if caller.token.is_some() {
+    if caller.reads_internal_notes() {
         described.note = notes::get(items, &described);
         described.exclusion = exclusions::get(items, &described);
     }

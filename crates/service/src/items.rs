@@ -141,6 +141,17 @@ impl Section {
         // The sort is stable, so the file's item stays.
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all.dedup_by(|a, b| a.name == b.name);
+        if [STATUS_PAGE, STATUS_PAGES].contains(&self.key) {
+            // Settings are stored as they were written, and only the parser removes the login.
+            for url in all
+                .iter_mut()
+                .filter_map(|item| item.settings.get_mut("url"))
+            {
+                if let Value::String(text) = url {
+                    *text = config::public_paths::without_login(text).to_string();
+                }
+            }
+        }
         for item in all.iter_mut().filter(|_| self.key == STATUS_PAGES) {
             item.error =
                 (item.error.take()).or_else(|| Some(show(collision(handle, &item.name)?.into())));

@@ -24,6 +24,7 @@ use health::journal::{Incident, IncidentKind, Selection};
 use health::zone_check_name;
 use health::{Row, View};
 
+use crate::access::Principal;
 use crate::error::{Error, ErrorKind};
 use crate::incidents::exclusions::Exclusions;
 use crate::parameters::Parameters;
@@ -44,12 +45,13 @@ const WAIT: Duration = Duration::from_secs(30);
 /// the permits for searches.
 pub async fn generate<T: Send + 'static>(
     service: &Service,
+    caller: &Principal,
     query: &Parameters,
     default: DefaultMonth,
     render: impl FnOnce(&Report) -> T + Send + 'static,
 ) -> Result<T, Error> {
     let handle = Arc::clone(&service.handle);
-    let request = Request::read(query, default, &handle)?;
+    let request = Request::read(caller, query, default, &handle)?;
     let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
     let turn = tokio::time::timeout(WAIT, Arc::clone(&service.reports).acquire_owned()).await;
     let busy = "the node is busy with other reports; try again later";

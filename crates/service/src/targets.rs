@@ -96,7 +96,7 @@ pub fn with_reading(
             .into(),
         address: probes::safe_address(&definition.probe),
         shadowed: row.shadowed(),
-        quiet: alerts::quiet(handle, row),
+        quiet: alerts::quiet(handle, row, audience),
         pause: pauses::of_target(&handle.view.load(), row),
         from: definition
             .from

@@ -54,6 +54,8 @@ pub struct Settings {
     pub modules: Option<Arc<Modules>>,
     /// The file's `api.url`. [`NodeHandle::url`](super::NodeHandle::url) has the address in effect.
     pub url: Option<Arc<str>>,
+    /// That URL as the file has it, if it has a login. Only an export with secrets uses it.
+    pub url_with_login: Option<Secret>,
     /// Whether programs are run for `exec` targets.
     pub runs_programs: bool,
     /// The Docker daemons that this node may query.
@@ -95,6 +97,7 @@ impl Settings {
             metrics: config.metrics.clone(),
             modules: config.probe_modules.clone(),
             url: api.url.clone(),
+            url_with_login: api.url_with_login.clone(),
             runs_programs: config.node.exec,
             daemons: config.node.docker.clone(),
             discovers_containers: config.node.discovers_containers,

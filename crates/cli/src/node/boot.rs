@@ -84,7 +84,7 @@ impl Boot {
         let driver = self.driver(file, (transport, urgent, own), opened)?;
         tracing::info!(target: "roundsman_agent::run::boot", event = "node_started",
             node = &*self.handle.identity.name,
-            page = format!("{}/", health::redact::url(&self.handle.page())),
+            page = format!("{}/", self.handle.page()),
             targets = count,
             data = %data_dir.display(),
             "running"
@@ -127,7 +127,7 @@ impl Boot {
         liveness.expect(rest.targets_expected());
         tracing::info!(
             target: "roundsman_agent::run::boot", event = "config_loading",
-            page = format!("{}/", health::redact::url(&self.handle.page())),
+            page = format!("{}/", self.handle.page()),
             "loading a large config; the web UI shows the progress"
         );
         self.inputs

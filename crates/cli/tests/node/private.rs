@@ -2,11 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use serde_json::{Value, json};
 use testkit::http::{Server, response};
+use testkit::webhook::Webhook;
 
 use crate::cluster::prepare_pair;
-use crate::support::client::TOKEN;
+use crate::support::assert_has;
+use crate::support::client::{TOKEN, request};
 use crate::support::node::Node;
+use crate::support::targets::{Mode, Targets};
 
 /// Each source of private text has its own marker. No definition contains one.
 const MARKERS: [&str; 9] = [
@@ -129,4 +133,115 @@ fn no_route_shows_private_text_to_a_visitor_even_if_it_is_replicated_or_stored()
     nodes.iter_mut().for_each(Node::kill);
     nodes[0].boot();
     assert_private(&nodes[0], &["zq-job-output", "zq-excerpt", "zq-list"]);
+}
+
+/// Starts a node whose addresses have logins, and whose token `zq-author` writes everything.
+fn start_with_logins(targets: &Targets, hook: std::net::SocketAddr) -> Node {
+    let api = format!(
+        "url: 'https://zq-user:zq-proxy@checks.acme.test', \
+         tokens: [{{ name: zq-author, role: admin, token: {TOKEN} }}]"
+    );
+    let shop = targets.url(0).replace("//", "//zq-user:zq-target@");
+    let config = format!(
+        "defaults: {{ interval: 500ms, timeout: 400ms }}
+targets: [{{ name: shop, http: '{shop}' }}, {{ name: job, push: 1h }}]
+alerts:
+  - {{ name: hook, webhook: 'http://zq-user:zq-hook@{hook}/' }}
+  - {{ name: customers, alerts: false, webhook: 'http://{hook}/' }}
+status_page: {{ targets: [shop], notify: [customers] }}
+status_pages: [{{ name: api, targets: [shop], url: 'https://zq-user:zq-filed@api.acme.test' }}]"
+    );
+    Node::start_with_api(&api, &config)
+}
+
+#[test]
+fn no_route_or_message_gives_a_visitor_a_login_an_internal_note_or_its_author() {
+    let targets = Targets::start();
+    let (webhook, hook) = Webhook::start();
+    let node = start_with_logins(&targets, hook);
+    node.wait_state("shop", "up");
+    targets.set(0, Mode::Status503);
+    node.wait("the outage is notified", || !webhook.messages().is_empty());
+    targets.set(0, Mode::Up);
+    let incident = || node.get("/v1/incidents?target=shop")["items"][0].clone();
+    node.wait("it has ended", || !incident()["ended_at"].is_null());
+
+    let write = |method: &str, path: &str, body: Value| {
+        let reply = node.send(method, path, &body.to_string());
+        assert!(reply.status < 300, "{path}: {}", reply.text);
+        reply.text
+    };
+    let path = format!(
+        "/v1/incidents/{}",
+        incident()["id"].as_str().expect("an ID")
+    );
+    write("PUT", &format!("{path}/note"), json!({ "text": "zq-note" }));
+    write(
+        "PUT",
+        &format!("{path}/exclusion"),
+        json!({ "reason": "zq-reason" }),
+    );
+    write(
+        "PUT",
+        "/v1/maintenance/quiet",
+        json!({ "cron": "0 0 * * *", "for": "24h" }),
+    );
+    let page = json!({ "targets": ["shop"], "url": "https://zq-user:zq-stored@shop.acme.test" });
+    write("PUT", "/v1/status-pages/shop", page);
+    let notice = write(
+        "POST",
+        "/v1/notices",
+        json!({ "title": "Checkout fails", "text": "Sorry" }),
+    );
+    let notice: Value = serde_json::from_str(&notice).expect("JSON");
+    let id = notice["id"].as_str().expect("an ID");
+
+    let messages = || Value::from(webhook.messages()).to_string();
+    node.wait("subscribers are notified", || {
+        messages().contains("Checkout fails")
+    });
+    node.wait_shows("/v1/report?from=2020-01-01", "zq-reason");
+    node.wait_shows("/status/feed.atom", "https://checks.acme.test/status");
+    assert_has(
+        &node.text("/v1/incidents"),
+        &["zq-note", "zq-reason", "zq-author"],
+    );
+    assert!(!messages().contains("zq-"), "{}", messages());
+
+    let mut paths = paths();
+    for format in ["json", "csv", "incidents-csv"] {
+        paths.insert(format!(
+            "/v1/report?page=default&from=2020-01-01&format={format}"
+        ));
+    }
+    paths.insert("/reports?page=default&from=2020-01-01".to_owned());
+    paths.insert(format!("/v1/notices/{id}"));
+    for page in ["/status", "/status/api", "/status/shop"] {
+        let parts = [
+            "",
+            "?updates",
+            "?history",
+            &format!("?incident={id}"),
+            "/feed.atom",
+        ];
+        paths.extend(parts.map(|part| format!("{page}{part}")));
+    }
+    paths.extend(["/page?name=api", "/page?name=shop"].map(String::from));
+
+    let leaks = Vec::from_iter(paths.iter().filter_map(|path| {
+        let reply = request("GET", &node.url(path), &[], "");
+        let text = format!("{} {}", reply.header("location"), reply.text);
+        let (_, rest) = text.split_once("zq-")?;
+        Some(format!(
+            "{path}: zq-{}",
+            String::from_iter(rest.chars().take(30))
+        ))
+    }));
+    assert!(leaks.is_empty(), "{leaks:#?}");
+
+    let warning = "the login in 'url' is not used in links";
+    assert_has(&node.log(), &[warning]);
+    assert!(!node.log().contains("zq-proxy"));
+    let export = node.cli(&["export", "--secrets"]).success();
+    assert_has(&export, &["https://zq-user:zq-proxy@checks.acme.test"]);
 }

@@ -198,7 +198,8 @@ impl StatusPage {
                     }
                     page.groups.push((name, services));
                 }
-                4 => page.url = Some(field.rest_text()?.into()),
+                // Release 0.4.0 replicates the login too.
+                4 => page.url = Some(crate::public_paths::without_login(field.rest_text()?)),
                 5 => {
                     let target = field.text()?.into();
                     let name = (!field.is_empty()).then(|| field.text()).transpose()?;

@@ -13,7 +13,6 @@ use config::items::without_secrets;
 use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::escape;
 use config_reader::yaml;
-use health::redact::split_userinfo;
 use health::section::MAINTENANCE;
 use health::{Row, Selector, Source, View};
 use probes::target::{target_to_json, target_with_secrets};
@@ -138,14 +137,13 @@ impl Export<'_> {
 
     /// The public address. That of a file may have the login of a proxy.
     fn url(&mut self) -> Option<String> {
-        let url = self.handle.url()?;
-        match split_userinfo(&url).filter(|_| !self.secrets.is_literal) {
-            Some((scheme, _, rest)) => {
-                self.omitted.push("the login in 'api.url'".to_owned());
-                Some(format!("{scheme}{rest}"))
-            }
-            None => Some(url.to_string()),
+        match &self.handle.settings.load().url_with_login {
+            Some(url) if self.secrets.is_literal => return Some(url.expose().to_owned()),
+            Some(_) => self.omitted.push("the login in 'api.url'".to_owned()),
+            None => {}
         }
+
+        self.handle.url().as_deref().map(String::from)
     }
 
     fn note_credentials(&mut self) {

@@ -188,7 +188,10 @@ impl<'a> Draft<'a> {
                 began_at: self.request.time(Wall(exclusion.from)),
                 ended_at: self.request.time(Wall(exclusion.until)),
                 duration_ms: inside.length().unsigned_abs(),
-                reason: exclusion.reason.clone(),
+                reason: match self.request.reads_internal_notes {
+                    true => exclusion.reason.clone(),
+                    false => String::new(),
+                },
             };
             self.exclusions
                 .extend((!inside.is_empty()).then_some((exclusion.from, described)));

@@ -13,6 +13,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 
+use crate::access::Principal;
 use crate::error::Error;
 use crate::parameters::Parameters;
 use crate::targets::filter::Filter;
@@ -51,6 +52,8 @@ pub struct Request {
     pub page: Option<Arc<StatusPage>>,
     /// Who reads the report.
     pub audience: Audience,
+    /// Whether that reader gets the reasons of exclusions.
+    pub(crate) reads_internal_notes: bool,
 }
 
 impl Request {
@@ -77,6 +80,7 @@ impl Request {
 
     /// Parses the parameters of a report.
     pub fn read(
+        caller: &Principal,
         query: &Parameters,
         default: DefaultMonth,
         handle: &NodeHandle,
@@ -113,7 +117,8 @@ impl Request {
             filter,
             view,
             page,
-            audience: query.audience(),
+            audience: caller.audience(),
+            reads_internal_notes: caller.reads_internal_notes(),
         })
     }
 

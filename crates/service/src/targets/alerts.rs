@@ -42,7 +42,7 @@ pub fn closed_for(handle: &NodeHandle, row: &OpenRow) -> BTreeMap<String, api::T
 }
 
 /// Describes a silence, acknowledgement or window. A window's end is shown in its time zone.
-pub fn suppression(silence: &Silence) -> Suppression {
+pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
     let (kind, zone) = match &silence.kind {
         Quieting::Silence => ("silence", None),
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
@@ -56,12 +56,18 @@ pub fn suppression(silence: &Silence) -> Suppression {
         }
         _ => format!("in {kind} {} until {until}", silence.id),
     };
+    // Visitors do not get the author of a window from the list of windows either.
+    let hides_author = kind == "window" && audience == Audience::Visitor;
+
     Suppression {
         id: silence.id.to_string(),
         kind: kind.into(),
         from: time(silence.from),
         until: Some(time(silence.until)),
-        by: silence.by.to_string(),
+        by: match hides_author {
+            true => String::new(),
+            false => silence.by.to_string(),
+        },
         why: silence.why.to_string(),
         text: what,
     }
@@ -137,7 +143,7 @@ pub fn is_flapping(handle: &NodeHandle, row: &health::Row) -> bool {
 }
 
 /// Why a target's alerts are currently suppressed, if they are.
-pub fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Suppression> {
+pub fn quiet(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Option<Suppression> {
     let now = handle.clock.wall();
     let board = handle.board.load();
     if !row.status.is_outage() && !board.quiet.is_any_active(now) {
@@ -155,7 +161,7 @@ pub fn quiet(handle: &NodeHandle, row: &OpenRow) -> Option<Suppression> {
         .over(&subject, Kind::Outage, now)
         .or_else(acknowledgement)
     {
-        Some(silence) => Some(suppression(silence)),
+        Some(silence) => Some(suppression(silence, audience)),
         None => dependency(handle, row, &subject),
     }
 }

@@ -41,7 +41,9 @@ pub(super) async fn board(
     let sink = |it: &Standing| sink(it, closed.get(&*it.name).cloned(), audience);
     Ok(Json(Alerts {
         sinks: board.sinks.iter().map(sink).collect(),
-        windows: windows.map(|window| suppression(window)).collect(),
+        windows: windows
+            .map(|window| suppression(window, audience))
+            .collect(),
         silences: Silences(silences.map(|it| describe(&app.handle, it)).collect()),
     }))
 }

@@ -23,7 +23,7 @@ fn shown(section: Section, caller: &Caller, mut item: api::Item) -> api::Item {
         let kind = config::items::sink::kind_of(&item.settings.into());
         item.settings = serde_json::Map::from_iter([(kind.into(), HIDDEN.into())]);
     }
-    item.updated_by.take_if(|_| caller.token.is_none());
+    item.updated_by.take_if(|_| !caller.reads_internal_notes());
     item
 }
 

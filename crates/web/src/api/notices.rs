@@ -57,9 +57,12 @@ pub(super) async fn list(
     Extension(caller): Extension<Caller>,
     _: NoQuery,
 ) -> JsonResult<Notices> {
-    let has_token = caller.token.is_some();
+    let shows_authors = caller.reads_internal_notes();
     let view = app.handle.view.load();
-    let items = view.notices.iter().map(|n| describe(n, has_token));
+    let items = view
+        .notices
+        .iter()
+        .map(|notice| describe(notice, shows_authors));
     Ok(Json(Notices {
         items: items.collect(),
     }))
@@ -73,7 +76,7 @@ pub(super) async fn one(
     _: NoQuery,
 ) -> JsonResult<api::Notice> {
     let notice = find(&app.handle, &id)?;
-    Ok(Json(describe(&notice, caller.token.is_some())))
+    Ok(Json(describe(&notice, caller.reads_internal_notes())))
 }
 
 /// `POST /v1/notices`.

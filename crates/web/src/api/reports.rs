@@ -3,17 +3,22 @@
 mod spreadsheet;
 
 use api::Report;
-use axum::Json;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
+use axum::{Extension, Json};
 use service::reports::generate;
 use service::reports::request::{DefaultMonth, Request};
 
+use crate::caller::Caller;
 use crate::extract::{App, Query};
 use crate::problem::Problem;
 
 /// `GET /v1/report`.
-pub(super) async fn get(State(app): App, query: Query) -> Result<Response, Problem> {
+pub(super) async fn get(
+    State(app): App,
+    Extension(caller): Extension<Caller>,
+    query: Query,
+) -> Result<Response, Problem> {
     query.allow(
         &[&Request::ONCE[..], &["format"]].concat(),
         &Request::REPEATED,
@@ -28,5 +33,5 @@ pub(super) async fn get(State(app): App, query: Query) -> Result<Response, Probl
             )));
         }
     };
-    Ok(generate(&app, &query, DefaultMonth::Previous, render).await?)
+    Ok(generate(&app, &caller, &query, DefaultMonth::Previous, render).await?)
 }

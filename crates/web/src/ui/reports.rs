@@ -117,7 +117,14 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
             markup,
         }
     };
-    Ok(generate(&viewer.app, &query, DefaultMonth::Latest, render).await?)
+    Ok(generate(
+        &viewer.app,
+        &viewer.caller,
+        &query,
+        DefaultMonth::Latest,
+        render,
+    )
+    .await?)
 }
 
 /// The parameters that select a report, with `key` set to `value`.

@@ -9,7 +9,6 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use service::edits::settings::{READ, URL, is_in_file};
 use service::items::SETTINGS;
-use url::Url;
 
 use crate::api::JsonResult;
 use crate::extract::{App, Authorized, NoQuery, read_json};
@@ -24,19 +23,10 @@ fn in_effect(handle: &NodeHandle) -> api::Settings {
     api::Settings {
         settings: AccessSettings {
             read: read.to_owned(),
-            url: handle.url().as_deref().map(without_credentials),
+            url: handle.url().as_deref().map(String::from),
         },
         from_file: from_file.map(String::from).collect(),
     }
-}
-
-/// A file's address may have the password of a proxy.
-fn without_credentials(url: &str) -> String {
-    let Ok(mut url) = Url::parse(url) else {
-        return String::new();
-    };
-    let _ = (url.set_username(""), url.set_password(None));
-    url.as_str().trim_end_matches('/').to_owned()
 }
 
 /// `GET /v1/settings`.

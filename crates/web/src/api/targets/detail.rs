@@ -128,7 +128,7 @@ pub(crate) async fn explain(
     Ok(Json(api::Explanation {
         target: targets::with_reading(handle, row, &details.reading, details.now, audience),
         checks: details.checks(handle),
-        quiet: alerts::quiet(handle, row),
+        quiet: alerts::quiet(handle, row, audience),
         closed_sinks: alerts::closed_for(handle, row),
         warnings: alerts::warnings(handle, row, audience),
         definition: probes::target::target_to_json(&row.definition),

@@ -117,7 +117,7 @@ fn row(viewer: &Viewer, entry: &Entry<'_>, now: Wall) -> Markup {
                     }
                     @match &item.updated_by {
                         None => "from the config file",
-                        Some(by) if !by.is_empty() && viewer.caller.token.is_some() => { "by " (by) },
+                        Some(by) if !by.is_empty() && viewer.caller.reads_internal_notes() => { "by " (by) },
                         Some(_) => "from the API",
                     }
                 }

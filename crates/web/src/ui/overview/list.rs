@@ -145,7 +145,7 @@ fn line(
                 @if row.awaits_first_heartbeat() { (parts::waiting()) } @else { (parts::status(&status)) }
                 @if is_failing { " " span.badge.failing { "failing" } }
                 @if handle.is_stale(row, now) { " " span.badge.stale { (parts::shape("stale")) "stale" } }
-                @if let Some(quiet) = suppression(handle, row) {
+                @if let Some(quiet) = suppression(handle, row, audience) {
                     " " span.badge title=(quiet.text) { (suppression_label(&quiet)) }
                 }
             }

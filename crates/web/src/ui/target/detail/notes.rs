@@ -29,7 +29,8 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
         it.covers(&subject, Kind::Outage, now, PATTERNS)
             || scope_on(handle, it, row.name()).is_some()
     });
-    let dependency = suppression(handle, row).filter(|it| it.kind == "dependency");
+    let dependency =
+        suppression(handle, row, details.audience).filter(|it| it.kind == "dependency");
     html! {
         ul.notes aria-label="Alerts" {
             @for warning in warnings(handle, row, details.audience) {
