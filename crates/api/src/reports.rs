@@ -33,6 +33,8 @@ pub struct Report {
     pub incidents: Vec<ReportIncident>,
     /// The number of shorter incidents that are counted but not listed.
     pub incidents_omitted: u64,
+    /// The largest down_ms of any incident, including those that are not listed. Null if none has downtime.
+    pub longest_outage_ms: Option<u64>,
     /// The outages that an administrator has marked as "do not count", oldest first.
     pub exclusions: Vec<ReportExclusion>,
     /// Null unless this is the report of a status page. Its rows and incidents then have the public names of its
@@ -131,6 +133,8 @@ pub struct ReportIncident {
     pub ended_at: Option<Time>,
     /// Only the part within the report's range.
     pub duration_ms: u64,
+    /// The part of duration_ms that counts as downtime: without maintenance and unobserved time.
+    pub down_ms: u64,
     /// It counts only towards the figures with maintenance.
     pub in_maintenance: bool,
     /// The stable code of the first cause. Empty if the cause is no longer stored.
@@ -269,23 +273,6 @@ impl Report {
     pub fn omission(&self) -> Option<String> {
         let count = self.incidents_omitted;
         (count > 0).then(|| format!("Shorter incidents that are counted but not listed: {count}."))
-    }
-
-    /// "1h 02m 03s". It is rounded up, so that downtime never shows as none.
-    #[must_use]
-    pub fn duration(millis: u64) -> String {
-        let seconds = millis.div_ceil(1_000);
-        match (seconds / 3_600, seconds / 60 % 60, seconds % 60) {
-            (0, 0, seconds) => format!("{seconds}s"),
-            (0, minutes, seconds) => format!("{minutes}m {seconds:02}s"),
-            (hours, minutes, seconds) => format!("{hours}h {minutes:02}m {seconds:02}s"),
-        }
-    }
-
-    /// The allowed downtime, which is rounded down.
-    #[must_use]
-    pub fn allowance(millis: u64) -> String {
-        Self::duration(millis - millis % 1_000)
     }
 
     /// "2026-11-30 23:58:07", in the report's time zone.

@@ -70,6 +70,11 @@ pub(crate) fn span(span: Duration) -> String {
     notify::format_duration(span).replace(' ', "")
 }
 
+/// Like [`span`], for the length of an outage or a sum of downtime.
+pub(crate) fn length(millis: u64) -> String {
+    notify::length::text(millis).replace(' ', "")
+}
+
 /// The time since an RFC 3339 timestamp by the local clock, or zero if it is in the future.
 pub(crate) fn ago(at: &str) -> Option<Duration> {
     let at = humantime::parse_rfc3339(at).ok()?;

@@ -13,6 +13,7 @@ mod endpoint;
 mod hours;
 mod kind;
 mod layout;
+pub mod length;
 mod lint;
 mod maintenance;
 mod markdown;

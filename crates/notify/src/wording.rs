@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use crate::cause::cause;
 use crate::description::{Description, Scope};
 use crate::layout::{by_reason, shortened};
+use crate::length;
 use crate::samples::is_test;
 use crate::shared::{common, shared};
 
@@ -100,7 +101,7 @@ fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
         "joins_key": item.joins_group,
         "flapping": is_flapping(item) || has_repeated_outages(item),
         "seconds": lasted(item, origin.now).as_secs(),
-        "duration": format_duration(lasted(item, origin.now)),
+        "duration": lasted_text(item, origin.now),
         "reason": &*subject.reason,
         "detail": subject.detail.as_deref(),
         "group": subject.group.as_deref(),
@@ -233,12 +234,26 @@ pub(crate) fn since(item: &Item, now: Wall) -> Wall {
     item.since.min(now)
 }
 
+/// The length of an alert that has ended, or the age of an open one.
 fn lasted(item: &Item, now: Wall) -> Duration {
-    let until = item.ended.map_or(now, |(at, _)| at);
-    Duration::from_millis(u64::try_from(until.0 - item.since.0).unwrap_or(0))
+    let millis_until = |until: Wall| u64::try_from(until.0 - item.since.0).unwrap_or(0);
+
+    match item.ended {
+        Some((at, _)) => length::rounded(millis_until(at)),
+        None => Duration::from_millis(millis_until(now)),
+    }
 }
 
-/// Formats a duration with its two largest units, such as `1d 2h`.
+fn lasted_text(item: &Item, now: Wall) -> String {
+    let lasted = lasted(item, now);
+
+    match item.ended {
+        Some(_) => length::text(lasted.as_millis() as u64),
+        None => format_duration(lasted),
+    }
+}
+
+/// Formats an age or a remaining time with its two largest units, such as `1d 2h`. See [`length`] for outages.
 pub fn format_duration(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let units = [(86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
@@ -324,8 +339,10 @@ pub(crate) fn summary(items: &[&Item], now: Wall) -> String {
 fn durations(items: &[&Item], now: Wall) -> Option<String> {
     let has_ended = |item: &&Item| item.kind == Kind::Outage && item.ended.is_some();
     items.iter().all(has_ended).then_some(())?;
-    let all = || items.iter().map(|item| lasted(item, now));
-    let [shortest, longest] = [all().min()?, all().max()?].map(format_duration);
+    let shortest = items.iter().min_by_key(|item| lasted(item, now))?;
+    let shortest = lasted_text(shortest, now);
+    let longest = items.iter().max_by_key(|item| lasted(item, now))?;
+    let longest = lasted_text(longest, now);
     let mut text = format!(" after {shortest}");
     if shortest != longest {
         text.push_str(&format!(" to {longest}"));
@@ -419,7 +436,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         return "Test notification".to_owned();
     }
     let name = item.subject.title();
-    let lasted = format_duration(lasted(item, now));
+    let lasted = lasted_text(item, now);
     if let Some((_, end)) = item.ended {
         return match (end, item.kind) {
             (End::Well, _) if item.subject.is_zone => {
@@ -580,10 +597,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
         line.push_str(&format!("; the {what} began at {began}"));
         // The headline of any other recovery has the duration.
         if end != End::Well || item.kind != Kind::Outage || lost_zones(item).is_some() {
-            line.push_str(&format!(
-                " and lasted {}",
-                format_duration(lasted(item, now))
-            ));
+            line.push_str(&format!(" and lasted {}", lasted_text(item, now)));
         }
     }
     if let Some(held_by) = &item.held_by {

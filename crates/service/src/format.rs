@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Wall};
+use base::Wall;
 use config_reader::text::rfc3339;
 
 /// A time in RFC 3339.
@@ -38,11 +38,6 @@ pub fn format_percent(percent: f64) -> String {
     // The epsilon keeps floating-point error from lowering the last digit.
     let cut = (percent * scale + 1e-6).floor() / scale;
     format!("{cut:.*} %", digits as usize)
-}
-
-/// Rounds downtime up to whole seconds, as reports do, so that no outage is shown as none.
-pub const fn whole_downtime(millis: u64) -> Duration {
-    Duration::from_secs(millis.div_ceil(1_000))
 }
 
 #[cfg(test)]

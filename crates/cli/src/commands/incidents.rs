@@ -1,7 +1,7 @@
 //! `incidents`: prints stored incidents, as a table or in full.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
 use api::{Incident, IncidentObservation, IncidentVote};
 use clap::Args;
@@ -11,7 +11,7 @@ use serde_json::Value;
 use crate::client::{Client, RequestError, query, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{from_zone, plain, prefixed, rows, span};
+use crate::table::{from_zone, length, plain, prefixed, rows};
 
 /// Arguments of `incidents`.
 #[derive(Debug, Args)]
@@ -129,7 +129,7 @@ fn name(it: &Incident) -> String {
 }
 
 fn lasted(it: &Incident) -> String {
-    span(Duration::from_millis(it.duration_ms))
+    length(it.duration_ms)
 }
 
 fn row(it: &Incident) -> [String; 7] {

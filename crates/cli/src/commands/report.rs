@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use api::{ReportFigures, ReportIncident, ReportNotice, ReportRow};
 use clap::{Args, ValueEnum};
+use notify::length;
 use serde_json::Value;
 
 use crate::arguments::label;
@@ -227,7 +228,7 @@ fn print_exclusions(report: &api::Report) {
             plain(it.target()),
             began,
             ended,
-            api::Report::duration(it.duration_ms),
+            length::text(it.duration_ms),
             plain(&it.reason),
         ]
     }));
@@ -265,11 +266,11 @@ fn print_figures(
     let line = |name: &str, row: &ReportRow| {
         let figures = of(row);
         let (verdict, notes) = remarks(row);
-        let allowed = figures.allowed_down_ms.map(api::Report::allowance);
+        let allowed = figures.allowed_down_ms.map(length::allowance);
         [
             plain(name),
             figures.uptime(),
-            api::Report::duration(figures.down_ms),
+            length::text(figures.down_ms),
             figures.incidents.to_string(),
             allowed.unwrap_or_default(),
             verdict.to_owned(),
@@ -304,7 +305,7 @@ fn incident(it: &ReportIncident) -> [String; 5] {
         it.target().to_owned(),
         api::Report::local(&it.began_at),
         ended.unwrap_or_else(|| "ongoing".to_owned()),
-        api::Report::duration(it.duration_ms),
+        length::text(it.duration_ms),
         format!("{note}{}", it.error),
     ];
     cells.map(|cell| plain(&cell))

@@ -12,7 +12,7 @@ use crate::arguments::label;
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
 use crate::out;
-use crate::table::{from_zone, millis, plain, rows, span};
+use crate::table::{from_zone, length, millis, plain, rows, span};
 
 /// Number of targets per request.
 const PAGE: &str = "400";
@@ -119,7 +119,7 @@ fn line(item: &api::Uptime) -> [String; 8] {
             None => plain(item.title.as_ref().unwrap_or(&item.target)),
         },
         coverage.marked(figures.uptime_percent.map_or_else(nothing, format_percent)),
-        span(service::format::whole_downtime(figures.down_ms)),
+        length(figures.down_ms),
         span(Duration::from_millis(
             figures.up_ms.saturating_add(figures.down_ms),
         )),

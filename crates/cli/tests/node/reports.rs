@@ -1,6 +1,7 @@
 //! Reports from real history and incidents, through the command line.
 
 mod customers;
+mod lengths;
 mod mail;
 mod older;
 
@@ -171,7 +172,7 @@ fn assert_formats_agree(node: &Node) {
             let line = line.expect("a row");
             let texts = [
                 format!("{uptime:.4} %"),
-                format!("{}s", down.ceil() % 60.0),
+                format!("{}s", down.round() % 60.0),
                 verdict.to_owned(),
             ];
             assert!(texts.iter().all(|text| line.contains(text)), "{all}");

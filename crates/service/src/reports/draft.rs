@@ -19,6 +19,8 @@ use crate::targets::failure::{failure, shown_detail};
 const LISTED_MAX: usize = 1_000;
 /// The longest cause, in characters.
 const CAUSE_MAX: usize = 200;
+/// The ledger records a change at most this many milliseconds after the status.
+const RECORDING_LAG: u64 = 1_000;
 const NO_CAUSE: &str = "the cause is no longer stored";
 
 /// The figures of a row.
@@ -45,6 +47,8 @@ pub(super) struct Draft<'a> {
     /// The journal's outages by target, which add the causes to those of the ledger.
     incidents: &'a BTreeMap<Arc<str>, Vec<Incident>>,
     listed: Vec<Listed<'a>>,
+    /// The most downtime that one outage has in the range, in milliseconds.
+    longest: Option<u64>,
     rows: BTreeMap<Option<Arc<str>>, Sum>,
     total: Sum,
     exclusions: Vec<(i64, ReportExclusion)>,
@@ -56,6 +60,8 @@ struct Listed<'a> {
     incident: Option<&'a Incident>,
     /// Its time in the range.
     millis: i64,
+    /// The part of that time that counts as downtime.
+    down_ms: u64,
 }
 
 impl<'a> Draft<'a> {
@@ -69,6 +75,7 @@ impl<'a> Draft<'a> {
             now,
             incidents,
             listed: Vec::new(),
+            longest: None,
             rows: BTreeMap::new(),
             total: Sum::default(),
             exclusions: Vec::new(),
@@ -126,7 +133,18 @@ impl<'a> Draft<'a> {
                     .ended
                     .or(end.filter(|at| at.0 >= request.range.until));
             }
-            self.list(outage, incident);
+
+            let span = self.span_of(&outage).within(request.range);
+            // A filter may select only a part of the target's time.
+            let down = counted
+                .tally(span)
+                .without
+                .down
+                .min(account.total.without.down);
+            if let Some(incident) = incident {
+                adopt_times(&mut outage, incident);
+            }
+            self.list(outage, incident, down);
         }
         for (span, profile) in account.folds {
             let is_unlisted = |it: &&Incident| {
@@ -142,7 +160,15 @@ impl<'a> Draft<'a> {
                     is_excused: false,
                     profile: Arc::clone(&profile),
                 };
-                self.list(outage, Some(incident));
+
+                // A fold has only totals, so the outage counts as far as there was downtime around it.
+                let own = self.span_of(&outage).within(request.range);
+                let around = Span {
+                    from: span.from,
+                    until: span.until.max(own.until),
+                };
+                let down = counted.tally(around).without.down.min(own.length());
+                self.list(outage, Some(incident), down);
             }
         }
         true
@@ -205,16 +231,19 @@ impl<'a> Draft<'a> {
         }
     }
 
-    fn list(&mut self, outage: Outage, incident: Option<&'a Incident>) {
+    fn list(&mut self, outage: Outage, incident: Option<&'a Incident>, down_ms: i64) {
         // A status page shows such an outage only as maintenance.
         if outage.is_excused && self.request.page.is_some() {
             return;
         }
         let millis = self.span_of(&outage).within(self.request.range).length();
+        let down_ms = down_ms.unsigned_abs();
+        self.longest = self.longest.max((down_ms > 0).then_some(down_ms));
         self.listed.push(Listed {
             outage,
             incident,
             millis,
+            down_ms,
         });
         if self.listed.len() > 4 * LISTED_MAX {
             self.keep_longest();
@@ -283,6 +312,7 @@ impl<'a> Draft<'a> {
             reasons: BTreeMap::from_iter(reasons.into_iter().map(|it| (it.0.into(), it.1.into()))),
             incidents: self.listed.iter().map(|it| it.describe(request)).collect(),
             incidents_omitted: count.saturating_sub(self.listed.len() as u64),
+            longest_outage_ms: self.longest,
             exclusions: self.exclusions.into_iter().map(|(_, it)| it).collect(),
             page: None,
             silent: strings(silent),
@@ -314,10 +344,26 @@ impl Listed<'_> {
             began_at: request.time(outage.began),
             ended_at: outage.ended.map(|at| request.time(at)),
             duration_ms: self.millis.unsigned_abs(),
+            down_ms: self.down_ms,
             in_maintenance: outage.is_excused,
             reason: cause.map(|it| it.reason.code()).unwrap_or_default(),
             error,
         }
+    }
+}
+
+/// Gives an outage the start and the end that its incident and its messages have.
+fn adopt_times(outage: &mut Outage, incident: &Incident) {
+    let is_same = |recorded: Wall, stated: Wall| recorded.0.abs_diff(stated.0) <= RECORDING_LAG;
+
+    if is_same(outage.began, incident.began) {
+        outage.began = incident.began;
+    }
+
+    if let (Some(recorded), Some((stated, _))) = (outage.ended, incident.ended)
+        && is_same(recorded, stated)
+    {
+        outage.ended = Some(stated);
     }
 }
 

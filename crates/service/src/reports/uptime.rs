@@ -15,7 +15,7 @@ use health::{Row, State, View};
 
 use super::coverage::Coverage;
 use super::past::Past;
-use crate::format::{format_percent, whole_downtime};
+use crate::format::format_percent;
 
 /// The milliseconds by which the ledger may follow a status.
 const LAG: i64 = 10_000;
@@ -241,8 +241,8 @@ impl Uptime {
     }
 
     /// That time as pages show it.
-    pub const fn shown_down(&self) -> Duration {
-        whole_downtime(self.figures.down_ms())
+    pub fn shown_down(&self) -> String {
+        notify::length::text(self.figures.down_ms())
     }
 
     /// The part of the window that was not observed or is excluded.

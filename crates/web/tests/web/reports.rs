@@ -451,7 +451,7 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
     assert_eq!(listed[999]["target"], "t5");
     let path = "/v1/report?from=2020-01-01&format=incidents-csv";
     let csv = call(&router, "GET", path, "").await.text;
-    assert!(csv.ends_with("not listed: 5.,,\r\n"));
+    assert!(csv.ends_with("not listed: 5.,,,\r\n"));
 }
 
 #[tokio::test]

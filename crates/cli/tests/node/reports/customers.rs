@@ -99,8 +99,8 @@ fn all_figures_agree_on_every_node_after_the_owner_is_killed_during_an_outage() 
     assert!(down > 4_000, "{down} ms");
     for node in &cluster.nodes {
         assert_eq!(millis(node, "t0", "down_ms"), down);
-        // Each rounds up to whole seconds.
-        let seconds = down.unsigned_abs().div_ceil(1_000);
+        // Each rounds to the nearest second.
+        let seconds = (down + 500) / 1_000;
         assert_has(
             &node.cli(&["uptime"]).success(),
             &[&format!(" {seconds}s ")],

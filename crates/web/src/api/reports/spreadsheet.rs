@@ -65,7 +65,7 @@ fn line(report: &Report, by: &str, row: &ReportRow) -> Vec<String> {
 
 /// The listed incidents, then the excluded ones. If some are not listed, the last row says so.
 pub(super) fn incidents(report: &Report) -> Response {
-    let names = "target began ended time_zone duration_seconds in_maintenance reason error title not_counted";
+    let names = "target began ended time_zone duration_seconds in_maintenance reason error title not_counted downtime_seconds";
     let names = Vec::from_iter(names.split(' ').map(String::from));
     let lines = report.incidents.iter().map(|it| {
         vec![
@@ -79,6 +79,7 @@ pub(super) fn incidents(report: &Report) -> Response {
             it.error.clone(),
             it.title.clone().unwrap_or_default(),
             String::new(),
+            seconds(it.down_ms),
         ]
     });
     let excluded = report.exclusions.iter().map(|it| {
@@ -93,16 +94,24 @@ pub(super) fn incidents(report: &Report) -> Response {
             String::new(),
             String::new(),
             it.title.clone().unwrap_or_default(),
-            it.reason.clone(),
+            // An empty cell would mean that the outage counts.
+            match it.reason.is_empty() {
+                true => true.to_string(),
+                false => it.reason.clone(),
+            },
+            seconds(0),
         ]
     });
     let omission = report.omission();
-    let in_error = |text| {
-        [
-            vec![String::new(); names.len() - 3],
-            vec![text, String::new(), String::new()],
-        ]
-        .concat()
+    let in_error = |text: String| {
+        let cell = |name: &String| {
+            if name == "error" {
+                String::clone(&text)
+            } else {
+                String::new()
+            }
+        };
+        Vec::from_iter(names.iter().map(cell))
     };
     let omission = omission.map(in_error);
     download(

@@ -6,8 +6,6 @@ use maud::{Markup, html};
 use service::format::format_percent;
 use service::reports::uptime::{Period, Uptime};
 
-use super::format;
-
 /// The width of a stroke including the gap after it.
 const STEP: usize = 4;
 const HEIGHT: f64 = 16.0;
@@ -35,7 +33,7 @@ pub(crate) fn summary(uptime: &Uptime) -> String {
     };
     let mut text = format!("{} up", format_percent(percent));
     if !uptime.down().is_zero() {
-        text += &format!(", down for {}", format::span(uptime.shown_down()));
+        text += &format!(", down for {}", uptime.shown_down());
     }
     uptime.coverage.marked(text)
 }

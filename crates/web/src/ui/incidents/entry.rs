@@ -132,7 +132,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
                 (parts::moment(began))
                 span {
                     @if let Some(at) = &it.ended_at {
-                        b { (format::span(Duration::from_millis(it.duration_ms))) }
+                        b { (notify::length::text(it.duration_ms)) }
                         ", " (ending(kind, it.ending.as_deref())) " " (clock(at))
                     } @else { b.down { "Ongoing for " (parts::ago(began, now)) } }
                 }

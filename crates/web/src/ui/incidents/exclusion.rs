@@ -2,7 +2,6 @@
 
 use api::Incident;
 use axum::response::Response;
-use base::Duration;
 use maud::html;
 use service::incidents::notes::incident;
 
@@ -10,7 +9,7 @@ use super::entry::{subject, wall};
 use super::note::{TARGET, back, form_link};
 use crate::extract::{Name, Query};
 use crate::ui::common::form::Field;
-use crate::ui::common::{format, parts};
+use crate::ui::common::parts;
 use crate::ui::{Form, Viewer};
 
 const REASON: Field = Field::new(
@@ -64,7 +63,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
 fn page(viewer: &Viewer, it: &Incident, form: &Form) -> Response {
     let fields = html! {
         (form.alert())
-        p { (parts::moment(wall(&it.began_at))) ", for " (format::span(Duration::from_millis(it.duration_ms))) ": " (it.error) }
+        p { (parts::moment(wall(&it.began_at))) ", for " (notify::length::text(it.duration_ms)) ": " (it.error) }
         p.quiet {
             "The outage then counts like maintenance in which the target was up, on every page, badge and report. "
             "Reports list it, and also show the uptime as it was measured."

@@ -154,7 +154,7 @@ fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
                     span.quiet {
                         (parts::moment(began)) ", "
                         @match ended {
-                            Some(at) => { "for " (format::span(format::between(began, at))) }
+                            Some(at) => { "for " (notify::length::text(at.0.abs_diff(began.0))) }
                             None => { b.down { "ongoing for " (parts::ago(began, viewer.app.handle.clock.wall())) } }
                         }
                         @if incidents.iter().all(|it| !it.acknowledgements.is_empty()) { ", acknowledged" }

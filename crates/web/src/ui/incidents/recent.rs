@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use api::Incident;
-use base::{Duration, Time};
+use base::Time;
 use health::Audience;
 use health::journal::Selection;
 use maud::{Markup, html};
@@ -15,7 +15,7 @@ use super::entry::{badge, kind, subject, wall};
 use crate::caller::Caller;
 use crate::state::AppState;
 use crate::ui::Viewer;
-use crate::ui::common::{format, parts};
+use crate::ui::common::parts;
 
 const SHOWN: usize = 5;
 /// A result is reused for at least this many times as long as its search took.
@@ -68,7 +68,7 @@ pub(in crate::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
                             a href=(href) { (name) }
                             span.quiet {
                                 (parts::ago(wall(&it.began_at), now)) " ago, for "
-                                (format::span(Duration::from_millis(it.duration_ms)))
+                                (notify::length::text(it.duration_ms))
                                 @if let Some(zone) = &it.zone { ", from " (zone_title(zone)) }
                             }
                             span { (badge(kind(it))) (it.error.lines().next().unwrap_or_default()) }

@@ -3,10 +3,10 @@
 use std::cmp::Reverse;
 
 use api::{Report, ReportFigures, ReportIncident, ReportNotice, ReportRow};
-use base::Duration;
 use config_reader::text::thousands;
 use health::notice::Impact;
 use maud::{Markup, html};
+use notify::length;
 
 use crate::markdown;
 use crate::ui::common::format;
@@ -107,7 +107,7 @@ fn exclusions(report: &Report) -> Markup {
                         th scope="row" { (it.target()) }
                         td.when { (Report::local(&it.began_at)) }
                         td.when { (Report::local(&it.ended_at)) }
-                        td.number { (duration(it.duration_ms)) }
+                        td.number { (length::text(it.duration_ms)) }
                         td.cause { (it.reason) }
                     }
                 }
@@ -120,13 +120,12 @@ fn summary(report: &Report) -> Markup {
     let total = &report.total.without_maintenance;
     let worst = report.worst();
     let is_missed = total.objective_met == Some(false);
-    let counted = report.incidents.iter().filter(|it| !it.in_maintenance);
-    let longest = counted.map(|it| it.duration_ms).max();
+    let longest = report.longest_outage_ms;
     html! {
         section.card.report #summary {
             dl {
                 div { dt { "Total uptime" } dd .down[is_missed] { (report.uptime(total)) } }
-                div { dt { "Longest outage" } dd { (longest.map_or("none".to_owned(), duration)) } }
+                div { dt { "Longest outage" } dd { (longest.map_or("none".to_owned(), length::text)) } }
                 div { dt { "Incidents" } dd { (thousands(total.incidents)) } }
             }
             h2 { (report.conclusion()) }
@@ -151,11 +150,6 @@ fn summary(report: &Report) -> Markup {
     }
 }
 
-/// Rounds up to seconds, so that downtime never shows as none.
-fn duration(millis: u64) -> String {
-    format::exact(Duration::from_secs(millis.div_ceil(1_000)))
-}
-
 fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     let has_objective = report.objective_percent.is_some();
     let shared = report.shared_reasons();
@@ -178,13 +172,13 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
                     @for note in row.observed().into_iter().chain(row.maintenance(uptime)).chain(row.as_measured(uptime)) { " " small.quiet { (note) } }
                 }
                 // The sum of many targets' downtime would read like one long outage.
-                td.number { @if !std::ptr::eq(row, &report.total) { (duration(figures.down_ms)) } }
+                td.number { @if !std::ptr::eq(row, &report.total) { (length::text(figures.down_ms)) } }
                 td.number { (thousands(figures.incidents)) }
                 @if has_objective {
                     td.number {
                         span .down[is_missed] { (figures.verdict()) }
                         @if let Some(allowed) = figures.allowed_down_ms.filter(|_| is_missed) {
-                            " " small.quiet { (duration(allowed - allowed % 1_000)) " allowed" }
+                            " " small.quiet { (length::allowance(allowed)) " allowed" }
                         }
                     }
                 }
@@ -230,7 +224,12 @@ fn incidents(report: &Report, listed: &[(usize, &ReportIncident)]) -> Markup {
                         th scope="row" { (it.target()) }
                         td.when { (Report::local(&it.began_at)) }
                         td.when { @if let Some(at) = &it.ended_at { (Report::local(at)) } @else { "ongoing" } }
-                        td.number { (duration(it.duration_ms)) }
+                        td.number {
+                            (length::text(it.duration_ms))
+                            @if !it.in_maintenance && it.down_ms + 1_000 < it.duration_ms {
+                                " " small.quiet { (length::text(it.down_ms)) " counted" }
+                            }
+                        }
                         td.cause { @if it.in_maintenance { span.badge { "in maintenance" } " " } (it.error) }
                     }
                 }

@@ -10,7 +10,7 @@ use config::status_page::strings::Text;
 use health::history::ledger::Figures;
 use health::notice::{Impact, Notice};
 use maud::{Markup, PreEscaped, html};
-use service::format::whole_downtime;
+use notify::length;
 use service::published::notices::Shown;
 use service::status_pages::calendar::Calendar;
 use service::status_pages::notice::{self, printable};
@@ -192,7 +192,7 @@ impl<'a> Bars<'a> {
         html! {
             span {
                 @if story.day.down > 0 {
-                    @let duration = dates::duration(self.page, whole_downtime(story.day.down_ms()));
+                    @let duration = dates::duration(self.page, length::rounded(story.day.down_ms()));
                     (strings.fill(Text::Downtime, &[("duration", &duration)]))
                 } @else if let Some(word) = story.notices.iter().map(|it| it.worst_impact()).max().and_then(notice::impact_word) {
                     (strings.get(word))

@@ -86,7 +86,7 @@ pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
             (windows(&lived))
             (plot.render())
             dl.figures {
-                div { dt { "down" } dd { (format::span(uptime.shown_down())) } }
+                div { dt { "down" } dd { (uptime.shown_down()) } }
                 @if has_times { @for (name, rank) in [("median", 50), ("p95", 95), ("slowest", 100)] { (latency(uptime, name, rank)) } }
                 @if unseen > Duration::from_mins(1) {
                     div title="Paused, in maintenance or inconclusive: counts as neither up nor down" {
