@@ -7,6 +7,7 @@ use std::process::Command;
 use serde_json::json;
 use tempfile::TempDir;
 use testkit::http::Server;
+use testkit::webhook::Webhook;
 use testkit::{Process, Wait, free_address};
 
 use crate::cluster::Cluster;
@@ -205,4 +206,40 @@ status_page: {{ title: Acme, targets: [{{ target: secret, name: Shop }}], notify
     }
     assert!(node.shows("/", "Nobody is notified of outages."));
     assert_has(&node.text("/notifications"), &["outages yet", "No alerts"]);
+}
+
+#[test]
+fn the_message_and_the_feed_give_the_times_of_a_notice_as_its_page_does() {
+    let (webhook, address) = Webhook::start();
+    let node = Node::start(&format!(
+        "targets: [{{ name: shop, push: 1h }}]
+alerts: [{{ name: customers, alerts: false, webhook: 'http://{address}/' }}]
+status_page:
+  targets: [shop]
+  notify: [customers]
+  timezone: Europe/Berlin
+  strings: {{ started: Beginn, ended: Ende, duration: Dauer }}"
+    ));
+    let draft = json!({
+        "title": "Orders failed", "text": "Sorry", "state": "resolved",
+        "started_at": "2025-01-30T23:30:00Z", "ended_at": "2025-01-31T00:05:00Z",
+    });
+    let posted = node.send("POST", "/v1/notices", &draft.to_string()).json();
+    node.wait("it is sent", || !webhook.messages().is_empty());
+
+    let times = [
+        "Beginn: 2025-01-31 00:30 CET",
+        "Ende: 2025-01-31 01:05 CET",
+        "Dauer: 35 min",
+    ];
+    assert_has(&webhook.messages()[0]["text"].to_string(), &times);
+    assert_has(&node.text("/status/feed.atom"), &times);
+    assert_has(&node.text("/status"), &["00:30 CET", "01:05 CET", "35 min"]);
+
+    let id = posted["id"].as_str().expect("an ID");
+    let path = format!("/v1/notices/{id}/corrections");
+    let correction = json!({ "update": "0", "ended_at": "2025-01-31T00:15:00Z" });
+    let reply = node.send("POST", &path, &correction.to_string());
+    assert!(reply.status < 300, "{}", reply.text);
+    node.wait_shows("/status/feed.atom", "Ende: 2025-01-31 01:15 CET");
 }

@@ -14,7 +14,7 @@ use health::section::MAINTENANCE;
 use notify::{Bulletin, MaintenanceWindow};
 
 use super::maintenance::{self, PERIODS_SHOWN};
-use super::notice::{self, printable};
+use super::notice::{self, Times, printable};
 use super::period::Period;
 use super::services::{self, Services};
 use super::{dates, markdown, words};
@@ -114,7 +114,25 @@ struct Posted {
     update: Arc<Update>,
     title: String,
     affects: Option<String>,
+    times: Times,
     link: String,
+}
+
+impl Posted {
+    fn paragraphs(&self, page: &StatusPage) -> Vec<String> {
+        let mut paragraphs = vec![markdown::plain(&self.update.text)];
+        paragraphs.extend(self.affects.clone());
+        paragraphs.push(self.times.lines(page).join("\n"));
+
+        // The time of the update is left out if it would only repeat the start or the end.
+        let posted = dates::text(page, self.update.at);
+        let mut moments = self.times.moments();
+        if moments.all(|(_, at)| dates::text(page, at) != posted) {
+            paragraphs.push(posted);
+        }
+
+        paragraphs
+    }
 }
 
 /// A page at one moment.
@@ -155,10 +173,16 @@ impl PageNews {
             for update in shown.notice.updates().iter().filter(is_recent) {
                 let id = hash64(format!("{} {}", shown.notice.id, update.id).as_bytes());
                 let affects = || words::affects(page, &shown.services, NAMES_SHOWN);
+                let mut times = Times::of(shown.notice);
+                // An update may be delivered after the one that has resolved its notice.
+                times
+                    .ended
+                    .take_if(|_| update.progress != Progress::Resolved);
                 let entry = Posted {
                     update: Arc::clone(update),
                     title: shown.notice.title().to_owned(),
                     affects: (!shown.services.is_empty()).then(affects),
+                    times,
                     link: notice::link(shown.notice),
                 };
                 posted.insert(id, entry);
@@ -193,21 +217,14 @@ impl PageNews {
         let mut is_resolved = false;
         let (word, topic, paragraphs) = match news {
             News::Post(post) => {
-                let Posted {
-                    update,
-                    title,
-                    affects,
-                    link: own,
-                } = &self.posted[&post.id];
-                (link, is_resolved) = (own.as_str(), update.progress == Progress::Resolved);
-                let text = [markdown::plain(&update.text)].into_iter();
-                let all = text
-                    .chain(affects.clone())
-                    .chain([dates::text(page, update.at)]);
+                let posted = &self.posted[&post.id];
+                let progress = posted.update.progress;
+                link = posted.link.as_str();
+                is_resolved = progress == Progress::Resolved;
                 (
-                    notice::word(update.progress),
-                    title.clone(),
-                    Vec::from_iter(all),
+                    notice::word(progress),
+                    posted.title.clone(),
+                    posted.paragraphs(page),
                 )
             }
             News::Planned(planned, replaced) => {
@@ -227,7 +244,12 @@ impl PageNews {
                     true => Text::MaintenanceEnded,
                     false => Text::MaintenanceCancelled,
                 };
-                (word, period(page, span), vec![strings.get(word).to_owned()])
+                let times = period(page, span);
+                (
+                    word,
+                    times.clone(),
+                    vec![strings.get(word).to_owned(), times],
+                )
             }
         };
         Bulletin {

@@ -61,12 +61,13 @@ pub(super) fn render(
             @for it in announcements {
                 @let (from, until) = it.planned.span;
                 @let key = format!("{}\n{}\n{}", page.id(), from.0, until.0);
-                @let paragraphs = html! { @for text in &it.paragraphs { p { (text) } } };
+                @let period = printable(&news::period(page, it.planned.span));
+                @let paragraphs = html! { p { (period) } @for text in &it.paragraphs { p { (text) } } };
                 entry {
                     id { "urn:uuid:" (feed_id(&handle.identity.label, &key)) }
                     title {
                         (printable(page.strings.get(Text::MaintenanceScheduled))) ": "
-                        (printable(&news::period(page, it.planned.span)))
+                        (period)
                     }
                     updated { (rfc3339(announced_at(it))) }
                     category term="maintenance" {}
@@ -85,6 +86,7 @@ fn announced_at(announcement: &Announcement) -> Wall {
 }
 
 fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
+    let times = notice::Times::of(shown.notice).lines(page);
     let content = html! {
         @for update in shown.notice.updates().iter().rev() {
             p { b { (page.strings.get(notice::word(update.progress))) } " " (markup::time(page, update.at)) }
@@ -93,6 +95,7 @@ fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
         @if !shown.services.is_empty() {
             p { (words::affects(page, &shown.services, usize::MAX)) }
         }
+        @for line in &times { p { (line) } }
     };
     PreEscaped(printable(&content.0))
 }

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use config::status_page::StatusPage;
 use config::status_page::strings::Text;
-use health::notice::{Notice, Progress, Update};
+use health::notice::{Notice, Update};
 use maud::{Markup, html};
 use service::published::notices::Shown;
 use service::status_pages::notice::{self, printable};
@@ -12,7 +12,6 @@ use service::status_pages::topic::Topic;
 use service::status_pages::{dates, words};
 
 use super::markup;
-use crate::ui::common::format::between;
 
 /// The notices on one page of the history.
 const PER_PAGE: usize = 25;
@@ -123,21 +122,17 @@ fn affected(page: &StatusPage, shown: &Shown<'_>, limit: usize) -> Markup {
 
 fn times(page: &StatusPage, notice: &Notice) -> Markup {
     let strings = &page.strings;
-    let start = notice.started();
-    // A notice that was posted as resolved, without any times, does not record how long the incident lasted.
-    let has_length = notice
-        .updates()
-        .iter()
-        .any(|it| it.progress != Progress::Resolved || it.ended.is_some());
+    let times = notice::Times::of(notice);
     html! {
         dl.times {
             @if let Some(word) = notice::impact_word(notice.worst_impact()) {
                 div { dt { (strings.get(Text::Impact)) } dd { (strings.get(word)) } }
             }
-            div { dt { (strings.get(Text::Started)) } dd { (markup::time(page, start)) } }
-            @if let Some(end) = notice.ended().filter(|_| has_length) {
-                div { dt { (strings.get(Text::Ended)) } dd { (markup::time(page, end)) } }
-                div { dt { (strings.get(Text::Duration)) } dd { (dates::duration(page, between(start, end))) } }
+            @for (name, at) in times.moments() {
+                div { dt { (strings.get(name)) } dd { (markup::time(page, at)) } }
+            }
+            @if let Some(duration) = times.duration(page) {
+                div { dt { (strings.get(Text::Duration)) } dd { (duration) } }
             }
         }
     }
