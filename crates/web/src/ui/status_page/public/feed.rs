@@ -88,6 +88,7 @@ fn announced_at(announcement: &Announcement) -> Wall {
 fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
     let times = notice::Times::of(shown.notice).lines(page);
     let content = html! {
+        @for line in &times { p { (line) } }
         @for update in shown.notice.updates().iter().rev() {
             p { b { (page.strings.get(notice::word(update.progress))) } " " (markup::time(page, update.at)) }
             (markup::text(update))
@@ -95,7 +96,6 @@ fn content(page: &StatusPage, shown: &Shown<'_>) -> Markup {
         @if !shown.services.is_empty() {
             p { (words::affects(page, &shown.services, usize::MAX)) }
         }
-        @for line in &times { p { (line) } }
     };
     PreEscaped(printable(&content.0))
 }
