@@ -431,6 +431,8 @@ defaults: {{ interval: 1s, fall: 1, confirm: 0 }}
 fn the_log_hides_the_password_in_the_nodes_own_url() {
     let keys = format!("token: {TOKEN}, url: 'https://bob:{STEM}@ops.example'");
     let node = Node::start_with_api(&keys, "");
-    node.wait("it logs its page", || node.log().contains("@ops.example"));
+    node.wait("it logs its page", || {
+        node.log().contains("page=\"https://ops.example/")
+    });
     assert!(!node.log().contains(STEM), "{}", node.log());
 }
