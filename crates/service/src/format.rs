@@ -16,8 +16,7 @@ pub fn strings<'a>(names: impl IntoIterator<Item = &'a Arc<str>>) -> Vec<String>
 }
 
 /// The first names of a list in quotes, as in "'a', 'b' and 3 more".
-#[must_use]
-pub fn some_names(names: &[String]) -> String {
+pub(crate) fn some_names(names: &[String]) -> String {
     const SHOWN: usize = 20;
 
     let quoted = Vec::from_iter(names.iter().take(SHOWN).map(|name| format!("'{name}'")));

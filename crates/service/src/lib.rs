@@ -7,7 +7,6 @@ pub mod access;
 pub mod change_log;
 mod compat;
 pub mod edits;
-pub mod effects;
 pub mod error;
 pub mod format;
 pub mod incidents;

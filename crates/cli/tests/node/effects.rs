@@ -51,6 +51,12 @@ fn the_api_warns_of_a_removed_tick_that_changes_nothing_and_of_a_narrower_filter
         &["'chat' still receives the alerts of 'cart'"],
     );
 
+    let slow = json!({ "webhook": HOOK, "match": { "alertname": "TargetSlow" } });
+    assert_eq!(
+        put(&node, "/v1/sinks/chat", &slow),
+        ["the notification 'chat' no longer applies to the outages of 'cart'"]
+    );
+
     let narrow = json!({ "webhook": HOOK, "match": { "group": "db" } });
     assert_eq!(
         put(&node, "/v1/sinks/chat", &narrow),
@@ -107,7 +113,10 @@ fn diff_warns_of_what_a_file_detaches() {
 
     assert_eq!(
         diff_warnings(&node, &[("name: pager", "name: oncall")]),
-        [format!("{pager_loses_cart}, 'till'")]
+        [
+            &*format!("{pager_loses_cart}, 'till'"),
+            "the notification 'oncall' now receives the alerts of 'cart'"
+        ]
     );
     assert_eq!(
         diff_warnings(&node, &[("name: wiki", "name: docs")]),
@@ -121,4 +130,29 @@ fn diff_warns_of_what_a_file_detaches() {
     let kept = ("name: wiki", "name: docs, previous_name: wiki");
     assert_eq!(diff_warnings(&node, &[kept]), [""; 0]);
     assert_eq!(diff_warnings(&node, &[("1m", "2m")]), [""; 0]);
+}
+
+#[test]
+fn diff_takes_no_job_for_another_and_names_a_filter_that_still_applies() {
+    let node = start(&format!(
+        "alerts:\n\
+         - {{ name: chat, webhook: '{HOOK}' }}\n\
+         - {{ name: pager, webhook: '{HOOK}', match: {{ group: shop }} }}\n\
+         targets: [{{ name: till, push: 1d, group: shop, notify: [chat] }}]\n"
+    ));
+
+    let replaced = [
+        ("name: till", "name: backup"),
+        ("1d, group: shop", "1d, group: ops"),
+    ];
+    assert_eq!(
+        diff_warnings(&node, &replaced),
+        ["the notification 'pager' applies to no target any more"]
+    );
+
+    let unticked = diff_warnings(&node, &[(", notify: [chat]", "")]);
+    assert_has(
+        &unticked.concat(),
+        &["'chat' still receives the alerts of 'till'"],
+    );
 }

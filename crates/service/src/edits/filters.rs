@@ -1,23 +1,25 @@
 //! Changes filters and ticks together, so that an edit detaches no target from a sink, window, silence or page.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent::handle::{NodeHandle, found_by};
 use config_reader::escape;
 use health::alerting::Matcher;
-use health::{Definition, Source, View};
+use health::{Definition, Row, Source, View};
 use notify::config::listed_values;
 use serde_json::Value;
 use tokio::task::JoinSet;
 
+use super::effects::{Filter, Kind, Offer, Review};
 use super::{Editor, silences};
-use crate::effects::{Filter, Kind, Offer};
 use crate::error::Error;
+use crate::format::some_names;
 use crate::items::submission;
 use crate::targets::routing::Routing;
 
 /// The most targets that one edit of a sink ticks.
-pub const TICKS_MAX: usize = 1_000;
+const TICKS_MAX: usize = 1_000;
 
 /// How many of the targets of an edit have been written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,10 +37,16 @@ pub enum Written {
 pub struct Ticks {
     /// The definitions with the new tick.
     ticked: Vec<Definition>,
-    /// The titles of the targets that come from a config file or from discovery.
-    pub read_only: Vec<String>,
-    /// The titles of the other targets, if there are more than [`TICKS_MAX`].
-    pub too_many: Vec<String>,
+    /// The titles of the targets that cannot be ticked, by the reason.
+    left: BTreeMap<Obstacle, Vec<String>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Obstacle {
+    ReadOnly,
+    /// A tick would also bring the alerts that the filter's `alertname` keeps away.
+    OtherAlerts,
+    TooMany,
 }
 
 impl Ticks {
@@ -67,18 +75,21 @@ impl Ticks {
             }
 
             if row.source == Source::File || found_by(&target).is_some() {
-                ticks.read_only.push(row.title().to_owned());
+                ticks.leave(row, Obstacle::ReadOnly);
+            } else if filter.alert_names().next().is_some() {
+                ticks.leave(row, Obstacle::OtherAlerts);
             } else {
                 editable.push(row);
             }
         }
 
-        if editable.len() > TICKS_MAX {
-            ticks.too_many = editable.iter().map(|row| row.title().to_owned()).collect();
-            return ticks;
-        }
-
+        let are_too_many = editable.len() > TICKS_MAX;
         for row in editable {
+            if are_too_many {
+                ticks.leave(row, Obstacle::TooMany);
+                continue;
+            }
+
             let target = row.definition();
             let sinks = target.notify().iter().chain([sink]).cloned();
             ticks
@@ -86,6 +97,37 @@ impl Ticks {
                 .push(Definition::clone(&target).with_notify(sinks));
         }
         ticks
+    }
+
+    fn leave(&mut self, row: &Row, obstacle: Obstacle) {
+        let titles = self.left.entry(obstacle).or_default();
+        titles.push(row.title().to_owned());
+    }
+
+    /// Names the targets that the sink `name` loses, because they cannot be ticked.
+    #[must_use]
+    pub fn review(&self, name: &str) -> Review {
+        let warnings = self.left.iter().map(|(obstacle, titles)| {
+            let why = match obstacle {
+                Obstacle::ReadOnly => format!(
+                    "Targets of a config file or of discovery cannot be ticked here, so add '{name}' to 'notify' there"
+                ),
+                Obstacle::OtherAlerts => {
+                    "A tick would bring all alerts, and the present filter selects only some".to_owned()
+                }
+                Obstacle::TooMany => format!(
+                    "At most {TICKS_MAX} targets are ticked at once, so tick them with Change first"
+                ),
+            };
+
+            let names = some_names(titles);
+            format!("the notification '{name}' no longer receives the alerts of {names}. {why}")
+        });
+
+        Review {
+            warnings: warnings.collect(),
+            offers: Vec::new(),
+        }
     }
 }
 

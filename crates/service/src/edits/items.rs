@@ -5,10 +5,10 @@ use config::shared::Resolved;
 use health::Answer;
 use serde_json::Value;
 
+use super::effects::{self, Filters};
 use super::{Editor, pages, settings, sinks, titles, windows};
 use crate::change_log;
 use crate::compat;
-use crate::effects::{self, Filters};
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 

@@ -9,7 +9,7 @@ use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Scope, Silence};
 use notify::patterns::{self, PATTERNS_MAX};
 
-use crate::effects::accepted_values;
+use super::effects::accepted_values;
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::submission::{self, derived_id};

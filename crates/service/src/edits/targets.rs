@@ -9,10 +9,10 @@ use discovery::config::FOUND_BY;
 use health::{Answer, Definition, Locations, Row, Source, View};
 use serde_json::Value;
 
+use super::effects::{self, Edit};
 use super::{Author, Editor};
 use super::{pages, pauses, titles};
 use crate::change_log::{self, TargetVersion};
-use crate::effects::{self, Edit};
 use crate::error::{Error, ErrorKind};
 use crate::published::listing;
 use crate::state::Service;

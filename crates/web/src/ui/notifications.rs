@@ -4,7 +4,6 @@ pub(super) mod editor;
 mod export;
 mod message;
 mod services;
-mod ticks;
 mod warnings;
 
 use agent::handle::{NodeHandle, found_by};

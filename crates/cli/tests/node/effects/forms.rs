@@ -78,8 +78,9 @@ fn a_renamed_group_keeps_its_filters_once_the_user_has_confirmed_that() {
     assert_eq!(node.get("/v1/targets/cart")["group"], "shop");
     assert_eq!(groups(&node), ["shop"; 3]);
 
+    let updates = ["update:0", "update:1", "update:2", "update:3"].map(|name| (name, "on"));
     assert_has(
-        &browser.submit(&review, CHANGE, &[]),
+        &browser.submit(&review, CHANGE, &updates),
         &["Changed 2 targets"],
     );
     let cart = node.get("/v1/targets/cart");
@@ -91,7 +92,7 @@ fn a_renamed_group_keeps_its_filters_once_the_user_has_confirmed_that() {
     node.wait_shows("/status/customers", "cart");
 
     let export = node.text("/v1/export?secrets=true");
-    assert_has(&export, &["hunter2", "after: 5m"]);
+    assert_has(&export, &["hunter2", "5m"]);
 }
 
 #[test]
@@ -125,7 +126,7 @@ fn the_form_of_one_target_asks_again_if_the_effect_has_changed() {
 
     let fields = [("kind", "tcp"), ("group", "basket")];
     let review = browser.submit(&browser.open(path), path, &fields);
-    assert_has(&review, &[UNSAVED, "to group=shop or basket"]);
+    assert_has(&review, &[UNSAVED, "to group 'shop' or 'basket'"]);
 
     let late = json!({ "webhook": HOOK, "match": { "group": "shop" } });
     put(&node, "/v1/sinks/second", &late);
@@ -133,7 +134,6 @@ fn the_form_of_one_target_asks_again_if_the_effect_has_changed() {
     assert_has(&review, &[UNSAVED, "'second' no longer"]);
     assert_eq!(node.get("/v1/targets/cart")["group"], "shop");
 
-    // Moving one target out of a group may be meant to detach it, so only the ticked update is made.
     browser.submit(&review, path, &[fields[0], ("update:0", "on")]);
     assert_eq!(node.get("/v1/targets/cart")["group"], "basket");
     assert_eq!(
@@ -172,10 +172,57 @@ fn only_where_ticked_ticks_the_present_targets_and_names_the_others() {
     };
 
     let review = browser.submit(&browser.open(path), path, &[("scope", "none")]);
-    assert_has(&review, &[UNSAVED, "cannot be ticked here: 'filed';"]);
+    assert_has(
+        &review,
+        &[UNSAVED, "alerts of 'filed'. Targets of a config file"],
+    );
     assert_eq!(groups(&node), ["shop"; 3]);
+
+    let refused = browser.submit(&review, path, &[("url", "http://127.0.0.2:9/")]);
+    assert!(refused.contains("restricted address") && !is_ticked("cart"));
 
     browser.submit(&review, path, &[]);
     assert_eq!(node.get("/v1/sinks/pager")["settings"]["match"], "none");
     assert_eq!(["cart", "till", "wiki"].map(is_ticked), [true, true, false]);
+}
+
+#[test]
+fn a_filter_is_updated_only_on_request_and_never_that_of_an_unticked_sink() {
+    let node = shop("targets: []");
+    let browser = Browser::sign_in(&node);
+
+    let fields = [("group", "retired"), ("untick:pager", "on")];
+    let review = change(&browser, &["cart", "till"], &fields);
+    assert!(review.contains("Update the silence") && !review.contains("Update the notification"));
+
+    browser.submit(&review, CHANGE, &[]);
+    let cart = node.get("/v1/targets/cart");
+    assert!(
+        cart["group"] == "retired" && cart["quiet"].is_null(),
+        "{cart}"
+    );
+    assert_eq!(groups(&node), ["shop"; 3]);
+}
+
+#[test]
+fn a_sink_for_some_kinds_of_alerts_is_not_ticked() {
+    let node = shop("targets: []");
+    let browser = Browser::sign_in(&node);
+    let filter = json!({ "alertname": "CertificateEndsSoon" });
+    put(
+        &node,
+        "/v1/sinks/renewals",
+        &json!({ "webhook": HOOK, "match": filter }),
+    );
+
+    let path = "/notifications/renewals/edit";
+    let review = browser.submit(&browser.open(path), path, &[("scope", "none")]);
+    assert_has(
+        &review,
+        &["'cart', 'till', 'wiki'. A tick would bring all alerts"],
+    );
+
+    browser.submit(&review, path, &[]);
+    assert_eq!(node.get("/v1/sinks/renewals")["settings"]["match"], "none");
+    assert!(!node.text("/v1/export").contains("notify"));
 }

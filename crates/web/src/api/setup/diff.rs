@@ -134,7 +134,8 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     report.status_page(handle, &running, config);
     report.replaced_files(handle, config);
     report.targets(handle, &running, &view, &new);
-    report.0.warnings = service::effects::of_config(handle, &view, config, &report.0.changes);
+    report.0.warnings =
+        service::edits::effects::of_config(handle, &view, config, &report.0.changes);
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
     report.0.variables = variables.collect();

@@ -8,7 +8,7 @@ use health::{Overview, View};
 use maud::{Markup, html};
 use notify::config::{MATCH_NONE, listed_values};
 use serde_json::Value;
-use service::effects::accepted_values;
+use service::edits::effects::accepted_values;
 
 use crate::ui::Form;
 use crate::ui::common::document::{BARE_LABEL, Document, line, take};

@@ -1,7 +1,7 @@
-//! Shows what saving a form would detach or attach, and asks for a second Save.
+//! Shows what saving a form would detach or attach, and asks for a confirmation.
 
 use maud::{Markup, html};
-use service::effects::{Offer, Review};
+use service::edits::effects::{Offer, Review};
 
 use super::form::Form;
 use super::format::sentence;
@@ -30,15 +30,16 @@ fn show(review: &Review, digest: &str) -> Markup {
         div.why.unknown.conflict #review role="alert" {
             p { b { "Nothing has been saved yet." } " After this change:" }
             ul { @for warning in &review.warnings { li { (sentence(warning)) } } }
+            // No box is ticked, because the edit may be meant to end a silence or to take a target off a page.
             @for (index, offer) in review.offers.iter().enumerate() {
                 div.field.check {
                     label {
-                        input type="checkbox" name={ (UPDATE) (index) } checked[offer.is_rename()];
+                        input type="checkbox" name={ (UPDATE) (index) };
                         (sentence(&offer.sentence()))
                     }
                 }
             }
-            p { "To confirm, submit the form again." }
+            p.buttons { button.primary #confirm-review { "Confirm and save" } }
             input type="hidden" name=(REVIEWED) value=(digest);
         }
     }

@@ -12,19 +12,20 @@ use health::redact::HIDDEN;
 use maud::{Markup, html};
 use serde_json::Value;
 use service::edits::Editor;
+use service::edits::filters::Ticks;
 use service::edits::sinks;
 use service::items::SINKS;
 use service::state::overview::Freshness;
 
 use super::services::{self, SWITCH, Service};
-use super::{PATH, export, failure, message, path, ticks, warnings};
+use super::{PATH, export, failure, message, path, warnings};
 use crate::extract::{Name, Query};
 use crate::problem::Problem;
 use crate::state::submissions::Effect;
 use crate::ui::common::document::{Control, Document, Setting, line, take, text};
 use crate::ui::common::form::Field;
 use crate::ui::common::labels::Labels;
-use crate::ui::common::{assets, coverage, parts, picker, untouched};
+use crate::ui::common::{assets, coverage, parts, picker, review, untouched};
 use crate::ui::{Form, Viewer};
 
 const NAME: Field = Field::new("name", "Name", "", "");
@@ -384,11 +385,15 @@ async fn apply(
         }
     };
     if form.get("action") != "test" {
-        if edited.is_some()
-            && sink.sink.matches_none
-            && let Some(review) = ticks::keep_targets(&editor, &name, form).await?
-        {
-            return Ok(Applied::Unconfirmed(review));
+        if edited.is_some() && sink.sink.matches_none {
+            let ticks = Ticks::of(handle, &name).await;
+            if let Err(question) = review::confirm(form, ticks.review(&name)) {
+                return Ok(Applied::Unconfirmed(question));
+            }
+
+            // A sink that is refused must leave no ticks behind.
+            sinks::check_addresses(handle, &sink).await?;
+            editor.tick(ticks).await?;
         }
 
         let settings = document.root.into_value();
@@ -509,6 +514,7 @@ fn page(
                 summary { "Filters and timing" @if !is_open { span.quiet { " · all targets, without delay" } } }
                 div {
                     (coverage::show(form, &coverage::SINK_SCOPES, &viewer.app.overview(Freshness::ThisView)))
+                    @if edited.is_some() { p.hint { "Switching to Only where ticked ticks its present targets." } }
                     div data-scope="filtered" { (IS_DEFAULT.show(form)) }
                     @if is_set(&MATCH) { (form.textarea(MATCH, 3)) }
                     @if form.get(REST.name).lines().any(|it| it.starts_with("match:")) {

@@ -24,9 +24,9 @@ use probes::Probe;
 use probes::target::target_with_secrets;
 use serde_json::json;
 use service::Parameters;
+use service::edits::effects::{Edit, Offer, Review};
 use service::edits::filters::Written;
 use service::edits::{Editor, targets, titles};
-use service::effects::{Edit, Offer, Review, removed_ticks};
 use service::targets::containers::{self, Choice};
 
 use crate::extract::{Query, TargetName};
@@ -247,7 +247,7 @@ async fn act(
         old: Arc::new(current.clone()),
         new: Arc::new(definition),
     };
-    let review = Review::of(handle, std::slice::from_ref(&edit), &removed_ticks(&edit)).await;
+    let review = Review::of(handle, std::slice::from_ref(&edit), &[]).await;
     match review::confirm(form, review) {
         Ok(offers) => replace(&editor, &edit, &offers).await?,
         Err(question) => {

@@ -4,6 +4,7 @@
 //! selected option, so that choosing a kind needs no script.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use axum::response::Response;
 use health::redact::HIDDEN;
@@ -60,7 +61,16 @@ pub(super) fn show(
         .as_ref()
         .is_some_and(|it| draft::automatic_timeout(it) == draft::FILE_TIMEOUT);
     let timeout = if is_short { "2s" } else { "10s" };
-    let target = current.unwrap_or_else(|| outline(form).into());
+    let target = match current {
+        // The ticks of a submitted form must agree with its review.
+        Some(current) if form.has(Form::TOKEN) => Arc::new(Definition {
+            name: Arc::clone(&current.name),
+            title: Some(form.get(NAME.name).into()),
+            ..outline(form)
+        }),
+        Some(current) => current,
+        None => outline(form).into(),
+    };
     let fields = html! {
         (form.alert())
         (result)

@@ -1,22 +1,22 @@
 //! Computes how an edit changes which sinks, windows, silences, pauses and status pages apply to targets.
 //!
 //! These select targets by name, title, group or label, so changing one of those can detach a target from its
-//! pager. Forms, the API and `diff` all report the result of [`compare`].
+//! pager. Forms, the API and `diff` all report the result of `compare`.
 
 mod files;
 mod filters;
 mod offers;
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use health::{Definition, View};
 
 use crate::format::some_names;
-use crate::targets::routing::{Routing, is_matched};
 pub use files::of_config;
-pub(crate) use filters::Kind;
 pub use filters::{Filter, Filters, accepted_values};
+pub(crate) use filters::{Kind, Reach};
 pub use offers::Offer;
 
 /// A target before and after an edit.
@@ -42,60 +42,73 @@ impl Edit {
 }
 
 /// The targets that one filter loses or gains, by title.
-#[derive(Clone, Debug)]
-pub struct Effect {
+#[derive(Debug)]
+struct Effect {
     filter: Filter,
     lost: Vec<String>,
+    /// The filter still selects some warnings of these, but no longer their outages.
+    narrowed: Vec<String>,
     gained: Vec<String>,
 }
 
 impl Effect {
-    /// One sentence for the lost targets, and one for the gained ones.
-    pub fn sentences(&self) -> impl Iterator<Item = String> {
-        let changes = [("no longer", &self.lost), ("now", &self.gained)];
-        let changes = changes.into_iter().filter(|(_, titles)| !titles.is_empty());
+    fn new(filter: &Filter) -> Self {
+        Self {
+            filter: filter.clone(),
+            lost: Vec::new(),
+            narrowed: Vec::new(),
+            gained: Vec::new(),
+        }
+    }
 
-        changes.map(|(adverb, titles)| {
-            let verb = self.filter.verb();
-            format!("{} {adverb} {verb} {}", self.filter, some_names(titles))
-        })
+    fn add(&mut self, target: &Definition, before: Reach, after: Reach) {
+        let titles = match after.cmp(&before) {
+            Ordering::Equal => return,
+            Ordering::Greater => &mut self.gained,
+            Ordering::Less if after == Reach::None => &mut self.lost,
+            Ordering::Less => &mut self.narrowed,
+        };
+        titles.push(target.title().to_owned());
+    }
+
+    fn sentences(&self) -> impl Iterator<Item = String> {
+        let verb = self.filter.verb();
+        let changes = [
+            (format!("no longer {verb}"), &self.lost),
+            (
+                "no longer applies to the outages of".to_owned(),
+                &self.narrowed,
+            ),
+            (format!("now {verb}"), &self.gained),
+        ];
+
+        let changes = changes.into_iter().filter(|(_, titles)| !titles.is_empty());
+        changes.map(|(change, titles)| format!("{} {change} {}", self.filter, some_names(titles)))
     }
 }
 
-/// The difference for each filter of `before` that has one. A filter that `after` lacks loses all its targets.
+/// The difference for each filter. One that is missing on a side selects nothing there.
 fn compare(before: &Filters, after: &Filters, edits: impl Iterator<Item = Edit>) -> Vec<Effect> {
-    let mut comparisons = Vec::from_iter(before.iter().map(|filter| {
-        let successor = after.find(filter);
-        let is_changed = successor != Some(filter);
-        let effect = Effect {
-            filter: filter.clone(),
-            lost: Vec::new(),
-            gained: Vec::new(),
-        };
-        (effect, successor, is_changed)
+    let added = after.iter().filter(|filter| before.find(filter).is_none());
+    let mut comparisons = Vec::from_iter(before.iter().chain(added).map(|filter| {
+        let versions = [before.find(filter), after.find(filter)];
+        (Effect::new(filter), versions, versions[0] != versions[1])
     }));
 
+    let reach = |filter: Option<&Filter>, target: &Definition| {
+        filter.map_or(Reach::None, |it| it.reach(target))
+    };
     for edit in edits {
         let is_visible = edit.is_visible();
-        for (effect, successor, is_changed) in &mut comparisons {
-            if !is_visible && !*is_changed {
-                continue;
-            }
-
-            let applied = effect.filter.selects(&edit.old);
-            let applies = successor.is_some_and(|filter| filter.selects(&edit.new));
-            if applied && !applies {
-                effect.lost.push(edit.new.title().to_owned());
-            } else if applies && !applied {
-                effect.gained.push(edit.new.title().to_owned());
+        for (effect, [old, new], is_changed) in &mut comparisons {
+            if is_visible || *is_changed {
+                effect.add(&edit.new, reach(*old, &edit.old), reach(*new, &edit.new));
             }
         }
     }
 
     let effects = comparisons.into_iter().map(|(effect, ..)| effect);
-    effects
-        .filter(|effect| !effect.lost.is_empty() || !effect.gained.is_empty())
-        .collect()
+    effects.collect()
 }
 
 /// Every target, as an edit that leaves it as it is.
@@ -121,11 +134,7 @@ pub(crate) fn of_target(handle: &NodeHandle, edit: &Edit) -> Vec<String> {
     let effects = compare(&filters, &filters, std::iter::once(edit.clone()));
 
     let mut warnings = sentences(&effects);
-    warnings.extend(still_matched(
-        handle,
-        std::slice::from_ref(edit),
-        &removed_ticks(edit),
-    ));
+    warnings.extend(still_matched(&filters, std::slice::from_ref(edit), &[]));
     warnings
 }
 
@@ -145,38 +154,31 @@ pub(crate) async fn of_filters(
     warnings.expect("a comparison does not panic")
 }
 
-/// The sinks that a target names before an edit, but not after it.
-#[must_use]
-pub fn removed_ticks(edit: &Edit) -> Vec<Arc<str>> {
-    let ticks = edit.old.notify().iter();
-    let removed = ticks.filter(|sink| !edit.new.notify().contains(sink));
-
-    removed.cloned().collect()
-}
-
-/// Says which of the `unticked` sinks go on receiving the alerts of the edited targets.
-fn still_matched(handle: &NodeHandle, edits: &[Edit], unticked: &[Arc<str>]) -> Vec<String> {
-    if unticked.is_empty() {
-        return Vec::new();
-    }
-
-    let routing = Routing::of(handle);
-    let sinks = routing.sinks().iter();
-    let sinks = sinks.filter(|sink| unticked.contains(&sink.name));
-
-    let sentences = sinks.filter_map(|sink| {
-        let matched = edits.iter().filter(|edit| is_matched(sink, &edit.new));
+/// Says which sinks go on receiving the alerts of edited targets although their ticks are removed. A bulk
+/// change may also remove the ticks of the sinks `unticked` from targets that did not have them.
+fn still_matched(filters: &Filters, edits: &[Edit], unticked: &[Arc<str>]) -> Vec<String> {
+    let sentences = filters.iter().filter_map(|filter| {
+        let matched = edits.iter().filter(|edit| {
+            is_unticked(filter, edit, unticked) && filter.reach(&edit.new) == Reach::All
+        });
         let titles = Vec::from_iter(matched.map(|edit| edit.new.title().to_owned()));
+
         (!titles.is_empty()).then(|| {
+            let names = some_names(&titles);
             format!(
-                "the notification '{}' still receives the alerts of {}, because its own filter applies; \
-                 to stop that, change the notification's filter",
-                sink.name,
-                some_names(&titles)
+                "{filter} still receives the alerts of {names}, because its own filter applies; to stop \
+                 that, change the notification's filter"
             )
         })
     });
     sentences.collect()
+}
+
+fn is_unticked(filter: &Filter, edit: &Edit, unticked: &[Arc<str>]) -> bool {
+    filter.sink().is_some_and(|sink| {
+        let is_removed = edit.old.notify().contains(sink) && !edit.new.notify().contains(sink);
+        is_removed || unticked.contains(sink)
+    })
 }
 
 /// What a form shows before it saves targets.
@@ -189,10 +191,10 @@ pub struct Review {
 }
 
 impl Review {
-    /// Reviews `edits`, in which the user has also removed the ticks of the sinks `unticked`.
+    /// Reviews `edits`, in which the user has asked to remove the ticks of the sinks `unticked` from all targets.
     pub async fn of(handle: &NodeHandle, edits: &[Edit], unticked: &[Arc<str>]) -> Self {
         // The form itself shows the ticks, so compare definitions that both have the new ones.
-        let edits = Vec::from_iter(edits.iter().map(|edit| {
+        let compared = Vec::from_iter(edits.iter().map(|edit| {
             let ticks = edit.new.notify().iter().cloned();
             let old = Definition::clone(&edit.old).with_notify(ticks);
             Edit {
@@ -202,20 +204,21 @@ impl Review {
         }));
 
         let filters = Filters::of(handle);
-        let effects = compare(&filters, &filters, edits.iter().cloned());
+        let effects = compare(&filters, &filters, compared.iter().cloned());
         let mut warnings = sentences(&effects);
-        warnings.extend(still_matched(handle, &edits, unticked));
+        warnings.extend(still_matched(&filters, edits, unticked));
 
         let detached = effects.into_iter().filter(|effect| !effect.lost.is_empty());
         let detached = detached.map(|effect| effect.filter);
-        let stored = Vec::from_iter(detached.filter(|filter| filter.is_stored(handle)));
+        let is_wanted = |filter: &Filter| !edits.iter().any(|it| is_unticked(filter, it, unticked));
+        let stored = Vec::from_iter(detached.filter(|it| is_wanted(it) && it.is_stored(handle)));
         if stored.is_empty() {
             let offers = Vec::new();
             return Self { warnings, offers };
         }
 
         let view = handle.view.load_full();
-        let search = move || offers::find(&view, &stored, &edits);
+        let search = move || offers::find(&view, &stored, &compared);
         let offers = tokio::task::spawn_blocking(search).await;
         Self {
             warnings,

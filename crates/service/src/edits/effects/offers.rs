@@ -23,18 +23,12 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// Whether the new values take the place of the old ones, as when a whole group is renamed.
-    #[must_use]
-    pub fn is_rename(&self) -> bool {
-        self.widened != self.updated
-    }
-
     /// What accepting the offer does.
     #[must_use]
     pub fn sentence(&self) -> String {
         let describe = |matcher: &Matcher| {
-            let values = listed_values(matcher).join(" or ");
-            format!("{}={values}", matcher.name)
+            let values = listed_values(matcher).join("' or '");
+            format!("{} '{values}'", matcher.name)
         };
 
         let old = self.filter.matchers.iter().flatten();
@@ -42,7 +36,7 @@ impl Offer {
         let changes = Vec::from_iter(changed.map(|(new, _)| describe(new)));
 
         format!(
-            "update {} to {}, so that it keeps exactly its present targets",
+            "update {} to {}, so that it keeps its targets",
             self.filter,
             changes.join(" and ")
         )

@@ -16,6 +16,8 @@ use crate::items::{NAMED_PAGES, PAGE, PAGES, SINKS, Section, WINDOWS};
 use crate::targets::pauses::describe_one;
 use crate::targets::routing::Routing;
 
+const ALERT_NAME: &str = "alertname";
+
 /// What a filter belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -24,6 +26,16 @@ pub(crate) enum Kind {
     Silence(Arc<Silence>),
     Pause(BTreeMap<Arc<str>, Arc<str>>, Arc<Pause>),
     Page(Arc<StatusPage>),
+}
+
+/// Which alerts of a target a filter selects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Reach {
+    None,
+    /// A matcher on `alertname` accepts some warnings, but no outage.
+    Warnings,
+    /// Outages, and normally all other alerts.
+    All,
 }
 
 /// The rule by which one sink, window, silence, pause or status page selects targets.
@@ -132,6 +144,34 @@ impl Filter {
         is_selected || self.matchers.is_some() && matchers.all(|it| accepts(it, target))
     }
 
+    pub(crate) fn reach(&self, target: &Definition) -> Reach {
+        if !self.selects(target) {
+            return Reach::None;
+        }
+
+        let patterns = Patterns(notify::pattern_matches);
+        let is_ticked = self
+            .sink()
+            .is_some_and(|sink| target.notify().contains(sink));
+        let mut alert_names = self.alert_names();
+        if is_ticked || alert_names.all(|it| it.selects(target, alerting::Kind::Outage, patterns)) {
+            Reach::All
+        } else {
+            Reach::Warnings
+        }
+    }
+
+    /// The matchers that select kinds of alerts instead of targets.
+    pub(crate) fn alert_names(&self) -> impl Iterator<Item = &Matcher> {
+        let matchers = self.matchers.iter().flatten();
+        matchers.filter(|matcher| &*matcher.name == ALERT_NAME)
+    }
+
+    /// The name of the sink, if the filter belongs to one.
+    pub(super) fn sink(&self) -> Option<&Arc<str>> {
+        (self.kind == Kind::Sink).then_some(&self.name)
+    }
+
     /// The section and the name of the item that has this filter; `None` for a silence or a pause.
     pub(crate) fn item(&self) -> Option<(Section, &str)> {
         match &self.kind {
@@ -186,7 +226,7 @@ impl fmt::Display for Filter {
 /// Whether a matcher accepts any kind of alert that the target can have.
 pub(super) fn accepts(matcher: &Matcher, target: &Definition) -> bool {
     let patterns = Patterns(notify::pattern_matches);
-    if &*matcher.name != "alertname" {
+    if &*matcher.name != ALERT_NAME {
         return matcher.selects(target, alerting::Kind::Outage, patterns);
     }
 

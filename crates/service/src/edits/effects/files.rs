@@ -10,7 +10,7 @@ use config::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
 use health::{Definition, View};
 
-use super::{Edit, Filter, Filters, compare, sentences, unedited};
+use super::{Edit, Filter, Filters, compare, sentences, still_matched, unedited};
 use crate::format::some_names;
 use crate::items::PAGE;
 
@@ -33,10 +33,19 @@ pub fn of_config(
     let others = (before != after).then(|| unedited(view).filter(is_kept));
     let mut edits = Vec::from_iter(targets.edits.values().cloned());
     edits.sort_by(|one, other| one.new.name.cmp(&other.new.name));
-    let edits = edits.into_iter().chain(others.into_iter().flatten());
+    let compared = edits.iter().cloned().chain(others.into_iter().flatten());
 
-    let mut warnings = sentences(&compare(&before, &after, edits));
-    warnings.extend(after.iter().filter_map(|it| targets.dangling(it)));
+    let mut warnings = sentences(&compare(&before, &after, compared));
+    warnings.extend(still_matched(&after, &edits, &[]));
+
+    let remaining = || {
+        let kept = unedited(view).filter(is_kept).map(|edit| edit.new);
+        config.targets.iter().cloned().chain(kept)
+    };
+    for filter in after.iter() {
+        let emptied = || targets.emptied(filter, remaining());
+        warnings.extend(targets.dangling(filter).or_else(emptied));
+    }
     warnings
 }
 
@@ -129,10 +138,10 @@ impl Targets {
     }
 
     /// A rename without `previous_name` removes one target and adds another. Takes the two for one if they have
-    /// the same check, and no other removed or added target has it.
+    /// the same check, and no other removed or added target has it. A job has no check to go by.
     fn pair_renamed(&mut self, added: Vec<Arc<Definition>>) {
         let mut by_check: HashMap<_, (Vec<_>, Vec<_>)> = HashMap::new();
-        for old in self.removed.values() {
+        for old in self.removed.values().filter(|old| !old.probe.is_push()) {
             let (removed, _) = by_check.entry(check_of(old)).or_default();
             removed.push(Arc::clone(old));
         }
@@ -148,6 +157,18 @@ impl Targets {
                 self.add_edit(Arc::clone(old), Arc::clone(new));
             }
         }
+    }
+
+    /// The warning about a filter that selects removed targets, and none of the `remaining` ones.
+    fn emptied(
+        &self,
+        filter: &Filter,
+        mut remaining: impl Iterator<Item = Arc<Definition>>,
+    ) -> Option<String> {
+        let had_targets = self.removed.values().any(|target| filter.selects(target));
+        let is_empty = had_targets && !remaining.any(|target| filter.selects(&target));
+
+        is_empty.then(|| format!("{filter} applies to no target any more"))
     }
 
     /// The warning about a filter that selects removed targets by their names or titles.
