@@ -96,6 +96,7 @@ pub async fn import(
             editor: None,
             outcomes: Outcomes::of(&request.items),
             origin,
+            has_targets: request.items.iter().any(|it| it.section == TARGETS),
             new: Vec::new(),
             existing: Vec::new(),
             sink_names: HashMap::new(),
@@ -120,6 +121,8 @@ struct Run {
     editor: Option<Editor>,
     outcomes: Outcomes,
     origin: Origin,
+    /// Without targets, the filters in the request can only be meant for those of the node.
+    has_targets: bool,
     /// The targets to add.
     new: Vec<Target>,
     /// The targets of the request whose names the node has.
@@ -186,8 +189,6 @@ impl Run {
 
     /// Parses the targets, and returns the other items.
     fn read(&mut self, items: Vec<ImportItem>) -> Vec<Item> {
-        // Without targets, the filters in the request can only be meant for those of the node.
-        let has_targets = items.iter().any(|item| item.section == TARGETS);
         let mut others = Vec::new();
         let mut taken = HashSet::new();
         for (at, item) in items.into_iter().enumerate() {
@@ -204,7 +205,7 @@ impl Run {
                     .outcomes
                     .fail(at, format!("there is no section '{}'", item.section).into()),
                 Some(section) if taken.insert((section.key, name.clone())) => {
-                    let is_confined = has_targets && !self.origin.keeps_filter(&settings);
+                    let is_confined = self.has_targets && !self.origin.keeps_filter(&settings);
                     others.push(Item {
                         at,
                         section,

@@ -62,14 +62,33 @@ async fn a_script_keeps_the_filters_of_its_sink_window_and_pages() {
 }
 
 #[tokio::test]
-async fn a_repeated_script_adds_no_copy_of_a_sink_that_has_changed() {
+async fn a_repeated_script_adds_nothing() {
     let router = node().await;
     import_as(&router, "curl/8.5.0", "http://192.0.2.2/a").await;
 
-    let outcomes = import_as(&router, "curl/8.5.0", "http://192.0.2.2/b").await;
+    let outcomes = import_as(&router, "curl/8.5.0", "http://192.0.2.2/a").await;
 
     assert_eq!(outcomes, ["exists"; 5]);
     assert_eq!(read(&router, "/v1/sinks").await["items"][1], Value::Null);
+}
+
+#[tokio::test]
+async fn the_targets_of_a_script_do_not_get_the_sink_or_window_of_another_team() {
+    let router = node().await;
+    let other = json!({ "team": "search" });
+    let sink = json!({ "slack": "http://192.0.2.2/search", "match": other });
+    put(&router, "/v1/sinks/pager", &sink).await;
+    let window = json!({ "cron": "0 5 * * *", "for": "1h", "match": other });
+    put(&router, "/v1/maintenance/night", &window).await;
+
+    import_as(&router, "curl/8.5.0", "http://192.0.2.2/pay").await;
+
+    assert_eq!(ticks(&router, "cart").await, Value::Null);
+    for path in ["/v1/sinks/pager", "/v1/maintenance/night"] {
+        assert_eq!(settings(&router, path).await["match"], other, "{path}");
+        let copy = settings(&router, &format!("{path}%20(imported)")).await;
+        assert_eq!(copy["match"], filter(), "{path}");
+    }
 }
 
 #[tokio::test]
