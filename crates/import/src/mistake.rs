@@ -17,6 +17,13 @@ static SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new(syntax).expect("the pattern is valid")
 });
 
+/// The syntax of a regular expression, for a tool that searches for plain text or has only `*`.
+static REGEX_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
+    let syntax =
+        r"\.\*.*\.\*|\w\.[*+]\w|^\.[*+]|\w\|\w|^\^\w|\w\$$|^/.+/[gim]+$|\(\?i\)|\\[dsw][+*]";
+    Regex::new(syntax).expect("the pattern is valid")
+});
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Mistake {
     AlwaysTrue,
@@ -40,6 +47,12 @@ impl Mistake {
     /// Finds syntax in a value that the tool compares as it is.
     pub(crate) fn in_text(text: &str) -> Option<Self> {
         SYNTAX.is_match(text).then(|| Self::Syntax(text.to_owned()))
+    }
+
+    /// Finds a regular expression in a keyword or a wildcard pattern.
+    pub(crate) fn in_pattern(text: &str) -> Option<Self> {
+        let is_regex = REGEX_SYNTAX.is_match(text);
+        is_regex.then(|| Self::Syntax(text.to_owned()))
     }
 
     /// Like [`Self::in_text`], for a value that is compared without the quotes of JSON.

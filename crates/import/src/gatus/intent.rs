@@ -56,10 +56,14 @@ impl Values {
             (_, Subject::Status) => Self::Status,
             (_, Subject::Rcode) => Self::Words(RCODES),
             (_, Subject::Body | Subject::Json) => Self::Text,
-            (_, Subject::Certificate | Subject::Domain) => Self::Millis {
-                least: HOUR_MS,
-                most: i64::MAX,
-            },
+            (_, Subject::Certificate | Subject::Domain) => {
+                // A limit of less than a day without a unit is a number of seconds, hours or days.
+                let has_unit = duration(&condition.literal).is_some();
+                Self::Millis {
+                    least: if has_unit { HOUR_MS } else { 24 * HOUR_MS },
+                    most: i64::MAX,
+                }
+            }
             (_, Subject::ResponseTime) => {
                 let timeout = endpoint.get("client").get("timeout").peek().as_str();
                 let timeout = timeout.map_or(Some(0), duration).unwrap_or(i64::MAX);
@@ -174,8 +178,11 @@ fn misread(condition: &Condition, values: Values) -> Option<Mistake> {
     if condition.bound().is_some() {
         return misread_limit(&condition.literal, values);
     }
-    if condition.glob().is_some() {
-        return None;
+    if let Some(glob) = condition.glob() {
+        // Without a wildcard, a word is compared with the whole body, which hardly ever equals it.
+        let is_word = !glob.contains('*') && condition.subject == Subject::Body;
+        let is_forbidden = is_word && condition.operator != Operator::Equal;
+        return Mistake::in_pattern(glob).or(is_forbidden.then_some(Mistake::AlwaysTrue));
     }
 
     condition.choices().into_iter().find_map(|choice| {

@@ -17,10 +17,10 @@ const COMPARISONS_MAX: usize = 32;
 /// A response that no condition is about.
 const UNRELATED: &str = "\0";
 
-/// Logical operators, wildcards and the alternatives of a regex. This is less than in a value, because a page
+/// Logical operators and wildcards. This is less than in a value, because a page
 /// can contain almost any text, such as a call in a script or "Login or register".
 static KEYWORD_SYNTAX: LazyLock<Regex> = LazyLock::new(|| {
-    let syntax = r"&&|\|\||\.\*|^\*.+\*$|\w\|\w|[[:lower:]] (AND|OR) ";
+    let syntax = r"&&|\|\||\.\*|^\*.+\*$|^\*\w+$|^\w+\*$|[[:lower:]] (AND|OR) ";
     Regex::new(syntax).expect("the pattern is valid")
 });
 
@@ -50,6 +50,7 @@ pub(super) fn keyword(monitor: &mut Monitor<'_>, keyword: &str, is_inverted: boo
     let has_syntax = KEYWORD_SYNTAX.is_match(keyword);
     let syntax = has_syntax.then(|| Mistake::Syntax(keyword.to_owned()));
 
+    let syntax = syntax.or_else(|| Mistake::in_pattern(keyword));
     let mistake = syntax.or_else(|| constant(&[comparison]));
     report(monitor, &comparison.text("body"), mistake);
 }
