@@ -10,6 +10,7 @@ use crate::history::millis;
 use crate::support::assert_has;
 use crate::support::client::{TOKEN, column, list, request};
 use crate::support::node::Node;
+use crate::support::process::roundsman;
 use crate::support::targets::{Mode, Targets};
 
 const GAUGE: &str = "roundsman_store_origins";
@@ -149,9 +150,13 @@ fn a_cluster_at_the_origin_limit_replicates_again_after_a_reset_and_keeps_its_da
 
     let before = contents(first);
     assert!(before["down_ms"].as_i64() > Some(0), "{before}");
-    let backup = first.backup();
-    for node in &mut cluster.nodes {
-        node.stop();
+    cluster.nodes.iter_mut().for_each(Node::stop);
+
+    let first = &cluster.nodes[0];
+    let backup = first.path("node.backup");
+    let data = first.data().display().to_string();
+    roundsman(&["backup", &backup, "--data-dir", &data]).success();
+    for node in &cluster.nodes {
         empty(node);
     }
     let config = reset(&cluster.nodes[0], &backup);
