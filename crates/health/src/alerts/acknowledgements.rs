@@ -152,7 +152,9 @@ impl Alerts {
 
         let is_covered = |(id, record): (&Arc<str>, &DeliveryRecord)| {
             let alert = self.alert_of(id, record.kind, wall);
-            alert.is_some_and(|alert| all.cover(&alert))
+            // A gap that an older release has sent gets no spare record, so its key must stay unacknowledged.
+            let has_spare = |alert: &OpenAlert| alert.id.kind != AlertKind::Gap || record.is_gap;
+            alert.is_some_and(|alert| has_spare(&alert) && all.cover(&alert))
         };
         for &group in delivery.members.keys() {
             if !delivery.members(group).all(is_covered) {

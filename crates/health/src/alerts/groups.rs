@@ -41,6 +41,7 @@ pub(super) struct Groups {
 struct Group {
     size: usize,
     sharing: Sharing,
+    is_acknowledged: bool,
     /// The first failed check of any member.
     failed_at: Option<Wall>,
     /// The last passed check of any member.
@@ -94,6 +95,7 @@ impl Groups {
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         let group = self.all.entry(record.group).or_default();
         group.size += 1;
+        group.is_acknowledged |= record.is_acknowledged;
         group.sharing.add(record, subject);
         group.failed_at = earlier(group.failed_at, subject.onset.map(|it| it.failed_at));
         group.passed_at = group.passed_at.max(subject.onset.map(|it| it.passed_at));
@@ -202,6 +204,8 @@ impl Groups {
         {
             alert.record.group = id;
             alert.record.ring = ring;
+            // A gap under an acknowledged key needs its spare record too.
+            alert.record.is_acknowledged = alert.record.is_gap && self.all[&id].is_acknowledged;
         }
     }
 

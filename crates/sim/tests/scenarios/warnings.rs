@@ -74,3 +74,23 @@ fn a_partial_outage_that_returns_ends_after_twenty_clean_intervals() {
     let keys = run.record.notifications.iter().map(|request| request.group);
     assert_eq!(BTreeSet::from_iter(keys).len(), 3);
 }
+
+#[test]
+fn a_partial_outage_that_is_held_open_does_not_end_during_a_later_failure() {
+    for failure in ["340s..800s refuse web", "455s..800s refuse web by=a"] {
+        let run = holds(&format!(
+            "detail api\nend 1200s\nnode a zone=a\nnode b zone=b\nsink hook\n\
+             target web each=all interval=10s\n\
+             50s..120s refuse web by=a\n200s..270s refuse web by=a\n{failure}"
+        ));
+
+        let found = alerts(&run, "web");
+        let is_false_recovery =
+            |&(at, is_problem): &(u64, bool)| !is_problem && (200..800).contains(&at);
+        assert!(!found.iter().any(is_false_recovery), "{failure}: {found:?}");
+        assert!(
+            matches!(found[..], [.., (1000..1040, false)]),
+            "{failure}: {found:?}"
+        );
+    }
+}

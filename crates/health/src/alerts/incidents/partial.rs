@@ -17,7 +17,8 @@ struct Episode {
     incident: Incident,
     /// The warning has returned soon after its end.
     is_recurring: bool,
-    /// When the episode is over unless the warning returns; `None` while the warning lasts.
+    has_ended: bool,
+    /// When the episode is over unless the target fails again; `None` while it fails from any zone.
     stable_at: Option<Time>,
 }
 
@@ -31,32 +32,35 @@ impl PartialOutages {
     }
 
     /// Follows a target's warning, and adds a pending one to `subject` while its alert must stay open.
-    pub(super) fn apply(&mut self, now: Time, slot: Slot, subject: &mut Subject) {
+    /// `is_clean` says that no zone sees the target fail.
+    pub(super) fn apply(&mut self, now: Time, slot: Slot, subject: &mut Subject, is_clean: bool) {
         if !subject.is_overall || subject.state == State::Paused {
             return self.forget(slot);
         }
 
         let Some(incident) = subject.incident(Kind::Condition(Condition::Partial)) else {
-            return self.hold(now, slot, subject);
+            return self.hold(now, slot, subject, is_clean);
         };
 
         let known = self.0.get(&slot);
         let episode = Episode {
             incident: incident.clone(),
-            is_recurring: known
-                .is_some_and(|known| known.is_recurring || known.stable_at.is_some()),
+            is_recurring: known.is_some_and(|known| known.is_recurring || known.has_ended),
+            has_ended: false,
             stable_at: None,
         };
         self.0.insert(slot, episode);
     }
 
-    fn hold(&mut self, now: Time, slot: Slot, subject: &mut Subject) {
+    fn hold(&mut self, now: Time, slot: Slot, subject: &mut Subject, is_clean: bool) {
         let Some(episode) = self.0.get_mut(&slot) else {
             return;
         };
 
         let wait = subject.interval * u32::from(CHECKS);
-        episode.stable_at.get_or_insert(now + wait);
+        let stable_at = episode.stable_at.unwrap_or(now + wait);
+        episode.stable_at = (is_clean && subject.state == State::Up).then_some(stable_at);
+        episode.has_ended = true;
 
         if episode.is_recurring {
             let pending = Incident {

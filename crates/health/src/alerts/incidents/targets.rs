@@ -128,7 +128,10 @@ impl Incidents {
             self.note_gap(slot, subject.as_ref());
             let subject = subject.map(|it| self.holds.apply(cx, verdicts, slot, it));
             if let Some(mut subject) = subject.filter(|_| self.is_watching) {
-                self.partial_outages.apply(cx.now, slot, &mut subject);
+                let mut zones = verdicts.overalls().zone_checks(slot).iter();
+                let is_clean = !zones.any(|check| cx.row(*check).is_outage());
+                self.partial_outages
+                    .apply(cx.now, slot, &mut subject, is_clean);
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }

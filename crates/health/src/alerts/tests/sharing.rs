@@ -299,7 +299,8 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
         }
         harness.acknowledges("web");
         harness.seconds(5);
-        assert_eq!(harness.acknowledged_keys(), expected - 1);
+        let is_acknowledged = repeat.is_none() && !is_upgraded;
+        assert_eq!(harness.acknowledged_keys(), usize::from(is_acknowledged));
 
         for (state, reason) in [(State::Down, Reason::Refused), (State::Up, Reason::None)] {
             assert!(harness.received.iter().all(|it| it.act != Act::Ends));
@@ -379,4 +380,45 @@ fn a_new_key_that_may_be_lost_is_sent_again_by_a_process_that_has_not_seen_the_r
     harness.boot();
     harness.keeps_failing(60);
     assert_eq!(harness.rings(), ["machine", "mail+shop"]);
+}
+
+#[test]
+fn a_gap_that_joins_an_acknowledged_key_leaves_an_older_release_another_key() {
+    let mut harness = pager();
+    let status = Status::default().changed(State::Up, harness.wall(), Reason::None, None, 0);
+    harness.run_minutes(1);
+    let began = harness.wall();
+
+    for name in ["fast", "slow"] {
+        let subject = Subject::of(
+            (&definition(name), &status),
+            &[],
+            began,
+            ProbeKinds::default(),
+        );
+        let mut gap = subject.unchecked((began, status.since), (NO_UPLINK.into(), None), &[]);
+        gap.onset = Some(Onset {
+            passed_at: status.since,
+            failed_at: began,
+            address: None,
+        });
+        harness.set_state_with(name, State::Unknown, |subject| *subject = gap);
+        harness.run_minutes(2);
+        harness.acknowledges("fast");
+        harness.seconds(5);
+    }
+    assert_eq!((harness.rings().len(), harness.acknowledged_keys()), (1, 1));
+
+    // Release 0.4.0 reads only the fields with the first tag, each of which is one record.
+    let count_records = |value: &Vec<u8>| {
+        let mut reader = base::wire::Reader::new(value);
+        let fields = std::iter::from_fn(|| reader.field().unwrap());
+        fields.filter(|(tag, _)| *tag == 1).count()
+    };
+    let entries = harness.entries.iter();
+    let records = entries.filter(|(key, _)| matches!(key, Key::Delivery(..)));
+    assert_eq!(
+        Vec::from_iter(records.map(|(_, value)| count_records(value))),
+        [2, 2]
+    );
 }
