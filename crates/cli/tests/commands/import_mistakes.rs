@@ -77,7 +77,6 @@ fn a_mistaken_gatus_condition_is_quoted_and_not_exact() {
         "[BODY] == pat(*)",
         "[BODY] != pat(.*error.*)",
         "[BODY] != pat(*error|fail*)",
-        "[BODY] != pat(error)",
         "[CERTIFICATE_EXPIRATION] > 7776000",
         "[BODY] != pat(*a*) && pat(*b*)",
         "[BODY].state != down or failed",

@@ -179,10 +179,7 @@ fn misread(condition: &Condition, values: Values) -> Option<Mistake> {
         return misread_limit(&condition.literal, values);
     }
     if let Some(glob) = condition.glob() {
-        // Without a wildcard, a word is compared with the whole body, which hardly ever equals it.
-        let is_word = !glob.contains('*') && condition.subject == Subject::Body;
-        let is_forbidden = is_word && condition.operator != Operator::Equal;
-        return Mistake::in_pattern(glob).or(is_forbidden.then_some(Mistake::AlwaysTrue));
+        return Mistake::in_pattern(glob);
     }
 
     condition.choices().into_iter().find_map(|choice| {
