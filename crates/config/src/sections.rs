@@ -149,19 +149,9 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         .map(|written| Secret::new(&written));
 }
 
-/// Reads the address at which browsers reach a node. Links to it go to visitors, so its login is removed.
-pub(crate) fn external_url(
-    decoder: &mut Decoder<'_>,
-    key: &str,
-    node: &Tree<'_>,
-) -> Option<Arc<str>> {
-    written_url(decoder, key, node)
-        .as_deref()
-        .map(without_login)
-}
-
-/// Like [`external_url`], but keeps the login, and only warns about it.
-fn written_url(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<String> {
+/// Reads the address at which browsers reach a node or a page. Links to it go to visitors, so the caller must
+/// remove any login.
+pub(crate) fn written_url(decoder: &mut Decoder<'_>, key: &str, node: &Tree<'_>) -> Option<String> {
     let text = decoder.expanded(key, node)?;
     // The normalized form is safe to embed in links.
     let parsed = url::Url::parse(&text).ok();

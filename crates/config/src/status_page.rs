@@ -69,6 +69,9 @@ pub struct StatusPage {
     pub title: Arc<str>,
     /// The address at which visitors reach the page, for the links in the feed.
     pub url: Option<Arc<str>>,
+    /// That address as it was written, if it has a login. Nodes compare their files in this form, as release
+    /// 0.4.0 does.
+    pub url_with_login: Option<Secret>,
     /// The targets that are public without a label, each with its public name if that differs.
     pub targets: BTreeMap<Arc<str>, Option<Arc<str>>>,
     /// The image beside the title.
@@ -116,6 +119,7 @@ impl Default for StatusPage {
             selection: None,
             title: "Status".into(),
             url: None,
+            url_with_login: None,
             targets: BTreeMap::new(),
             logo: None,
             groups: Vec::new(),
@@ -142,6 +146,12 @@ impl StatusPage {
     #[must_use]
     pub fn id(&self) -> &str {
         self.name.as_deref().unwrap_or(DEFAULT)
+    }
+
+    fn set_url(&mut self, written: &str) {
+        let url = crate::public_paths::without_login(written);
+        self.url_with_login = (*url != *written).then(|| Secret::new(written));
+        self.url = Some(url);
     }
 
     /// The public name of a target with this name, title and value of [`LABEL`]; `None` unless the label or
@@ -367,7 +377,9 @@ fn content(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut Status
     if let Some(title) = fields.read(decoder, "title", name) {
         page.title = title;
     }
-    page.url = fields.read(decoder, "url", crate::sections::external_url);
+    if let Some(url) = fields.read(decoder, "url", crate::sections::written_url) {
+        page.set_url(&url);
+    }
     if let Some(node) = fields.take("targets") {
         page.targets = targets(decoder, node);
     }

@@ -140,16 +140,8 @@ impl Section {
         // The sort is stable, so the file's item stays.
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all.dedup_by(|a, b| a.name == b.name);
-        if [STATUS_PAGE, STATUS_PAGES].contains(&self.key) {
-            // Settings are stored as they were written, and only the parser removes the login.
-            for url in all
-                .iter_mut()
-                .filter_map(|item| item.settings.get_mut("url"))
-            {
-                if let Value::String(text) = url {
-                    *text = config::public_paths::without_login(text).to_string();
-                }
-            }
+        for item in &mut all {
+            remove_login(self.key, item.settings.get_mut("url"));
         }
         for item in all.iter_mut().filter(|_| self.key == STATUS_PAGES) {
             item.error =
@@ -230,6 +222,14 @@ pub(crate) async fn store(
             ),
         )),
         answer => Ok(answer),
+    }
+}
+
+/// Removes the login from the `url` of a status page. Settings are stored and replicated as they were written.
+pub(crate) fn remove_login(section: &str, url: Option<&mut Value>) {
+    let is_page = [STATUS_PAGE, STATUS_PAGES].contains(&section);
+    if let Some(Value::String(text)) = url.filter(|_| is_page) {
+        *text = config::public_paths::without_login(text).to_string();
     }
 }
 

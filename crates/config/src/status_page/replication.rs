@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config_reader::{Decoder, Kind, Node, Position};
+use config_reader::{Decoder, Kind, Node, Position, Secret};
 use model::section::Item;
 use serde_json::Value;
 
@@ -48,6 +48,9 @@ pub(super) fn written(node: &Node<'_>) -> Written {
 pub(super) fn settings(page: &StatusPage, written: Written) -> Value {
     let mut json = page.to_json();
     json["name"] = page.name.as_deref().unwrap_or(DEFAULT_ITEM).into();
+    if let Some(url) = &page.url_with_login {
+        json["url"] = config_reader::escape(url.expose()).into();
+    }
     for (key, text) in written {
         json[key] = text.into();
     }
@@ -161,7 +164,8 @@ impl StatusPage {
             let texts = [name].into_iter().chain(services);
             w.field(3, |w| texts.for_each(|text| w.bytes(text.as_bytes())));
         }
-        if let Some(url) = &self.url {
+        let with_login = self.url_with_login.as_ref().map(Secret::expose);
+        if let Some(url) = with_login.or(self.url.as_deref()) {
             w.field_bytes(4, url.as_bytes());
         }
         for (target, name) in &self.targets {
@@ -198,8 +202,7 @@ impl StatusPage {
                     }
                     page.groups.push((name, services));
                 }
-                // Release 0.4.0 replicates the login too.
-                4 => page.url = Some(crate::public_paths::without_login(field.rest_text()?)),
+                4 => page.set_url(field.rest_text()?),
                 5 => {
                     let target = field.text()?.into();
                     let name = (!field.is_empty()).then(|| field.text()).transpose()?;

@@ -27,6 +27,24 @@ fn another_node_needs_neither_the_logo_file_nor_the_variables() {
     assert_eq!(resolved, Ok(Resolved::Page(page)));
 }
 
+/// Release 0.4.0 would otherwise report that the same file is not in effect.
+#[test]
+fn the_login_of_a_url_is_replicated_but_is_in_no_link() {
+    for keys in ["title: A", "footer: B"] {
+        let section = format!("{{ url: 'https://ops:pw@shop.example', {keys} }}");
+        let config = parse(&section, &[]).unwrap();
+        let item = &config.shared.items(STATUS_PAGE)[0];
+        let content = String::from_utf8_lossy(&item.content);
+        assert!(content.contains("https://ops:pw@shop.example"), "{keys}");
+
+        let resolved = SharedSections::default().resolve(STATUS_PAGE, item, false, &|_| None);
+        let Ok(Resolved::Page(page)) = resolved else {
+            panic!("{resolved:?}");
+        };
+        assert_eq!(page.url.as_deref(), Some("https://shop.example"));
+    }
+}
+
 #[test]
 fn invalid_settings_are_errors() {
     let logo = "{ logo_file: '${LOGO}' }";

@@ -20,6 +20,7 @@ use probes::docker::{DaemonAddress, Daemons};
 use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Map, Value, json};
 
+use crate::items::remove_login;
 use crate::state::Service;
 use secrets::Secrets;
 
@@ -167,6 +168,9 @@ impl Export<'_> {
         for item in running.items(section, &stored) {
             let mut forms =
                 [false, true].map(|revealed| running.file.shared.written(section, item, revealed));
+            for form in &mut forms {
+                remove_login(section, form.get_mut("url"));
+            }
             if section == DISCOVER {
                 config::export::hide_in_probes(&mut forms[0]);
             }

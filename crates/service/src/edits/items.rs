@@ -12,6 +12,8 @@ use crate::compat;
 use crate::error::{Error, ErrorKind};
 use crate::items::{ItemKind, Section, store};
 
+const LOGIN_WARNING: &str = "the login in 'url' is not used in links, because visitors would see it; remove it from this address";
+
 /// The result of writing an item.
 #[derive(Clone, Debug)]
 pub struct SavedItem {
@@ -116,6 +118,11 @@ impl Editor {
                 pages::restore_password(handle, (section.key, name), &mut settings);
                 if let Resolved::Page(page) = resolve(section, name, &settings)? {
                     pages::admit(handle, &self.author, &page)?;
+                    warnings.extend(
+                        page.url_with_login
+                            .as_ref()
+                            .map(|_| LOGIN_WARNING.to_owned()),
+                    );
                     titles::resolve_services(&handle.view.load(), &page, &mut settings);
                 }
             }

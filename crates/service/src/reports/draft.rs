@@ -144,6 +144,10 @@ impl<'a> Draft<'a> {
             if let Some(incident) = incident {
                 adopt_times(&mut outage, incident);
             }
+
+            // An outage that counts in full has one length.
+            let length = self.span_of(&outage).within(request.range).length();
+            let down = if down == span.length() { length } else { down };
             self.list(outage, incident, down);
         }
         for (span, profile) in account.folds {
@@ -237,7 +241,7 @@ impl<'a> Draft<'a> {
             return;
         }
         let millis = self.span_of(&outage).within(self.request.range).length();
-        let down_ms = down_ms.unsigned_abs();
+        let down_ms = down_ms.min(millis).unsigned_abs();
         self.longest = self.longest.max((down_ms > 0).then_some(down_ms));
         self.listed.push(Listed {
             outage,

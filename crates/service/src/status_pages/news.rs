@@ -122,14 +122,13 @@ impl Posted {
     fn paragraphs(&self, page: &StatusPage) -> Vec<String> {
         let mut paragraphs = vec![markdown::plain(&self.update.text)];
         paragraphs.extend(self.affects.clone());
-        paragraphs.push(self.times.lines(page).join("\n"));
 
         // The time of the update is left out if it would only repeat the start or the end.
+        let times = self.times.lines(page).join("\n");
         let posted = dates::text(page, self.update.at);
-        let mut moments = self.times.moments();
-        if moments.all(|(_, at)| dates::text(page, at) != posted) {
-            paragraphs.push(posted);
-        }
+        let is_repeated = times.contains(&posted);
+        paragraphs.extend((!times.is_empty()).then_some(times));
+        paragraphs.extend((!is_repeated).then_some(posted));
 
         paragraphs
     }

@@ -43,6 +43,8 @@ pub struct Times {
     pub started: Wall,
     /// When it ended, if the notice is resolved and records that.
     pub ended: Option<Wall>,
+    /// False if `started` is merely the time at which a past incident was written up.
+    is_known: bool,
 }
 
 impl Times {
@@ -54,7 +56,13 @@ impl Times {
             .iter()
             .any(|update| update.progress != Progress::Resolved || update.ended.is_some());
 
+        let has_start = notice
+            .updates()
+            .iter()
+            .any(|update| update.started.is_some());
+
         Self {
+            is_known: has_length || has_start,
             started: notice.started(),
             ended: notice.ended().filter(|_| has_length),
         }
@@ -74,6 +82,10 @@ impl Times {
 
     /// One line of plain text for each, such as "Started: 2026-01-31 03:14 CET".
     pub fn lines(self, page: &StatusPage) -> Vec<String> {
+        if !self.is_known {
+            return Vec::new();
+        }
+
         let moments = self
             .moments()
             .map(|(name, at)| (name, dates::text(page, at)));

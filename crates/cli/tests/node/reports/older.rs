@@ -92,6 +92,35 @@ fn history_from_before_the_ledger_keeps_its_totals_if_the_node_was_stopped_durin
 }
 
 #[test]
+fn the_time_after_a_stop_during_an_outage_is_no_downtime_in_maintenance() {
+    let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
+        return;
+    };
+    let targets = Targets::start();
+    targets.set(0, Mode::Status503);
+    let window = "maintenance: [{ name: work, cron: '0 12 15 10 *', for: 10s, zone: UTC }]";
+    let mut node = Node::prepare(&[], &[], &format!("{window}\n{}", config(&targets, 1)));
+
+    let started_at = Instant::now();
+    boot_at(&mut node, &faketime, "2025-10-15 12:00:00");
+    node.wait("it outlasts the window", || {
+        millis(&node, "t0", "down_ms") > 2_000
+    });
+    node.stop();
+    let running = started_at.elapsed().as_millis() as i64;
+    std::fs::remove_dir_all(node.path("data/ledger")).unwrap();
+
+    boot_at(&mut node, &faketime, "2025-11-02 12:00:00");
+    node.wait_log("ledger_converted");
+    let report = report(&node, "--month 2025-10");
+    let down = report["total"]["with_maintenance"]["down_ms"].as_i64();
+    assert!(
+        (2_000..=running + 1_000).contains(&down.unwrap()),
+        "{report}"
+    );
+}
+
+#[test]
 fn the_history_of_a_zone_from_before_the_ledger_keeps_its_downtime() {
     let Some(faketime) = testkit::program("ROUNDSMAN_TEST_FAKETIME", "faketime") else {
         return;

@@ -66,8 +66,7 @@ pub(super) fn measure(
         from: first_check(plan, evidence, now).unwrap_or(i64::MAX / 2),
         until: now.0,
     };
-    let life = life.within(evidence.older);
-    let periods = periods(plan, evidence.history, life);
+    let periods = periods(plan, evidence, life);
     let mut is_paused = false;
     Vec::from_iter(periods.iter().rev().map(|period| {
         is_paused = period.is_paused(is_paused, evidence);
@@ -88,7 +87,8 @@ fn first_check(plan: &Plan, evidence: &Evidence<'_>, now: Wall) -> Option<i64> {
 }
 
 /// The periods in the range, newest first.
-fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
+fn periods(plan: &Plan, evidence: &Evidence<'_>, life: Span) -> Vec<Period> {
+    let history = evidence.history;
     let is_doubtful = plan.is_doubtful(history);
     let mut is_gap_open = false;
     let mut periods = Vec::new();
@@ -99,7 +99,7 @@ fn periods(plan: &Plan, history: &TargetHistory, life: Span) -> Vec<Period> {
     };
     for (index, period) in plan.periods.iter().enumerate().rev() {
         let cell = history.get(period).copied().unwrap_or_default();
-        let span = span_of(*period).within(life);
+        let span = span_of(*period).within(life).within(evidence.older);
         let inside = span.within(plan.range);
         if !inside.is_empty() {
             periods.push(Period {
