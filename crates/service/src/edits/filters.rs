@@ -113,7 +113,7 @@ impl Ticks {
                     "Targets of a config file or of discovery cannot be ticked here, so add '{name}' to 'notify' there"
                 ),
                 Obstacle::OtherAlerts => {
-                    "A tick would bring all alerts, and the present filter selects only some".to_owned()
+                    "A tick would bring all alerts, not only those that the filter selects; if you want that, tick them with Change".to_owned()
                 }
                 Obstacle::TooMany => format!(
                     "At most {TICKS_MAX} targets are ticked at once, so tick them with Change first"

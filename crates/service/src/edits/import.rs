@@ -96,7 +96,6 @@ pub async fn import(
             editor: None,
             outcomes: Outcomes::of(&request.items),
             origin,
-            has_targets: request.items.iter().any(|it| it.section == TARGETS),
             new: Vec::new(),
             existing: Vec::new(),
             sink_names: HashMap::new(),
@@ -121,8 +120,6 @@ struct Run {
     editor: Option<Editor>,
     outcomes: Outcomes,
     origin: Origin,
-    /// Without targets, the filters in the request can only be meant for those of the node.
-    has_targets: bool,
     /// The targets to add.
     new: Vec<Target>,
     /// The targets of the request whose names the node has.
@@ -189,6 +186,8 @@ impl Run {
 
     /// Parses the targets, and returns the other items.
     fn read(&mut self, items: Vec<ImportItem>) -> Vec<Item> {
+        // Without targets, the filters in the request can only be meant for those of the node.
+        let has_targets = items.iter().any(|item| item.section == TARGETS);
         let mut others = Vec::new();
         let mut taken = HashSet::new();
         for (at, item) in items.into_iter().enumerate() {
@@ -205,7 +204,12 @@ impl Run {
                     .outcomes
                     .fail(at, format!("there is no section '{}'", item.section).into()),
                 Some(section) if taken.insert((section.key, name.clone())) => {
-                    let is_confined = self.has_targets && !self.origin.keeps_filter(&settings);
+                    // Such an item is saved under another name. With its filter, it would apply to the node's
+                    // targets beside the item that has the name.
+                    let is_copy = matches!(section.kind, ItemKind::Sink | ItemKind::Window)
+                        && section.get(&self.handle, &name).is_ok();
+                    let is_confined =
+                        has_targets && (is_copy || !self.origin.keeps_filter(&settings));
                     others.push(Item {
                         at,
                         section,

@@ -146,7 +146,7 @@ impl Run {
     ) -> Result<Sink, Diagnostic> {
         let mut item = sink.item;
         let name = &*source.name;
-        if !self.has_targets
+        if !item.is_confined
             && let Ok(current) = SINKS.get(&self.handle, name)
         {
             // No target would tick a copy, and its filter would send the node's alerts elsewhere.
@@ -168,8 +168,7 @@ impl Run {
         if is_too_wide {
             item.settings["match"] = MATCH_NONE.into();
         }
-        // A name that targets still tick is free for the caller's own sink, which may replace a deleted one.
-        if item.is_confined || SINKS.get(&self.handle, name).is_ok() {
+        if item.is_confined {
             item.rename(&names.claim(name));
         } else {
             item.rename(name);

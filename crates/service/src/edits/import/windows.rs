@@ -106,16 +106,12 @@ impl Run {
             {
                 return Ok(Outcome::Exists);
             }
-            if !self.has_targets && names.taken.contains(&item.name) {
+            if names.taken.contains(&item.name) {
                 return Ok(Outcome::Skipped(
                     "a window with this name has other settings",
                 ));
             }
             admitted?;
-
-            // The new targets need their window even if another has its name.
-            item.rename(&names.claim(&window.name));
-            self.report_names(&item, &window.name, std::slice::from_ref(&item.name));
             return self.put(&item).await;
         }
 
@@ -142,19 +138,15 @@ impl Run {
             self.put(&item).await?;
             saved.push(item.name.clone());
         }
-        self.report_names(&item, &window.name, &saved);
-        Ok(Outcome::Added)
-    }
-
-    /// Reports the names under which the window `name` is `saved`.
-    fn report_names(&mut self, item: &Item, name: &str, saved: &[String]) {
         self.outcomes.name(item.at, &saved[0]);
-        if saved != [name] {
+        if saved != [&*window.name] {
             self.outcomes.warn(format!(
-                "the maintenance window '{name}' is imported as '{}' for the new targets",
+                "the maintenance window '{}' is imported as '{}' for the new targets",
+                window.name,
                 saved.join("', '")
             ));
         }
+        Ok(Outcome::Added)
     }
 
     fn compare_coverage(&mut self, window: &Window, equal: &[&Window]) {

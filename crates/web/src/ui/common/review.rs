@@ -39,7 +39,7 @@ fn show(review: &Review, digest: &str) -> Markup {
                     }
                 }
             }
-            p.buttons { button.primary #confirm-review { "Confirm and save" } }
+            p { button.primary #confirm-review { "Confirm and save" } }
             input type="hidden" name=(REVIEWED) value=(digest);
         }
     }

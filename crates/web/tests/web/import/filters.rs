@@ -83,12 +83,30 @@ async fn the_targets_of_a_script_do_not_get_the_sink_or_window_of_another_team()
 
     import_as(&router, "curl/8.5.0", "http://192.0.2.2/pay").await;
 
-    assert_eq!(ticks(&router, "cart").await, Value::Null);
-    for path in ["/v1/sinks/pager", "/v1/maintenance/night"] {
+    assert_eq!(ticks(&router, "cart").await, json!(["pager (imported)"]));
+    for (path, of_copy) in [
+        ("/v1/sinks/pager", json!("none")),
+        ("/v1/maintenance/night", json!({ "target": ["cart"] })),
+    ] {
         assert_eq!(settings(&router, path).await["match"], other, "{path}");
         let copy = settings(&router, &format!("{path}%20(imported)")).await;
-        assert_eq!(copy["match"], filter(), "{path}");
+        assert_eq!(copy["match"], of_copy, "{path}");
     }
+}
+
+#[tokio::test]
+async fn a_repeated_script_does_not_bring_back_a_window_that_was_moved() {
+    let router = node().await;
+    import_as(&router, "curl/8.5.0", "http://192.0.2.2/a").await;
+    let moved = json!({ "cron": "0 5 * * *", "for": "1h", "match": filter() });
+    put(&router, "/v1/maintenance/night", &moved).await;
+
+    import_as(&router, "curl/8.5.0", "http://192.0.2.2/a").await;
+
+    assert_eq!(
+        read(&router, "/v1/maintenance").await["items"][1],
+        Value::Null
+    );
 }
 
 #[tokio::test]

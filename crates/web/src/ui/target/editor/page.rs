@@ -65,7 +65,10 @@ pub(super) fn show(
         // The ticks of a submitted form must agree with its review.
         Some(current) if form.has(Form::TOKEN) => Arc::new(Definition {
             name: Arc::clone(&current.name),
-            title: Some(form.get(NAME.name).into()),
+            title: match form.get(NAME.name) {
+                "" => current.title.clone(),
+                title => Some(title.into()),
+            },
             ..outline(form)
         }),
         Some(current) => current,
