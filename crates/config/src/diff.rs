@@ -12,7 +12,6 @@ use serde_json::{Value, json};
 
 use crate::items::{node_of, settings_of};
 use crate::secrets::{Mark, Place, walk};
-use crate::shared::missing_secrets::unmarked;
 use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::{StatusPage, replication};
 use crate::{Config, Outline};
@@ -121,8 +120,7 @@ pub fn item(old: &Item, new: &Item) -> Vec<KeyChange> {
     trees(Place::section(DISCOVER), &tree(old), &tree(new), is_visible)
 }
 
-/// An item without the content of its files, such as `logo_file`, and without the mark of a missing secret.
-/// A comparison reads neither those files nor secret variables.
+/// An item without the content of its files, such as `logo_file`, which a comparison does not read.
 #[must_use]
 pub fn without_image(item: &Item) -> Item {
     let mut fields: BTreeMap<String, Tree> =
@@ -132,7 +130,7 @@ pub fn without_image(item: &Item) -> Item {
     let content = content.flatten();
     Item {
         name: Arc::clone(&item.name),
-        content: content.map_or_else(|| unmarked(item).into(), Arc::from),
+        content: content.map_or_else(|| Arc::clone(&item.content), Arc::from),
     }
 }
 

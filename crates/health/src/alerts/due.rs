@@ -198,8 +198,7 @@ impl Evaluation<'_> {
             let is_sent = records
                 .iter()
                 .any(|it| it.is_delivered && it.is(subject, incident));
-            let is_pending = incident.kind == Kind::Outage && incident.level == PENDING;
-            self.due.has_pending |= is_pending && !is_sent && !subject.is_node;
+            self.due.has_pending |= incident.level == PENDING && !is_sent && !subject.is_node;
             return None;
         }
 

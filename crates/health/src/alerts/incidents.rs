@@ -13,7 +13,6 @@ mod findings;
 pub(crate) mod gaps;
 pub(crate) mod holds;
 mod nodes;
-mod partial;
 mod recurrence;
 mod targets;
 mod warnings;
@@ -39,7 +38,6 @@ use findings::Findings;
 use gaps::{Gaps, zone_loss};
 use holds::{Holds, Sources};
 pub(crate) use nodes::Attendance;
-use partial::PartialOutages;
 use recurrence::Recurrences;
 use warnings::Thresholds;
 
@@ -89,7 +87,6 @@ pub(crate) struct Incidents {
     thresholds: Thresholds,
     dependents: Dependents,
     recurrences: Recurrences,
-    partial_outages: PartialOutages,
     pending_writes: PendingWrites<Vec<u8>>,
     /// For each pending write of delivery records, the entries of peers that `core` had seen before it.
     replaced: BTreeMap<Vec<u8>, Vec<Version>>,
@@ -162,7 +159,6 @@ impl Incidents {
         self.gaps.close(slot);
         self.findings.remove(slot);
         self.recurrences.forget(slot);
-        self.partial_outages.forget(slot);
         self.watches.remove(&slot);
         self.rechecks.remove(&slot);
         self.relocated.remove(&slot);

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, Time};
 
-use super::alerts::{PARTIAL, TARGET_DOWN, WARNINGS};
+use super::alerts::{TARGET_DOWN, WARNINGS};
 use super::pairing::Incident;
-use super::truth::{Truth, Verdict, recovery_time, warning_wait};
+use super::truth::{Truth, recovery_time, warning_wait};
 use crate::record::State;
+use crate::scenario::Action;
 use crate::spans::{NEVER, Spans};
 
 /// Three outages within this time are flapping, and a target that is up for as long is stable.
@@ -46,31 +47,20 @@ impl Truth<'_> {
             .find(|(alertname, _)| *alertname == incident.alertname);
 
         match (target, warning) {
-            (Some(target), Some((_, cause))) => self.recurring(target, &self.spans(cause, target)),
+            (Some(target), Some((_, cause))) => self.recurring(target, cause),
             (Some(target), None) if incident.alertname == TARGET_DOWN => {
                 self.flapping(target) | &self.recoveries_in_group(incident, target)
-            }
-            (Some(target), None) if incident.alertname == PARTIAL => {
-                self.recurring(target, &self.partial_outages(target))
             }
             _ => Spans::default(),
         }
     }
 
-    /// Returns the times when some node sees the target fail from too few zones to be down.
-    fn partial_outages(&self, target: usize) -> Spans {
-        let editions = self.env.editions(target);
-        let verdicts = editions.flat_map(|edition| self.verdicts(target, edition));
-        let partial = verdicts.map(|seen| seen.when(|it| *it == Some(Verdict::Partial)));
-
-        partial.collect()
-    }
-
     /// Returns the times that do not count towards the bounds for a warning's recovery, because the warning has
-    /// returned soon after its end. Its cause exists during `warned`.
-    fn recurring(&self, target: usize, warned: &Spans) -> Spans {
+    /// returned soon after its end.
+    fn recurring(&self, target: usize, cause: Action) -> Spans {
         let interval = self.longest(target, |edition| edition.interval);
-        let clean = (self.healthy(target) & &self.any_runs()) - warned;
+        let warned = self.spans(cause, target);
+        let clean = (self.healthy(target) & &self.any_runs()) - &warned;
         let stable = clean.held(interval * STABLE_CHECKS);
 
         let periods = warned.iter().zip(warned.iter().skip(1));

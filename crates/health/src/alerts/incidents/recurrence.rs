@@ -13,7 +13,7 @@ use model::outcome::Probed;
 use crate::alerts::Warning;
 
 /// The checks within which a return makes a warning recurring, and the clean checks that then end it.
-pub(super) const CHECKS: u8 = 20;
+const CHECKS: u8 = 20;
 
 /// What a warning is about. A target has at most one warning of each topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

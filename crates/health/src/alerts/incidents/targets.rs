@@ -22,8 +22,6 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
-        self.touched
-            .extend(self.partial_outages.take_stable(cx.now));
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
         // majority. In a majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.members().others() + 1;
@@ -127,11 +125,7 @@ impl Incidents {
             let subject = self.subject_of(cx, verdicts, pauses, slot);
             self.note_gap(slot, subject.as_ref());
             let subject = subject.map(|it| self.holds.apply(cx, verdicts, slot, it));
-            if let Some(mut subject) = subject.filter(|_| self.is_watching) {
-                let mut zones = verdicts.overalls().zone_checks(slot).iter();
-                let is_clean = !zones.any(|check| cx.row(*check).is_outage());
-                self.partial_outages
-                    .apply(cx.now, slot, &mut subject, is_clean);
+            if let Some(subject) = subject.filter(|_| self.is_watching) {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
