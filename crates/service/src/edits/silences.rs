@@ -80,7 +80,7 @@ pub(super) async fn set_matchers(
         comment: current.why.to_string(),
     };
 
-    // Two updates in one millisecond must still be told apart.
+    // The new version needs a later time, even if the previous one was saved in the same millisecond.
     let mut changed = silence(handle, posted)?;
     changed.updated = changed.updated.max(Wall(current.updated.0 + 1));
     save(handle, vec![changed]).await

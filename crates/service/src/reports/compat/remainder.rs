@@ -72,6 +72,7 @@ impl Recorded<'_> {
         let is_noise = is_new && has_run && up + down <= unsettled.observed + ROUNDING;
 
         cell.down_ms = if is_noise { 0 } else { down as u32 };
-        cell.up_ms = if is_noise { 0 } else { up as u32 };
+        // A killed process may have written less uptime to the buckets than to the ledger, so none is subtracted.
+        cell.up_ms = if is_noise { 0 } else { cell.up_ms };
     }
 }
