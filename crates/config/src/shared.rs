@@ -5,7 +5,7 @@
 //! in its own file can resolve.
 
 pub(crate) mod literals;
-pub(crate) mod missing_secrets;
+mod missing_secrets;
 #[cfg(test)]
 mod tests;
 
@@ -36,6 +36,8 @@ pub const STATUS_PAGES: &str = "status_pages";
 /// The cluster-wide sections of this node's file.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SharedSections {
+    /// The sections and items that have an unset placeholder for a secret.
+    lacking_secrets: Vec<(&'static str, Item)>,
     pub(crate) sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// The withheld values, by item name and fingerprint.
     secrets: BTreeMap<(Arc<str>, u32), Tree>,

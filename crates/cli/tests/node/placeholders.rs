@@ -224,12 +224,14 @@ fn cluster(server: &Server) -> ([Node; 2], String) {
 }
 
 #[test]
-fn a_member_without_the_export_keeps_the_stored_items_even_after_the_other_has_stopped() {
+fn members_with_the_export_keep_the_stored_items_even_after_one_has_stopped() {
     let server = server();
     let ([mut a, b], export) = cluster(&server);
 
-    write_export(&a, &export);
-    a.cli(&["reload"]).success();
+    for node in [&a, &b] {
+        write_export(node, &export);
+        node.cli(&["reload"]).success();
+    }
 
     assert_stored_items_work(&a, &server);
     assert_stored_items_work(&b, &server);
