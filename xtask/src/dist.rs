@@ -44,14 +44,8 @@ const PRODUCTS: [Product; 2] = [ROUNDSMAN, REBALANSER];
 /// all registries.
 const FEATURES: &str = "rebalanser-cli/etcd,rebalanser-cli/zookeeper";
 
-/// Links the C library statically, and calls `getrandom` directly: a static binary cannot look the
-/// symbol up at run time, and an empty root has no /dev/urandom. Packed relocations save 2 MB, and
-/// need glibc 2.36 at build time.
-const FLAGS: [&str; 3] = [
-    "'-Clink-arg=-Wl,-z,pack-relative-relocs'",
-    "'-Ctarget-feature=+crt-static'",
-    "'--cfg=getrandom_backend=\"linux_getrandom\"'",
-];
+/// The compiler's flags, which the Dockerfile uses too.
+const STATIC_CONFIG: &str = "packaging/static.toml";
 
 /// Builds, tests and packages both programs.
 pub(crate) fn dist(options: &Options) -> Result<()> {
@@ -125,6 +119,12 @@ pub(crate) fn only_wheel(program: Option<PathBuf>) -> Result<()> {
     Ok(())
 }
 
+/// Lays out the files of roundsman's image for the Dockerfile, which has no Git history.
+pub(crate) fn only_image_context(program: &Path, folder: &Path) -> Result<()> {
+    let notices = notices::generate(&ROUNDSMAN)?;
+    container::lay_out(&ROUNDSMAN, program, &notices, folder)
+}
+
 fn pack_wheel(program: &Path, version: &Version, folder: &Path) -> Result<PathBuf> {
     let notices = notices::generate(&REBALANSER)?;
     let wheel = wheel::pack(program, &notices, version, folder)?;
@@ -172,12 +172,8 @@ fn build_products(products: &[Product]) -> Result<PathBuf> {
         bail!("the etcd client needs protoc: apt-get install protobuf-compiler libprotobuf-dev");
     }
     let host = host()?;
-    // With an explicit target, the flags do not apply to build scripts and procedural macros.
-    let flags = format!("target.{host}.rustflags=[{}]", FLAGS.join(", "));
-    // Panic messages include the file and line even without symbols.
-    let strip = "profile.release.strip=\"symbols\"";
     let mut build = cargo(&["build", "--release", "--locked", "--target", &host]);
-    build.args(["--config", &flags, "--config", strip]);
+    build.args(["--config", STATIC_CONFIG]);
     build.args(["--features", FEATURES]);
     for Product { package, .. } in products {
         build.args(["--package", package]);

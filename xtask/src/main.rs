@@ -83,6 +83,12 @@ enum Command {
     Timeline(timeline::Options),
     /// Build the archives, Debian packages, container images, Helm chart and wheel in target/dist
     Dist(dist::Options),
+    /// Lay out the files of roundsman's image in a folder, for the Dockerfile
+    #[command(hide = true)]
+    ImageContext {
+        program: std::path::PathBuf,
+        folder: std::path::PathBuf,
+    },
     /// Publish the results of `dist` as a GitHub release
     Publish(dist::publish::Options),
     /// Build only the Python wheel, which contains the rebalanser program, in target/wheel
@@ -129,6 +135,7 @@ fn perform(command: Command) -> anyhow::Result<()> {
             .map(|checked| println!("{checked} checks gave the expected result")),
         Command::Timeline(options) => timeline::run(&options),
         Command::Dist(options) => dist::dist(&options),
+        Command::ImageContext { program, folder } => dist::only_image_context(&program, &folder),
         Command::Publish(options) => dist::publish::publish(&options),
         Command::Wheel { program } => dist::only_wheel(program),
         Command::Bench { name, rest } => bench::run(name, &rest),

@@ -14,6 +14,28 @@ use crate::process::{read, run};
 /// The user and group `nobody`.
 const NOBODY: &str = "65534:65534";
 
+/// Writes the image's files to `place`, with the Containerfile that builds it from them.
+pub(super) fn lay_out(
+    product: &Product,
+    program: &Path,
+    notices: &str,
+    place: &Path,
+) -> Result<()> {
+    let name = product.name;
+    let tree = place.join("root");
+    put(program, &tree.join(name), 0o755)?;
+    // The program itself stays in the root, because `COPY --from` in users' images names it there.
+    let link = tree.join("usr/local/bin").join(name);
+    symlink(format!("../../../{name}"), create_parent(&link)?)?;
+
+    put_all(product, product.image_files, &tree)?;
+    write(&tree.join(product.notices_path()), notices)?;
+    fs::create_dir_all(place.join("data"))?;
+
+    let recipe = product.source("container/Containerfile");
+    put(&recipe, &place.join("Containerfile"), 0o644)
+}
+
 /// Lays out the build context, and packs the same image as an archive for `docker load` and
 /// `podman load`. Returns the archive.
 pub(super) fn pack(
@@ -23,16 +45,10 @@ pub(super) fn pack(
     version: &Version,
     dist: &Path,
 ) -> Result<PathBuf> {
-    let (name, place) = (product.name, dist.join(product.image_context));
-    put(program, &place.join("root").join(name), 0o755)?;
-    // The program itself stays in the root, because `COPY --from` in users' images names it there.
-    let link = place.join("root/usr/local/bin").join(name);
-    symlink(format!("../../../{name}"), create_parent(&link)?)?;
-    put_all(product, product.image_files, &place.join("root"))?;
-    write(&place.join("root").join(product.notices_path()), notices)?;
-    fs::create_dir_all(place.join("data"))?;
-    let recipe = fs::read_to_string(product.source("container/Containerfile"))?;
-    write(&place.join("Containerfile"), &recipe)?;
+    let name = product.name;
+    let place = dist.join(product.image_context);
+    lay_out(product, program, notices, &place)?;
+    let recipe = fs::read_to_string(place.join("Containerfile"))?;
 
     let image = dist.join("image");
     fs::create_dir_all(&image)?;
@@ -134,6 +150,55 @@ mod tests {
         assert_eq!(config["Volumes"], json!({ "/data": {} }));
         assert_eq!(config["ExposedPorts"]["7718/udp"], json!({}));
         assert_eq!(config["Healthcheck"]["Test"][2], "health");
+    }
+
+    fn source(file: &str) -> String {
+        fs::read_to_string(crate::process::root().join(file)).expect(file)
+    }
+
+    /// The instructions from the last `FROM` on.
+    fn last_stage(recipe: &str) -> Vec<&str> {
+        let start = recipe.rfind("\nFROM ").expect("a stage");
+        let lines = recipe[start..].lines();
+        let is_instruction = |line: &&str| !line.is_empty() && !line.starts_with('#');
+        lines.filter(is_instruction).collect()
+    }
+
+    #[test]
+    fn the_dockerfile_ends_with_the_image_of_a_release() {
+        let dockerfile = source("Dockerfile");
+        let built = dockerfile.replace(" --from=build ", " ");
+        let built = built.replace(" /context/", " ");
+        let released = source("packaging/container/Containerfile");
+
+        assert_eq!(last_stage(&built), last_stage(&released));
+        assert!(dockerfile.contains(" image-context target/*/release/roundsman /context\n"));
+    }
+
+    #[test]
+    fn the_dockerfile_compiles_like_a_release() {
+        let dockerfile = source("Dockerfile");
+        let mut images = dockerfile.split_whitespace();
+        let image = images.find(|word| word.starts_with("rust:")).unwrap();
+        let workflow = source(".github/workflows/release.yml");
+
+        assert!(workflow.contains(&format!("image: {image}\n")), "{image}");
+        assert!(dockerfile.contains(&format!("--config {}", crate::dist::STATIC_CONFIG)));
+    }
+
+    #[test]
+    fn the_builder_gets_every_member_of_the_workspace() {
+        let rules = source(".dockerignore");
+        let admitted = rules.lines().filter_map(|rule| rule.strip_prefix('!'));
+        let admitted: Vec<_> = admitted.collect();
+        let workspace = crate::process::metadata().unwrap();
+
+        for package in &workspace.packages {
+            let manifest = &package.manifest_path;
+            let manifest = manifest.strip_prefix(&workspace.workspace_root).unwrap();
+            let is_admitted = admitted.iter().any(|folder| manifest.starts_with(folder));
+            assert!(is_admitted, ".dockerignore excludes {manifest}");
+        }
     }
 
     #[test]
