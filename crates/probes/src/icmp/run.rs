@@ -22,8 +22,10 @@ const IP_HEADER_MAX: usize = 60;
 /// The number of random bytes by which a probe recognizes its replies.
 const TOKEN: usize = 16;
 
+/// Docker refuses `--sysctl` for a container in the host's network.
 const NOT_PERMITTED: &str = "no permission to send pings: add the process's group to the sysctl \
-                             net.ipv4.ping_group_range, or grant CAP_NET_RAW";
+    net.ipv4.ping_group_range, or grant CAP_NET_RAW; for a container in the host's network, run \
+    `sysctl -w net.ipv4.ping_group_range=\"0 2147483647\"` on the host";
 
 /// The number of requests to send, and of replies that must arrive.
 pub(crate) struct PreparedIcmp {
@@ -288,6 +290,14 @@ mod tests {
             replies.push([&[0], &pinger.packet[1..]].concat());
         }
         (pinger, peer, replies)
+    }
+
+    #[test]
+    fn the_remedy_for_the_hosts_network_is_the_command_of_the_manual() {
+        let manual = include_str!("../../../../docs/guides/install.md");
+        let command = NOT_PERMITTED.split('`').nth(1).unwrap();
+
+        assert!(manual.contains(&format!("run `{command}` on the host")));
     }
 
     #[tokio::test]
