@@ -263,6 +263,7 @@ impl Config {
             targets: self.targets_written.map(encode),
             cause,
             sections: self.shared.sections.clone(),
+            lacking_secrets: self.shared.lacking_secrets().clone(),
         }
     }
 

@@ -36,8 +36,8 @@ pub const STATUS_PAGES: &str = "status_pages";
 /// The cluster-wide sections of this node's file.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct SharedSections {
-    /// The sections and items that have an unset placeholder for a secret.
-    lacking_secrets: Vec<(&'static str, Item)>,
+    /// The ids of the items that have an unset placeholder for a secret.
+    lacking_secrets: BTreeSet<u64>,
     pub(crate) sections: BTreeMap<Arc<str>, Vec<Item>>,
     /// The withheld values, by item name and fingerprint.
     secrets: BTreeMap<(Arc<str>, u32), Tree>,

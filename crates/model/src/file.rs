@@ -4,7 +4,7 @@
 //! Variables stay unexpanded, so that the same file compares equal on nodes with different environments. This
 //! module does not parse YAML or decide which node's file takes effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -24,6 +24,8 @@ pub struct File {
     pub targets: Option<Targets>,
     /// Other sections that concern all nodes, by name.
     pub sections: BTreeMap<Arc<str>, Vec<Item>>,
+    /// The ids of the items in `sections` that have an unset placeholder for a secret.
+    pub lacking_secrets: BTreeSet<u64>,
     /// Why the file was read.
     pub cause: Cause,
 }

@@ -41,6 +41,8 @@ pub struct Section {
     pub pending: BTreeSet<Item>,
     /// The live nodes that apply this section, each with the ids of the items that it cannot use.
     pub nodes: BTreeMap<Arc<str>, BTreeSet<u64>>,
+    /// The ids of the items that have an unset placeholder for a secret on a node whose file has them.
+    pub lacking_secrets: BTreeSet<u64>,
     /// The names of the items that come from unrelated config files. Another node's file is unrelated if it
     /// is neither the same as this node's file nor a later version of it.
     pub unrelated: BTreeSet<Arc<str>>,

@@ -177,7 +177,9 @@ impl Sections {
 
     /// Whether an item of a file yields to the API's, because it lacks a secret.
     fn yields(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
-        self.local.file.yields(section, item, stored)
+        self.local
+            .file
+            .yields((section, item), &self.current, stored)
     }
 
     /// The sections and names of the items that yield.

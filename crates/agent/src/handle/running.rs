@@ -40,7 +40,7 @@ impl Running {
             .get(section)
             .into_iter()
             .flat_map(|section| &section.items);
-        items.filter(move |item| !self.file.yields(section, item, stored))
+        items.filter(move |item| !self.file.yields((section, item), &self.sections, stored))
     }
 }
 
@@ -58,8 +58,24 @@ pub struct LoadedFile {
 impl LoadedFile {
     /// Whether `item`, which comes from any node's file, yields to the API's item of that name. An export
     /// has placeholders for secrets, and must not replace the working items that it was made from.
-    pub(crate) fn yields(&self, section: &str, item: &Item, stored: &ApiItems) -> bool {
-        stored.get(section, &item.name).is_some() && self.shared.lacks_secret(section, item)
+    pub(crate) fn yields(
+        &self,
+        (section, item): (&str, &Item),
+        in_effect: &BTreeMap<Arc<str>, Arc<Section>>,
+        stored: &ApiItems,
+    ) -> bool {
+        if stored.get(section, &item.name).is_none() {
+            return false;
+        }
+
+        // Only a node that has the item in its file can tell whether its variables are set.
+        let lacking = if self.shared.items(section).contains(item) {
+            Some(self.shared.lacking_secrets())
+        } else {
+            let reported = in_effect.get(section);
+            reported.map(|section| &section.lacking_secrets)
+        };
+        lacking.is_some_and(|ids| ids.contains(&item.id()))
     }
 }
 

@@ -224,6 +224,24 @@ fn cluster(server: &Server) -> ([Node; 2], String) {
 }
 
 #[test]
+fn a_member_without_the_export_keeps_the_stored_items_even_after_the_other_has_stopped() {
+    let server = server();
+    let ([mut a, mut b], export) = cluster(&server);
+
+    write_export(&a, &export);
+    a.cli(&["reload"]).success();
+
+    assert_stored_items_work(&a, &server);
+    assert_stored_items_work(&b, &server);
+    a.stop();
+    assert_stored_items_work(&b, &server);
+
+    b.stop();
+    b.boot();
+    assert_stored_items_work(&b, &server);
+}
+
+#[test]
 fn members_with_the_export_keep_the_stored_items_even_after_one_has_stopped() {
     let server = server();
     let ([mut a, b], export) = cluster(&server);
@@ -237,6 +255,31 @@ fn members_with_the_export_keep_the_stored_items_even_after_one_has_stopped() {
     assert_stored_items_work(&b, &server);
     a.stop();
     assert_stored_items_work(&b, &server);
+}
+
+#[test]
+fn the_same_file_is_in_effect_on_members_with_and_without_its_variable() {
+    let server = server();
+    let ([mut a, b], export) = cluster(&server);
+    let url = format!("http://{}/zq-set", server.address);
+    let mut command = a.command();
+    command.env("ROUNDSMAN_SECRET_CHAT_SLACK", url);
+    a.stop();
+    a.spawn_command(command);
+    a.wait_ready();
+
+    for node in [&a, &b] {
+        write_export(node, &export);
+        node.cli(&["reload"]).success();
+    }
+
+    for node in [&a, &b] {
+        node.wait_log(WARNING);
+        node.wait("its file is in effect", || {
+            let metrics = node.text("/metrics");
+            metrics.contains("\nroundsman_config_in_effect 1")
+        });
+    }
 }
 
 #[test]

@@ -58,6 +58,10 @@ impl ConfigSync {
             let sum = self.sections.keep(&name, items);
             checksums.insert(name, (sum, sum));
         }
+        if file.cause != Cause::Wanted {
+            let reading = &mut self.own_file.reading;
+            reading.set_lacking_secrets(file.lacking_secrets);
+        }
         if cx.members().is_sole {
             self.record_checksums(cx, &checksums);
             self.sections.due = cx.now;
@@ -161,6 +165,7 @@ impl ConfigSync {
         let mut reading = Reading {
             shares_sections: true,
             unusable: old.unusable.clone(),
+            lacking_secrets: old.lacking_secrets.clone(),
             ..Reading::default()
         };
         for (part, &(written, sum)) in checksums {

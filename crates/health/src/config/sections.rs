@@ -341,8 +341,25 @@ impl ConfigSync {
             names.extend(items.map(|item| Arc::clone(&item.name)));
         }
         section.pending = self.other_items(cx, &newer, &section.items);
+        section.lacking_secrets = self.reported_as_lacking(&section);
         used.extend(newer);
         Some(section)
+    }
+
+    /// The ids of the items of `section` that lack a secret on some node. Nodes that have died or left count
+    /// too, because their items stay in effect.
+    fn reported_as_lacking(&self, section: &Section) -> BTreeSet<u64> {
+        let readings = self.files.readings.values();
+        let reported: BTreeSet<u64> = readings
+            .flat_map(|file| file.lacking_secrets.iter().copied())
+            .collect();
+        if reported.is_empty() {
+            return reported;
+        }
+
+        let items = section.items.iter().chain(&section.pending);
+        let ids = items.map(Item::id);
+        ids.filter(|id| reported.contains(id)).collect()
     }
 
     /// The items of the section versions `sums` that are not among `known`.

@@ -14,6 +14,8 @@ use super::revision::Manifest;
 const PARTS_MAX: usize = 32;
 /// The maximum number of ids in `Reading::unusable`, so that they fit into one store entry.
 const UNUSABLE_MAX: usize = 4_096;
+/// The same for `Reading::lacking_secrets`.
+const LACKING_MAX: usize = 1_024;
 /// The name of a dummy config part that encodes the flag `Reading::shares_sections`. A downgrade must clear
 /// the flag. An older release would ignore a new field, but it rewrites a store entry that lists an unknown
 /// part, and so removes the dummy part.
@@ -53,6 +55,9 @@ pub(crate) struct Reading {
     pub(crate) previous: BTreeMap<Arc<str>, Vec<u64>>,
     /// The ids of config items that the node cannot use, such as a sink whose secret it lacks.
     pub(crate) unusable: BTreeSet<u64>,
+    /// The ids of the file's items that have an unset placeholder for a secret. They are not marked in the
+    /// items themselves, because nodes with the same file must have the same checksums.
+    pub(crate) lacking_secrets: BTreeSet<u64>,
     /// The revision of the targets that the node is currently writing to the store.
     pub(crate) publishing: Option<Manifest>,
 }
@@ -68,6 +73,10 @@ impl Reading {
 
     pub(crate) fn set_unusable(&mut self, items: BTreeSet<u64>) {
         self.unusable = items.into_iter().take(UNUSABLE_MAX).collect();
+    }
+
+    pub(crate) fn set_lacking_secrets(&mut self, items: BTreeSet<u64>) {
+        self.lacking_secrets = items.into_iter().take(LACKING_MAX).collect();
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -96,6 +105,9 @@ impl Reading {
         if let Some(manifest) = &self.publishing {
             w.field_bytes(3, &manifest.encode());
         }
+        for item in &self.lacking_secrets {
+            w.field_number(4, *item);
+        }
         w.finish()
     }
 
@@ -108,6 +120,9 @@ impl Reading {
             }
             if tag == 3 {
                 reading.publishing = Some(Manifest::decode(field.raw(field.left())?)?);
+            }
+            if tag == 4 {
+                reading.lacking_secrets.insert(field.number()?);
             }
             if tag != 1 || reading.parts.len() == PARTS_MAX {
                 continue;
@@ -148,6 +163,7 @@ mod tests {
         reading.parts.insert("alerts".into(), checksums(2));
         reading.previous.insert("alerts".into(), vec![7, 6]);
         (reading.shares_sections, reading.unusable) = (true, [8, u64::MAX].into());
+        reading.lacking_secrets = [9].into();
         reading.publishing = Some(Manifest::default().next(5, 6, (7, 8), "n1".into()));
         let bytes = [reading.encode(), vec![9, 1, 7]].concat();
         assert_eq!(Reading::decode(&bytes), Ok(reading));
