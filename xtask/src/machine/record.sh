@@ -92,19 +92,46 @@ record_loop() {
   done
 }
 
+id_of() {
+  "$engine" inspect --format '{{.Id}}' "$1"
+}
+
+# Stores the events of the container with an ID, from a time until now.
+save_events() {
+  local name=$1 id=$2 since=$3
+  local filter="%7B%22container%22%3A%5B%22$id%22%5D%7D"
+  sleep 2
+  save "$name" "/v$version/events?since=$since&until=$(date +%s)&stream=false&filters=$filter"
+}
+
+save_list() {
+  save "$1" "/v$version/containers/json?all=1"
+}
+
+# Removes containers that would otherwise appear in the recording `list`.
+discard() {
+  "$engine" rm --force "$@" >/dev/null
+}
+
+# Runs a command that is meant to fail.
+refused() {
+  if "$@"; then
+    echo "$engine: \`$*\` succeeded" >&2
+    return 1
+  fi
+}
+
 # Records how a container with `--rm` ends: by its script, or by the command that follows the script.
 record_removal() {
   local name=$1 script=$2 id since
   shift 2
   start "$name" "$script" --rm --network none --memory 16m --memory-swap 16m
   inspect "$name" temporary
-  id=$(grep -o '"Id":"[^"]*"' "$folder/temporary.http" | cut -d '"' -f 4)
+  id=$(id_of "$name")
   since=$(date +%s)
   (($# == 0)) || "$engine" "$@" "$name"
   inspect_when "$name" "$name" '^HTTP/1.1 404'
-  sleep 2
-  local filter="%7B%22container%22%3A%5B%22$id%22%5D%7D"
-  save "$name" "/v$version/events?since=$since&until=$(date +%s)&stream=false&filters=$filter"
+  save_events "$name" "$id" "$since"
 }
 
 record_removals() {
@@ -113,6 +140,107 @@ record_removals() {
   record_removal events-oom 'sleep 15; exec tail /dev/zero'
   record_removal events-stopped "$idle" stop
   record_removal events-removed "$idle" rm --force
+}
+
+# Records a container whose first run ends by its script, or by the command that follows the script.
+record_restart() {
+  local name=$1 script=$2 since
+  shift 2
+  start "$name" "[ -e /ran ] && exec $idle; : >/ran; $script" \
+    --restart unless-stopped --network none --memory 16m --memory-swap 16m
+  since=$(date +%s)
+  if (($# == 0)); then
+    inspect_when "$name" "$name" '"RestartCount":1' '"Status":"running"'
+  else
+    "$engine" "$@" "$name"
+    inspect "$name"
+  fi
+  save_events "events-$name" "$(id_of "$name")" "$since"
+  discard "$name"
+}
+
+record_restarts() {
+  record_restart restarted-oom 'sleep 12; exec tail /dev/zero'
+  record_restart restarted-crash 'sleep 12; exit 3'
+  record_restart restarted-by-hand "$idle" restart
+}
+
+record_failed_starts() {
+  refused "$engine" run --detach --name start-failed "$image" no-such-program
+  inspect start-failed
+
+  start port-taken-later "$idle" --restart unless-stopped --publish 18080:80
+  "$engine" stop port-taken-later
+  start port-owner "$idle" --publish 18080:80
+  refused start port-taken "$idle" --restart unless-stopped --publish 18080:80
+  inspect port-taken
+  refused "$engine" start port-taken-later
+  inspect port-taken-later
+
+  save_list list-start-failed
+  discard start-failed port-taken port-taken-later port-owner
+}
+
+# Starts a container that is healthy, and whose next health check is ten minutes away.
+start_rarely_checked() {
+  local name=$1
+  local options=(--restart unless-stopped --health-cmd true --health-interval 10m)
+  # Docker's first check would otherwise come after a whole interval.
+  [[ $engine == podman ]] || options+=(--health-start-period 15s --health-start-interval 2s)
+  start "$name" "$idle" "${options[@]}"
+  inspect_when "$name" "$name" '"Status":"healthy"'
+}
+
+record_interrupted_health() {
+  start_rarely_checked unpaused
+  # In the start period, Docker would check again at once.
+  sleep 15
+  "$engine" pause unpaused
+  "$engine" unpause unpaused
+  inspect unpaused
+  save_list list-unpaused
+
+  "$engine" stop unpaused
+  inspect unpaused checked-stopped
+  "$engine" start unpaused
+  inspect unpaused checked-started
+  inspect_when unpaused checked-restarted '"Status":"healthy"'
+  "$engine" restart unpaused
+  inspect unpaused checked-restarted
+  discard unpaused
+}
+
+record_live_restore() {
+  local settings=/etc/docker/daemon.json
+  sed --in-place=.before '1s/{/{ "live-restore": true,/' "$settings"
+  # The unit's own reload needs /bin/kill, which the machine lacks.
+  systemctl kill --kill-whom main --signal HUP docker
+  start_rarely_checked restored
+  sleep 15
+  systemctl restart docker
+  inspect restored
+  save_list list-restored
+
+  discard restored
+  mv "$settings.before" "$settings"
+  systemctl restart docker
+}
+
+# The classic builder runs each step in a container, and keeps that of a failed step.
+record_build() {
+  local step=''
+  printf 'FROM %s\nRUN sleep 15; exit 1\n' "$image" | DOCKER_BUILDKIT=0 refused docker build - &
+  until [[ $step ]]; do
+    sleep 1
+    step=$(docker ps --quiet)
+  done
+  inspect "$step" building
+  save_list list-building
+
+  wait $!
+  inspect "$step" build-failed
+  save_list list-build-failed
+  discard "$step"
 }
 
 # A digit can be the first of two IDs only by chance, which is certain with more than sixteen containers.
@@ -132,6 +260,13 @@ record() {
   inspect no-such-container missing
 
   import_image
+  if [[ $engine == docker ]]; then
+    record_build
+    record_live_restore
+  fi
+  record_interrupted_health
+  record_failed_starts
+  record_restarts
   record_removals
   start_containers
   start_project
@@ -149,7 +284,7 @@ record() {
   # Podman restarts a container without a delay, so this one starts last, and its state there is not called `restarting`.
   start restarting 'exit 1' --restart always
   inspect_when restarting restarting '"RestartCount":([3-9]|[1-9][0-9])' '"Running":false|"Restarting":true'
-  save list "/v$version/containers/json?all=1"
+  save_list list
   record_ambiguous
   "$engine" stop restarting looping
 }
