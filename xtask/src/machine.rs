@@ -6,12 +6,11 @@ mod guest;
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use crate::process::{root, works};
+use crate::process::root;
 use crate::{dist, tools};
 use guest::Guest;
 
@@ -21,63 +20,91 @@ pub(crate) struct Options {
     /// Run only the scenarios whose names contain this text, such as `package.` or `crash`
     #[arg(long, value_name = "TEXT")]
     only: Vec<String>,
+    /// Test this archive of roundsman's image, and skip the scenarios that need other files
+    #[arg(long, value_name = "FILE")]
+    image: Option<PathBuf>,
     /// Instead of testing, record the API responses of Docker Engine and Podman in this folder
-    #[arg(long, value_name = "FOLDER", conflicts_with = "only")]
+    #[arg(long, value_name = "FOLDER", conflicts_with_all = ["only", "image"])]
     record: Option<PathBuf>,
 }
 
-pub(crate) const NEEDS: &str = "root on x86-64 Debian, micromamba, debootstrap and QEMU";
-
-/// Debian 12 has only Compose 1, and Compose 5 needs a newer engine than Debian 12 has.
-const COMPOSE: &str = "docker-compose=2.40";
+pub(crate) const NEEDS: &str = "root on x86-64 Debian, debootstrap and QEMU";
 
 /// Installs the tools that are missing, and returns whether [`NEEDS`] is met.
 pub(crate) fn is_available() -> bool {
-    let has_conda = works(Command::new("micromamba").arg("--version"));
-    if !(cfg!(target_arch = "x86_64") && tools::is_root() && has_conda) {
+    if !(cfg!(target_arch = "x86_64") && tools::is_root()) {
         return false;
     }
     tools::install(&tools::MACHINE);
     tools::MACHINE.iter().all(|tool| tool.path().is_some())
 }
 
-/// Tests the files in `target/dist`, or records responses.
+/// Tests the files in `target/dist` or an image, or records responses.
 pub(crate) fn run(options: &Options) -> Result<()> {
     ensure!(is_available(), "the virtual machine needs {NEEDS}");
     match &options.record {
         Some(folder) => record(folder),
-        None => test(&options.only),
+        None => test(options),
     }
 }
 
-fn test(only: &[String]) -> Result<()> {
+fn test(options: &Options) -> Result<()> {
+    let guest = match &options.image {
+        Some(image) => guest_with_image(image)?,
+        None => guest_with_release()?,
+    };
+    for path in [
+        "compose.yaml",
+        "packaging/compose",
+        "xtask/src/machine/trial",
+    ] {
+        guest.add(&root().join(path))?;
+    }
+
+    let disk = guest.into_disk()?;
+    let only = options.only.join(" ");
+    let boot = |name| disk.boot(&format!("python3 -Bu /files/trial/main.py {name} {only}"));
+    // After a failed scenario, the later boots are still of interest.
+    let results = ["first", "second", "third"].map(boot);
+    results.into_iter().collect()
+}
+
+fn guest_with_image(image: &Path) -> Result<Guest> {
+    ensure!(
+        image.is_file(),
+        "{} is not a file; create it with `docker save --output FILE roundsman`",
+        image.display()
+    );
+    let guest = Guest::prepare()?;
+    guest.add_as(image, "roundsman-container.tar")?;
+    Ok(guest)
+}
+
+fn guest_with_release() -> Result<Guest> {
     let packages = [released("roundsman_")?, released("rebalanser_")?];
     let images = [
         released("roundsman-container")?,
         released("rebalanser-container")?,
     ];
-    let guest = guest_with_compose()?;
+
+    let guest = Guest::prepare()?;
     guest.download(&packages)?;
     for file in packages.iter().chain(&images) {
         guest.add(file)?;
     }
-    for folder in [
-        "target/dist/container",
-        "packaging/compose",
-        "xtask/src/machine/trial",
-    ] {
-        guest.add(&root().join(folder))?;
-    }
-    let disk = guest.into_disk()?;
-    let trial = |boot| format!("python3 -Bu /files/trial/main.py {boot} {}", only.join(" "));
-    // The first boot ends with a power cut. After a failed scenario, the second is still of interest.
-    let first = disk.boot(&trial("first"));
-    first.and(disk.boot(&trial("second")))
+    guest.add(&root().join("target/dist/container"))?;
+    Ok(guest)
 }
 
 fn record(folder: &Path) -> Result<()> {
-    let packages = ["podman", "curl"];
-    let guest = guest_with_compose()?;
+    // debugfs would skip an existing folder, and still succeed.
+    for engine in ["docker", "podman"] {
+        let earlier = folder.join(engine);
+        ensure!(!earlier.exists(), "remove {} first", earlier.display());
+    }
+
+    let packages = ["podman", "nftables", "curl"];
+    let guest = Guest::prepare()?;
     guest.download(&packages)?;
     guest.add(&root().join("xtask/src/machine/record.sh"))?;
     let disk = guest.into_disk()?;
@@ -86,13 +113,6 @@ fn record(folder: &Path) -> Result<()> {
     fs::create_dir_all(folder)?;
     disk.extract("/recorded/docker", folder)?;
     disk.extract("/recorded/podman", folder)
-}
-
-fn guest_with_compose() -> Result<Guest> {
-    let compose = tools::conda_environment("compose", &[COMPOSE])?.join("docker-compose");
-    let guest = Guest::prepare()?;
-    guest.add_docker_plugin(&compose)?;
-    Ok(guest)
 }
 
 /// The file in `target/dist` whose name has this prefix.

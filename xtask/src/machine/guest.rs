@@ -10,10 +10,10 @@ use anyhow::{Context, Result, ensure};
 use crate::dist;
 use crate::process::{root, run, run_and_read};
 
-const RELEASE: &str = "bookworm";
+const RELEASE: &str = "trixie";
 /// Nothing here may provide what our packages should depend on, such as `procps`.
-const PACKAGES: &str = "systemd-sysv,udev,dbus,linux-image-cloud-amd64,docker.io,apparmor,\
-    busybox-static,crun,haproxy,python3";
+const PACKAGES: &str = "systemd-sysv,udev,dbus,linux-image-cloud-amd64,docker.io,docker-cli,\
+    docker-compose,apparmor,busybox-static,crun,haproxy,python3";
 /// The time limit of one boot, which allows for software emulation on a busy machine.
 const LIMIT: &str = "60m";
 /// The last line of a command that has succeeded. A command that cuts the power prints it itself.
@@ -105,10 +105,11 @@ impl Guest {
         run(Command::new("cp").arg("--archive").arg(path).arg(files))
     }
 
-    pub(super) fn add_docker_plugin(&self, program: &Path) -> Result<()> {
-        let plugins = self.tree.join("usr/local/lib/docker/cli-plugins");
-        let mut install = Command::new("install");
-        run(install.args(["-D", "-t"]).arg(plugins).arg(program))
+    /// Copies a file into `/files` under another name.
+    pub(super) fn add_as(&self, file: &Path, name: &str) -> Result<()> {
+        let copy = self.tree.join("files").join(name);
+        fs::copy(file, copy).with_context(|| format!("cannot copy {}", file.display()))?;
+        Ok(())
     }
 
     /// Creates the disk in `target/tmp`, where it stays for inspection.

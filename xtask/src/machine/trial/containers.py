@@ -1,4 +1,4 @@
-"""What happens to containers, as `docker_sd` and the `docker` probe report it."""
+"""The failures of containers, which cause an outage or a warning."""
 
 from __future__ import annotations
 
@@ -6,83 +6,93 @@ import shlex
 
 import workload
 from node import Target
-from steps import each, eventually, expect, run, throughout
-from watchers import HOST, PROXIED
+from steps import attempt, each, eventually, expect, run, throughout
+from watchers import PROXIED
+from watching import (
+    BEYOND_GRACE_SECONDS,
+    LONG_RUN_SECONDS,
+    PROMPT_SECONDS,
+    discovered,
+    established,
+    probed,
+    stay_down,
+    wait_for_one_warning,
+    wait_for_page,
+    wait_for_recovery,
+    wait_until_up,
+    watch,
+)
+from workload import CRASHES, IDLE, RESTART, SERVE
 
-# The default `grace`, and time for three checks and an alert.
-BEYOND_GRACE_SECONDS = 120 + 45
-# Many programs take longer than an interval to stop, and then exit with a failure.
-IDLE_UNTIL_FAILURE = "trap 'sleep 25; exit 143' TERM; sleep 86400 & wait"
+LITTLE_MEMORY = "--memory 32m --memory-swap 32m"
+LEAKS = f"trap 'exec tail /dev/zero' USR1; {IDLE}"
 
 
-def discovered(container: str) -> list[Target]:
-    return [Target(node, f"docker/{container}") for node in (HOST, PROXIED)]
+def start_long_runs() -> None:
+    """Starts the containers that must have run for ten minutes, so that the setup counts towards that."""
+    workload.start("veteran", script=CRASHES)
+    workload.start("forgotten", RESTART)
 
 
-def wait_until_up(targets: list[Target]) -> list[Target]:
+def restart_warns(container: str, cause: str, reason: str) -> None:
+    targets = established(container)
+    workload.trigger(container)
+
+    wait_for_one_warning(targets, cause)
     for target in targets:
-        eventually(target.is_up)
-    return targets
+        target.is_up()
+        history = target.node.request("GET", f"{target.path}/history").decode()
+        expect(cause in history or reason in history, f"the history of {target} lacks the restart: {history}")
 
 
-def watch(container: str) -> list[Target]:
-    """Returns the discovered targets of a running container, and a probe of it, once all are up."""
-    return wait_until_up([*discovered(container), PROXIED.add(f"probe/{container}", {"docker": container})])
+def restarted_crash_warns() -> None:
+    workload.start("stumbler", RESTART, CRASHES)
+    restart_warns("stumbler", "status 3", "container_exited_3")
 
 
-def wait_for_page(targets: list[Target], reason: str) -> None:
-    eventually(each(targets, lambda target: target.has_state("down", reason)))
-    eventually(each(targets, Target.was_paged))
-
-
-def wait_for_recovery(targets: list[Target]) -> None:
-    eventually(each(targets, Target.has_recovered))
-
-
-def leave_quietly(targets: list[Target]) -> None:
-    # Half of `grace` allows for the time that the removal has taken.
-    throughout(60, each(targets, Target.read))
-    eventually(each(targets, Target.is_absent))
-    for target in targets:
-        target.was_never_paged()
+def restarted_lack_of_memory_warns() -> None:
+    workload.start("leaky", f"{RESTART} {LITTLE_MEMORY}", LEAKS)
+    restart_warns("leaky", "out of memory", "container_out_of_memory")
 
 
 def crash_pages_and_does_not_vanish() -> None:
-    workload.start("crash", script=f"trap 'exit 3' USR1; {workload.IDLE}")
-    targets = watch("crash")
-    run("docker kill --signal USR1 crash")
-    wait_for_page(targets, "container_exited_3")
-    throughout(120, each(targets, lambda target: target.has_state("down")))
+    workload.start("crash", workload.port(), CRASHES)
+    targets = established("crash") + probed("crash")
+    workload.trigger("crash")
+
+    wait_for_page(targets, "container_exited_3", PROMPT_SECONDS)
+    stay_down(targets, 120)
+
     run("docker start crash")
     wait_for_recovery(targets)
 
 
-def unit(name: str, script: str) -> str:
-    """The command that runs a container with `--rm` from a systemd unit."""
-    options = "--runtime crun --security-opt seccomp=unconfined --network host"
-    command = f"docker run --rm --name {name} {options} app:1 sh -c {shlex.quote(script)}"
-    return f"systemd-run --collect --unit {name} {command}"
+def crash_under_rm_pages() -> None:
+    workload.start("fleeting", f"--rm {workload.port()}", CRASHES)
+    targets = established("fleeting")
+    workload.trigger("fleeting")
+    wait_for_page(targets, "container_exited_3", PROMPT_SECONDS)
 
 
-def stopped_unit_pages_nobody() -> None:
-    run(unit("retired", IDLE_UNTIL_FAILURE))
-    targets = wait_until_up(discovered("retired"))
-    run("systemctl stop retired")
-    leave_quietly(targets)
+def crash_after_ten_minutes_pages() -> None:
+    targets = established("veteran", LONG_RUN_SECONDS)
+    workload.trigger("veteran")
+    wait_for_page(targets, "container_exited_3", PROMPT_SECONDS)
 
 
 def unit_that_crashes_after_a_deployment_pages() -> None:
-    run(unit("deployed", workload.IDLE))
+    run(workload.unit("deployed", IDLE))
     targets = wait_until_up(discovered("deployed"))
+
     # As one command, so that those of other scenarios cannot delay the start beyond `grace`.
-    deployment = f"systemctl stop deployed && {unit('deployed', 'exit 3')}"
+    deployment = f"systemctl stop deployed && {workload.unit('deployed', 'exit 3')}"
     run(f"sh -c {shlex.quote(deployment)}")
     wait_for_page(targets, "container_exited_3")
-    throughout(BEYOND_GRACE_SECONDS, each(targets, lambda target: target.has_state("down")))
+    stay_down(targets, BEYOND_GRACE_SECONDS)
 
 
 def unit_that_keeps_starting_its_container_pages() -> None:
-    workload.start("revived", script="sleep 30; exit 1")
+    workload.start("revived", workload.port(), "sleep 30; exit 1")
     run("systemd-run --unit revived --property Restart=always docker start --attach revived")
     wait_for_page(discovered("revived"), "container_restarting")
     run("systemctl stop revived")
@@ -93,38 +103,61 @@ def crash_loop_pages_and_stays_down() -> None:
     workload.start("loop", "--restart always", "sleep 15; exit 1")
     targets = [*discovered("loop"), PROXIED.add("probe/loop", {"docker": "loop"})]
     wait_for_page(targets, "container_restarting")
-    throughout(60, each(targets, lambda target: target.has_state("down")))
+    stay_down(targets, 60)
     run("docker stop --time 0 loop")
 
 
 def lack_of_memory_is_named() -> None:
-    workload.start("hungry", "--memory 32m --memory-swap 32m", f"trap 'exec tail /dev/zero' USR1; {workload.IDLE}")
-    targets = watch("hungry")
-    run("docker kill --signal USR1 hungry")
-    wait_for_page(targets, "container_out_of_memory")
+    workload.start("hungry", f"{workload.port()} {LITTLE_MEMORY}", LEAKS)
+    targets = established("hungry") + probed("hungry")
+    workload.trigger("hungry")
+    wait_for_page(targets, "container_out_of_memory", PROMPT_SECONDS)
 
 
-def pause_pages() -> None:
-    workload.start("sleepy")
-    targets = watch("sleepy")
+def failed_health_check_pages() -> None:
+    check = "--health-cmd 'test ! -e /sick' --health-interval 30s --health-retries 1"
+    workload.start("sick", f"{RESTART} {check}", f"trap ': >/sick' USR1; {IDLE}")
+    targets = established("sick")
+    workload.trigger("sick")
+    wait_for_page(targets, "container_unhealthy", 30 + PROMPT_SECONDS)
+
+    # Its health checks would only slow the machine down.
+    run("docker stop sick")
+
+
+def lasting_pause_pages() -> None:
+    workload.start("sleepy", RESTART)
+    targets = established("sleepy") + probed("sleepy")
     run("docker pause sleepy")
-    wait_for_page(targets, "container_paused")
+    wait_for_page(targets, "container_paused", PROMPT_SECONDS)
+
     run("docker unpause sleepy")
     wait_for_recovery(targets)
 
 
-def one_off_pages_nobody() -> None:
-    workload.start("job", script=f"trap 'exit 0' USR1; {workload.IDLE}")
-    targets = wait_until_up(discovered("job"))
-    run("docker kill --signal USR1 job")
-    leave_quietly(targets)
+def failed_compose_job_pages() -> None:
+    workload.compose("import", {"job": workload.service(CRASHES)}, "up --detach")
+    targets = established("import-job-1")
+    workload.trigger("import-job-1")
+    wait_for_page(targets, "container_exited_3", PROMPT_SECONDS)
 
 
-def removal_pages_nobody() -> None:
-    workload.start("plain", "--restart unless-stopped")
-    targets = wait_until_up(discovered("plain"))
-    run("docker rm --force plain")
-    leave_quietly(targets)
+def failed_start_gives_the_reason() -> None:
+    service = workload.service(IDLE, restart="unless-stopped")
+    workload.compose("wiki", {"app": service}, "up --detach")
+    targets = wait_until_up(discovered("wiki-app-1"))
+
+    service["command"] = ["no-such-program"]
+    file = workload.write_project("wiki", {"app": service})
+    update = attempt(f"docker compose --file {file} up --detach")
+    expect(update.returncode != 0, f"Docker started a missing program: {update.stdout}")
+    eventually(each(targets, lambda target: target.was_paged("no-such-program")))
+
+
+def removal_warns_once() -> None:
+    targets = established("forgotten", LONG_RUN_SECONDS)
+    run("docker rm --force forgotten")
+    wait_for_one_warning(targets)
 
 
 def removal_with_a_label_pages() -> None:
@@ -132,7 +165,25 @@ def removal_with_a_label_pages() -> None:
     targets = watch("wanted")
     run("docker rm --force wanted")
     wait_for_page(targets, "container_not_found")
-    throughout(60, each(targets, lambda target: target.has_state("down")))
+    stay_down(targets, 60)
+
+
+def removal_with_a_port_label_is_one_alert() -> None:
+    labels = {"roundsman.check": "/healthz"}
+    project = {"web": workload.service(SERVE, network_mode="bridge", expose=[8080], labels=labels)}
+    workload.compose("forum", project, "up --detach")
+    targets = established("forum-web-1")
+    checks = wait_until_up(discovered("forum-web-1:8080"))
+
+    def check_has_no_alert_of_its_own(check: Target) -> None:
+        for message in check.node.messages():
+            names = {item["name"] for item in message["items"]}
+            is_alone = check.name in names and "docker/forum-web-1" not in names
+            expect(not is_alone, f"{check} has an alert of its own: {message['title']}")
+
+    workload.compose("forum", project, "down")
+    wait_for_page(targets, "container_not_found")
+    throughout(60, each(checks, check_has_no_alert_of_its_own))
 
 
 def earlier_exit_counts_only_with_a_label() -> None:
@@ -142,41 +193,21 @@ def earlier_exit_counts_only_with_a_label() -> None:
 
 
 def labels_add_checks_or_opt_out() -> None:
-    workload.start("private", "--label roundsman.check=false")
-    workload.start("site", "--expose 8080 --label roundsman.check=/healthz", workload.SERVE)
-    workload.start("broken-site", "--expose 8080 --label roundsman.check=/missing", workload.SERVE)
+    workload.start("private", f"{RESTART} --label roundsman.check=false")
+    workload.start("site", "--expose 8080 --label roundsman.check=/healthz", SERVE)
+    workload.start("broken-site", "--expose 8080 --label roundsman.check=/missing", SERVE)
     wait_until_up(discovered("site") + discovered("site:8080") + discovered("broken-site"))
     wait_for_page(discovered("broken-site:8080"), "status_404")
     for target in discovered("private"):
         target.is_absent()
 
 
-def new_image_keeps_the_history_and_pages_nobody() -> None:
-    workload.compose("shop", 1, "up --detach")
-    targets = watch("shop-web-1")
-    histories = [target.transitions() for target in targets]
-    group = Target(HOST, "docker/shop-web-1").read()["group"]
-    expect(group == "shop", f"the group should be the project, shop, but is {group}")
-    workload.compose("shop", 2, "up --detach")
-    workload.compose("shop", 2, "run --detach --name shop-task web sh -c 'sleep 30; exit 1'")
-
-    def is_quiet() -> None:
-        for target in targets:
-            target.was_never_paged()
-        for target in discovered("shop-task"):
-            target.is_absent()
-
-    throughout(BEYOND_GRACE_SECONDS, is_quiet)
-    for target, history in zip(wait_until_up(targets), histories):
-        target.has_kept(history)
-    workload.compose("shop", 2, "down --remove-orphans")
-    leave_quietly(discovered("shop-web-1"))
-
-
 def new_image_that_never_becomes_healthy_pages() -> None:
-    workload.compose("blog", 1, "up --detach")
+    workload.compose("blog", workload.release(1), "up --detach")
     targets = watch("blog-web-1")
-    workload.compose("blog", 3, "up --detach")
+
+    workload.compose("blog", workload.release(3), "up --detach")
     wait_for_page(targets, "container_unhealthy")
-    workload.compose("blog", 1, "up --detach")
+
+    workload.compose("blog", workload.release(1), "up --detach")
     wait_for_recovery(targets)

@@ -1,6 +1,7 @@
-"""Runs the scenarios inside the virtual machine: `main.py first|second [TEXT...]`.
+"""Runs the scenarios inside the virtual machine: `main.py first|second|third [TEXT...]`.
 
-The first boot ends with a power cut. With TEXT, only the scenarios whose names contain one are run.
+The first boot ends with a reboot, and the second with a power cut. With TEXT, only the scenarios whose names contain
+one are run.
 """
 
 from __future__ import annotations
@@ -19,10 +20,12 @@ import image
 import outage
 import package
 import power
+import reboot
 import receiver
+import routine
 import watchers
 import workload
-from steps import Failure
+from steps import HAS_RELEASE, Failure
 
 
 @dataclass
@@ -38,7 +41,13 @@ Lane = list["Callable[[], None] | Setup"]
 FIRST_BOOT: list[list[Lane]] = [
     [
         [Setup(package.install), package.starts_and_reloads],
-        [Setup(image.load), Setup(workload.import_images), Setup(watchers.start_early_containers)],
+        [
+            Setup(workload.import_images),
+            Setup(containers.start_long_runs),
+            Setup(routine.start_long_runs),
+            Setup(watchers.start_early_containers),
+            Setup(image.load),
+        ],
     ],
     [
         [
@@ -55,24 +64,59 @@ FIRST_BOOT: list[list[Lane]] = [
         [Setup(watchers.start_proxied)],
     ],
     [
+        [watchers.refused_ping_names_the_setting_of_the_host],
+        [containers.restarted_crash_warns],
+        [containers.restarted_lack_of_memory_warns],
         [containers.crash_pages_and_does_not_vanish],
-        [containers.stopped_unit_pages_nobody],
+        [containers.crash_under_rm_pages],
+        [containers.crash_after_ten_minutes_pages],
         [containers.unit_that_crashes_after_a_deployment_pages],
         [containers.crash_loop_pages_and_stays_down, containers.unit_that_keeps_starting_its_container_pages],
-        [containers.lack_of_memory_is_named, containers.pause_pages],
-        [containers.one_off_pages_nobody],
-        [containers.removal_pages_nobody],
+        [containers.lack_of_memory_is_named],
+        [containers.failed_health_check_pages],
+        [containers.lasting_pause_pages],
+        [containers.failed_compose_job_pages],
+        [containers.failed_start_gives_the_reason],
+        [containers.removal_warns_once],
         [containers.removal_with_a_label_pages],
+        [containers.removal_with_a_port_label_is_one_alert],
         [containers.earlier_exit_counts_only_with_a_label, containers.labels_add_checks_or_opt_out],
-        [containers.new_image_keeps_the_history_and_pages_nobody],
         [containers.new_image_that_never_becomes_healthy_pages],
+        [routine.restart_by_hand_sends_nothing],
+        [routine.brief_pause_sends_nothing],
+        [routine.failed_commands_send_nothing],
+        [routine.failed_build_step_sends_nothing],
+        [routine.interactive_shell_sends_nothing],
+        [routine.migration_pages_nobody],
+        [routine.long_backup_pages_nobody_and_leaves],
+        [routine.stopped_unit_pages_nobody],
+        [routine.scaling_down_pages_nobody],
+        [routine.new_image_keeps_the_history_and_pages_nobody],
     ],
-    [[outage.frozen_daemon_is_one_alert, outage.stopped_daemon_is_one_alert]],
-    [[watchers.only_permitted_requests_reach_the_proxy, watchers.no_environment_is_kept]],
+    [
+        [
+            outage.restart_with_live_restore_sends_nothing,
+            outage.frozen_daemon_is_one_alert,
+            outage.new_socket_asks_for_a_restart_of_the_node,
+            outage.stopped_daemon_is_one_alert,
+        ]
+    ],
+    [[watchers.only_permitted_requests_reach_the_proxy, watchers.no_environment_is_kept, Setup(reboot.prepare)]],
 ]
 SECOND_BOOT: list[list[Lane]] = [
+    [[reboot.waiting_application_sends_nothing], [reboot.service_that_does_not_return_pages_after_grace]],
+    [[Setup(power.write)]],
+]
+THIRD_BOOT: list[list[Lane]] = [
     [[power.cut_has_lost_what_was_not_flushed]],
     [[power.nodes_start_and_have_their_writes], [power.rebalanser_starts_and_has_its_write]],
+]
+
+# These and all steps of `package` need other files of a release than roundsman's image.
+NEEDS_RELEASE = [
+    image.containerfile_gives_the_same_config,
+    image.rebalanser_serves_a_log,
+    power.rebalanser_starts_and_has_its_write,
 ]
 
 
@@ -91,6 +135,10 @@ class Trial:
     def run_lane(self, lane: Lane) -> None:
         for entry in lane:
             step = entry.step if isinstance(entry, Setup) else entry
+            needs_release = step in NEEDS_RELEASE or step.__module__ == package.__name__
+            if needs_release and not HAS_RELEASE:
+                continue
+
             name = f"{step.__module__}.{step.__name__}"
             is_selected = isinstance(entry, Setup) or not self.only or any(text in name for text in self.only)
             if is_selected and self.can_continue and not self.passes(name, step) and isinstance(entry, Setup):
@@ -126,18 +174,23 @@ class Trial:
 
 def main() -> None:
     boot, *only = sys.argv[1:]
-    trial = Trial(only)
     receiver.start()
-    if boot == "first":
-        trial.run([*FIRST_BOOT, [[Setup(power.write)]]])
-        trial.conclude()
-        if trial.can_continue:
-            power.cut()
-    elif power.TOKENS.exists():
-        trial.only = []
-        trial.run(SECOND_BOOT)
-        trial.conclude()
-    sys.exit(bool(trial.failed) or not power.TOKENS.exists())
+    if boot != "first":
+        previous = reboot.TOKENS if boot == "second" else power.WRITTEN
+        if not previous.exists():
+            sys.exit("the setup of an earlier boot has failed")
+        reboot.recall_tokens()
+
+    stages = {"first": FIRST_BOOT, "second": SECOND_BOOT, "third": THIRD_BOOT}
+    trial = Trial([] if boot == "third" else only)
+    trial.run(stages[boot])
+    trial.conclude()
+
+    if trial.can_continue and boot == "first":
+        reboot.begin()
+    if trial.can_continue and boot == "second":
+        power.cut()
+    sys.exit(bool(trial.failed))
 
 
 if __name__ == "__main__":

@@ -91,13 +91,28 @@ class Target:
         messages = [message for message in self.node.messages() if message["event"] == event]
         return [item for message in messages for item in message["items"] if item["name"] == self.name]
 
-    def was_paged(self) -> None:
-        problems = self.notifications("problem")
-        expect(any(item["state"] == "down" for item in problems), f"no alert says that {self} is down: {problems}")
+    def reports(self) -> list[Any]:
+        """The items about this target in all notifications but recoveries."""
+        messages = [message for message in self.node.messages() if message["event"] != "recovery"]
+        return [item for message in messages for item in message["items"] if item["name"] == self.name]
+
+    def was_paged(self, words: str = "") -> None:
+        reports = self.reports()
+        is_met = any(item["state"] == "down" and words in item["text"] for item in reports)
+        expect(is_met, f"no alert says that {self} is down ({words or 'any reason'}): {reports}")
+
+    def was_warned_once(self, words: str) -> None:
+        sent = [(item["state"], item["text"]) for item in self.reports()]
+        matches = [state == "warning" and words in text for state, text in sent]
+        expect(matches == [True], f"{self} should send only one warning ({words or 'any cause'}), but sent {sent}")
 
     def was_never_paged(self) -> None:
-        problems = [item["text"] for item in self.notifications("problem")]
-        expect(not problems, f"{self} should page nobody, but sent {problems}")
+        pages = [item["text"] for item in self.reports() if item["state"] != "warning"]
+        expect(not pages, f"{self} should page nobody, but sent {pages}")
+
+    def was_never_reported(self) -> None:
+        texts = [item["text"] for item in self.reports()]
+        expect(not texts, f"{self} should send nothing, but sent {texts}")
 
     def was_never_down(self) -> None:
         history = self.transitions()

@@ -14,7 +14,7 @@ TOKEN = Path("/etc/roundsman/token")
 DAEMON = "engine-room"
 GROUP = "--registry log://127.0.0.1:7440 --group orders"
 
-# docker-host.yaml needs the default port, so `configure_docker` moves the service to this one.
+# The root's compose.yaml needs the default port, so `configure_docker` moves the service to this one.
 NODE = Node("package", 7707)
 
 

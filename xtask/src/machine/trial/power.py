@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import sys
 import termios
@@ -11,21 +10,26 @@ from pathlib import Path
 import package
 from image import RECEIVER
 from node import Target
-from steps import each, eventually, expect, run, throughout
-from watchers import HOST
+from steps import HAS_RELEASE, each, eventually, expect, run, throughout
+from watchers import HOST, PACKAGED
 
-NODES = [package.NODE, HOST]
-TOKENS = Path("/root/tokens.json")
+NODES = [*PACKAGED, HOST]
+WRITTEN = Path("/root/written")
 UNFLUSHED = Path("/root/unflushed")
 NAME = "before the power cut"
 
 
 def write() -> None:
-    TOKENS.write_text(json.dumps({node.name: node.token for node in NODES}))
-    run("systemctl enable --now rebalanser-log")
+    for node in NODES:
+        node.wait_until_ready()
+    if HAS_RELEASE:
+        run("systemctl enable --now rebalanser-log")
+    WRITTEN.touch()
+
     # From here on, only what the programs flush themselves reaches the disk.
     os.sync()
-    eventually(lambda: run(f"rebalanser add {package.GROUP} last-queue"))
+    if HAS_RELEASE:
+        eventually(lambda: run(f"rebalanser add {package.GROUP} last-queue"))
     for node in NODES:
         node.add(NAME, RECEIVER)
 
@@ -38,9 +42,7 @@ def cut() -> None:
 
 
 def nodes_start_and_have_their_writes() -> None:
-    tokens = json.loads(TOKENS.read_text())
     for node in NODES:
-        node.token = tokens[node.name]
         node.wait_until_ready()
         eventually(Target(node, NAME).is_up)
         eventually(Target(node, "docker/steady").is_up)

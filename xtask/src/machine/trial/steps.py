@@ -13,6 +13,8 @@ from typing import TypeVar
 Item = TypeVar("Item")
 
 FILES = Path("/files")
+# With `--image`, the machine has only roundsman's image.
+HAS_RELEASE = any(FILES.glob("*.deb"))
 # Software emulation on a busy host is slow, so limits only detect what never happens.
 LIMIT_SECONDS = 420
 POLL_SECONDS = 5
@@ -29,18 +31,23 @@ def expect(is_met: object, otherwise: str) -> None:
         raise Failure(otherwise)
 
 
+def attempt_concurrently(command: str) -> subprocess.CompletedProcess[str]:
+    """Like `attempt`, for a command that mostly waits, and should not delay those of other scenarios."""
+    return subprocess.run(
+        shlex.split(command),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+        timeout=2 * LIMIT_SECONDS,
+    )
+
+
 def attempt(command: str) -> subprocess.CompletedProcess[str]:
     """Runs a command without a shell. Its `stdout` includes the standard error."""
     with ONE_COMMAND:
-        return subprocess.run(
-            shlex.split(command),
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            errors="replace",
-            timeout=2 * LIMIT_SECONDS,
-        )
+        return attempt_concurrently(command)
 
 
 def run(command: str) -> str:

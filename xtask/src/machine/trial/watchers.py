@@ -1,10 +1,11 @@
 """The two nodes that watch the containers besides the packaged service.
 
-`HOST` is docker-host.yaml. `PROXIED` has no access to the socket, and uses flags and a socket proxy.
+`HOST` is the root's compose.yaml. `PROXIED` has no access to the socket, and uses flags and a socket proxy.
 """
 
 from __future__ import annotations
 
+import json
 import re
 from pathlib import Path
 
@@ -12,11 +13,12 @@ import package
 import workload
 from image import socket_group
 from node import Node, Target, volume_path
-from steps import FILES, eventually, expect, run
+from steps import FILES, HAS_RELEASE, Failure, eventually, expect, run
 
 HOST = Node("host", 7717)
 PROXIED = Node("proxied", 7737)
-NODES = [HOST, PROXIED, package.NODE]
+PACKAGED = [package.NODE] if HAS_RELEASE else []
+NODES = [HOST, PROXIED, *PACKAGED]
 
 HOST_VOLUME = "monitoring_data"
 PROXIED_FOLDER = Path("/var/lib/proxied")
@@ -40,16 +42,19 @@ listen docker
 
 def start_early_containers() -> None:
     """Starts the containers that precede every node."""
-    workload.start("steady", "--restart unless-stopped")
+    workload.start("steady", workload.RESTART)
+    workload.start("restored", f"{workload.RESTART} {workload.RARELY_CHECKED}")
     workload.start("old", script="exit 3")
     workload.start("old-labelled", "--label roundsman.check=true", "exit 3")
 
 
 def compose(arguments: str) -> str:
-    return run(f"env DOCKER_GID={socket_group()} docker compose --file {FILES}/compose/docker-host.yaml {arguments}")
+    return run(f"docker compose --file {FILES}/compose.yaml {arguments}")
 
 
 def start_host() -> None:
+    # The folder has no Dockerfile, so Compose must take the loaded image.
+    (FILES / ".env").write_text(f"DOCKER_GID={socket_group()}\n")
     compose("up --detach")
     HOST.wait_until_ready()
     HOST.read_token(HOST_VOLUME)
@@ -62,7 +67,30 @@ def commands_of_the_guide_work() -> None:
     expect("http://" in run("docker exec roundsman roundsman sign-in"), "`roundsman sign-in` printed no link")
 
 
+def refused_ping_names_the_setting_of_the_host() -> None:
+    # The machine has no procps, which the Debian package must pull in itself.
+    run("busybox sysctl -w net.ipv4.ping_group_range='1 0'")
+    target = HOST.add("ping", {"icmp": "172.17.0.1", "interval": "5s"})
+
+    def follow_the_remedy() -> None:
+        explanation = HOST.request("GET", f"{target.path}/explain").decode()
+        remedy = re.search("run `(sysctl [^`]*)` on the host", explanation)
+        if remedy is None:
+            raise Failure(f"{target} does not give the remedy: {explanation}")
+        command = json.loads(f'"{remedy[1]}"')
+        run(f"busybox {command}")
+
+    eventually(follow_the_remedy)
+    eventually(target.is_up)
+    HOST.request("DELETE", target.path)
+
+
 def start_proxied() -> None:
+    if not HAS_RELEASE:
+        run("docker create --name unpacked --label roundsman.check=false roundsman")
+        run("docker cp unpacked:/roundsman /usr/local/bin")
+        run("docker rm --volumes unpacked")
+
     Path("/root/proxy.cfg").write_text(PROXY)
     run(f"systemd-run --unit proxy --property StandardOutput=append:{PROXY_LOG} haproxy -db -f /root/proxy.cfg")
     unit = f"--unit proxied --uid nobody --property StateDirectory={PROXIED_FOLDER.name}"
