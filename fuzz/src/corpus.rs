@@ -72,6 +72,7 @@ pub(crate) fn statuses() -> Vec<Piece> {
                         cert_lifetime: None,
                         asset_name: None,
                         excerpt: None,
+                        container: None,
                         detail: Some("connection refused".into()),
                     }));
                 }

@@ -171,6 +171,7 @@ fn respond(now: Time, output: &Output) -> Option<Input> {
             cert_lifetime: None,
             asset_name: None,
             excerpt: None,
+            container: None,
             detail: None,
         })),
         Output::RecentResultsWanted(query, _) => Some(Input::RecentResults(*query, Box::default())),

@@ -150,6 +150,7 @@ fn passed(check: Check) -> Probed {
         cert_lifetime: None,
         asset_name: None,
         excerpt: None,
+        container: None,
         detail: None,
     }
 }

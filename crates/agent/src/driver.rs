@@ -551,7 +551,7 @@ impl Driver {
     }
 
     fn finished(&mut self, batch: Vec<Finished>) {
-        for finished in batch {
+        for mut finished in batch {
             self.handle
                 .meters
                 .lag
@@ -576,6 +576,7 @@ impl Driver {
                 cert_lifetime: finished.outcome.cert_lifetime,
                 asset_name: finished.outcome.asset_name(),
                 excerpt: finished.outcome.excerpt.clone(),
+                container: finished.container.take(),
                 // A status that is up keeps no detail, unless its job has yet to report.
                 detail: finished.outcome.detail.clone().filter(|it| {
                     finished.outcome.result != CheckResult::Passed

@@ -17,8 +17,8 @@ use crate::relabel::{Labels, Rule};
 use crate::source::docker::DockerSd;
 use crate::source::{self, Fetcher, Machine, Source, SourceKind};
 
-/// The label that names the `discover` item which a target came from.
-pub const FOUND_BY: &str = "discovered_by";
+pub use model::definition::FOUND_BY;
+
 /// The label and value of a target that a Kubernetes annotation or a Docker label controls.
 pub(crate) const RESTRICTED: (&str, &str) = ("configured_by", "annotation");
 /// The label that chooses one of `probes`.

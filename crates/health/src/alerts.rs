@@ -690,6 +690,7 @@ impl Alerts {
             }
             Key::Warnings(_)
             | Key::Heartbeat(_)
+            | Key::Container(_)
             | Key::Isolation(_)
             | Key::Dropped(_)
             | Key::Able(_)

@@ -303,6 +303,9 @@ impl Node {
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
         if is_check && self.scheduler.accept(cx.active, &probed) {
             self.incidents.update_warnings(cx, &probed);
+            if let Some(report) = &probed.container {
+                self.verdicts.note_container(cx, slot, report);
+            }
             self.journal.probed(cx, &probed);
             cx.active[slot.index()].had_result = true;
             self.verdicts
@@ -557,6 +560,15 @@ impl Node {
             self.latest_row(slot)?,
             &active[slot.index()],
         ))
+    }
+
+    /// The memory that the check of a container needs, and returns in [`Probed::container`]; `None` if the
+    /// slot is empty.
+    #[must_use]
+    pub fn container_watch(&self, slot: Slot) -> Option<model::container::Watch> {
+        let Shared { now, cluster, .. } = &self.shared;
+        let row = self.latest_row(slot)?;
+        Some(self.verdicts.container_watch(row, cluster, *now))
     }
 
     /// Whether this node owns the slot's target.

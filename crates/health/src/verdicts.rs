@@ -8,6 +8,7 @@
 
 mod amend;
 mod cause;
+mod containers;
 mod coverage;
 mod dependencies;
 mod evidence;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Ticket, Time, Wall};
 use model::alerting::Warning;
+use model::container::Watch;
 use model::outcome::Probed;
 use model::{Check, CheckResult, Definition, Dial, Reason, Source, Status};
 
@@ -136,6 +138,8 @@ pub(crate) struct Verdicts {
     amendments: Amendments,
     /// Targets that are down and now fail for a different reason, with the number of such checks in a row.
     reasons: BTreeMap<Slot, (Reason, u16)>,
+    /// The memory of each container's target, as its last check has returned it.
+    containers: BTreeMap<Slot, Watch>,
     /// When a target passed as a witness, if it has had no regular result since.
     witnessed: BTreeMap<Slot, Wall>,
     confirmation_probes: ConfirmationProbes,

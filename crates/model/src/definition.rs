@@ -28,6 +28,9 @@ pub use probe::{ProbeKinds, ProbeSpec, probe_wire_version};
 pub use push::{Push, Schedule};
 pub use secret::{SecretSource, get_source, put_source};
 
+/// The label that names the `discover` item which a target came from.
+pub const FOUND_BY: &str = "discovered_by";
+
 /// A target: its name, probe, schedule and thresholds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Definition {

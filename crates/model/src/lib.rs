@@ -6,6 +6,7 @@
 
 pub mod alerting;
 mod calendar;
+pub mod container;
 pub mod definition;
 mod detail;
 mod expiry;

@@ -639,6 +639,8 @@ pub struct Probed {
     pub detail: Option<Arc<str>>,
     /// See [`Outcome::excerpt`].
     pub excerpt: Option<Arc<str>>,
+    /// What the check of a container has learned.
+    pub container: Option<Box<crate::container::Report>>,
 }
 
 /// A probe to start.

@@ -59,10 +59,19 @@ pub struct Transition {
     pub from: State,
     /// The state after.
     pub to: State,
-    /// The reason; [`Reason::None`] for a change to up or paused.
+    /// The reason; [`Reason::None`] for a change to up or paused. A transition from up to up records the crash
+    /// of a container that was restarted in time, and has its cause.
     pub reason: Reason,
     /// The sequence number of the store write. It orders one process's transitions across all targets.
     pub seq: u64,
+}
+
+impl Transition {
+    /// Whether this records the crash of a container whose target has stayed up.
+    #[must_use]
+    pub fn is_crash(&self) -> bool {
+        self.from == State::Up && self.to == State::Up && self.reason != Reason::None
+    }
 }
 
 /// When and where a probe began to fail.

@@ -472,6 +472,10 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             (End::Well, Kind::Condition(Condition::Partial)) => {
                 format!("{name} is no longer reported down from any zone")
             }
+            (End::Well, Kind::Condition(Condition::Crashed)) => {
+                format!("{name} has not crashed again")
+            }
+            (End::Well, Kind::Condition(Condition::Removed)) => format!("{name} has returned"),
             (End::Well, Kind::Condition(condition)) => {
                 let adjective = condition.adjective();
                 format!("{name} is no longer {adjective} (it was {adjective} for {lasted})")
@@ -534,6 +538,14 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
         }
         Kind::Condition(Condition::Slow) if let Some((took, limit)) = item.subject.slow => {
             format!("{name} is {still}slow{reminder}: {took:.0?} (limit: {limit:?})")
+        }
+        Kind::Condition(Condition::Crashed) => {
+            let cause = item.subject.crash_cause.as_deref();
+            let cause = cause.map_or_else(String::new, |cause| format!(": {cause}"));
+            format!("{name} crashed and was restarted{cause}")
+        }
+        Kind::Condition(Condition::Removed) => {
+            format!("{name} was removed and has not returned")
         }
         Kind::Condition(it) => format!("{name} is {still}{}{reminder}", it.adjective()),
         Kind::Certificate | Kind::Domain => {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use config_reader::files::read_with_timeout;
 use config_reader::secret::{self, Redactor};
 use config_reader::{expand, expand_env, process_env};
+use model::definition::FOUND_BY;
 use model::{Definition, SecretSource};
 use net::{
     Alpn, ConnectOptions, Endpoint, Family, Guard, Host, Tls, TlsOptions, TlsTarget, Trust, lock,
@@ -55,6 +56,7 @@ pub fn prepare(
     let probe = probe.map_err(|error| PrepareError(vec![error.to_string()]))?;
     let mut preparer = Preparer {
         target: model::split_zone(&definition.name).0,
+        is_discovered: definition.labels.iter().any(|(key, _)| **key == *FOUND_BY),
         is_trusted: matches!(trust, Trust::File),
         guard: match (definition.networks.as_deref(), trust) {
             (Some(networks), _) => Some(Arc::new(Guard::only(networks))),
@@ -131,6 +133,8 @@ const UNTRUSTED: &str = "targets created through the API cannot read environment
 /// Prepares one probe. It continues after an error, so that all errors are reported.
 pub(crate) struct Preparer<'a> {
     pub(crate) target: &'a str,
+    /// Whether a discovery source has defined the target.
+    pub(crate) is_discovered: bool,
     /// Whether the definition may read this node's environment and files. Definitions from the API
     /// may not, because their probes could send the contents anywhere.
     pub(crate) is_trusted: bool,

@@ -1,5 +1,6 @@
 //! One check in progress, and the state that all checks share.
 
+use std::cell::RefCell;
 use std::ops::Deref;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
@@ -7,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use base::Slot;
 use config_reader::secret::ENVIRONMENT;
+use model::container::Report;
 use model::{CheckResult, InconclusiveReason, Outcome, Reason};
 use net::{ConnectOptions, Connector, ProbeError, Trace, resolver, tls};
 
@@ -82,8 +84,8 @@ pub(crate) struct Run<'a> {
     pub(crate) idle: Option<(&'a Idle, Slot, &'a Arc<Prepared>)>,
     /// See [`crate::Job::down_with`].
     pub(crate) down_with: Reason,
-    /// See [`crate::Job::is_up`].
-    pub(crate) is_up: bool,
+    /// The memory of a container's target, which the probe updates. A single check has none.
+    pub(crate) container: Option<&'a RefCell<Report>>,
 }
 
 impl<'a> Deref for Run<'a> {
@@ -114,7 +116,7 @@ impl<'a> Run<'a> {
             timeout,
             idle: None,
             down_with: Reason::None,
-            is_up: false,
+            container: None,
         }
     }
 

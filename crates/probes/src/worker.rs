@@ -15,6 +15,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use base::{Slot, Time};
+use model::container::{Report, Watch};
 use model::{Check, CheckResult, InconclusiveReason, Outcome, Reason};
 use net::clock::Clock;
 use net::trace::{ProbeError, Trace};
@@ -52,8 +53,8 @@ pub struct Job {
     /// Why the target is down, if it is. Another failure for this reason has no excerpt, because an
     /// incident keeps only the first.
     pub down_with: Reason,
-    /// Whether the target is up. It is set only for a probe that needs a node.
-    pub is_up: bool,
+    /// What the node remembers about a container. It is set only for a probe that needs a node.
+    pub watch: Option<Box<Watch>>,
 }
 
 /// A probe that was run.
@@ -75,6 +76,8 @@ pub struct Finished {
     pub local: bool,
     /// How the target was reached.
     pub transit: model::Transit,
+    /// What the check of a container has learned, if the job had a `watch`.
+    pub container: Option<Box<Report>>,
 }
 
 type Sink = Box<dyn Fn(Vec<Finished>) + Send>;
@@ -273,6 +276,7 @@ impl Worker {
             worker: &self,
             job: &job,
             trace: Trace::start(),
+            container: job.watch.as_deref().map(lend),
             started: Instant::now(),
             stalled_before: self.stalls.stalled(),
             is_finished: false,
@@ -291,7 +295,7 @@ impl Worker {
             run.idle = Some((&self.idle, job.check.slot, &job.prepared));
         }
         run.down_with = job.down_with;
-        run.is_up = job.is_up;
+        run.container = pending.container.as_deref();
         let found = {
             // Pinned here, because a future that is passed by value is stored twice.
             let probe = pin!(job.prepared.run(&run));
@@ -367,11 +371,21 @@ impl Worker {
     }
 }
 
+/// The place in which a probe updates the memory of a container.
+fn lend(watch: &Watch) -> Box<RefCell<Report>> {
+    let report = Report {
+        watch: watch.clone(),
+        crash: None,
+    };
+    Box::new(RefCell::new(report))
+}
+
 /// A running check. If its task panics, it still reports an outcome.
 struct Pending<'a> {
     worker: &'a Rc<Worker>,
     job: &'a Job,
     trace: Trace,
+    container: Option<Box<RefCell<Report>>>,
     started: Instant,
     stalled_before: Duration,
     is_finished: bool,
@@ -397,6 +411,7 @@ impl Pending<'_> {
             timeout: self.job.timeout,
             local: self.trace.is_local(),
             transit: self.trace.transit(),
+            container: self.container.take().map(|report| Box::new(report.take())),
         });
     }
 }

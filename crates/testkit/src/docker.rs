@@ -76,27 +76,28 @@ impl Container {
         let recording = Recording::of(engine, name);
         let details = recording.json();
         let list = Recording::of(engine, "list").json();
-        let mut listed = list.as_array().unwrap().iter();
-        Self {
-            summary: listed.find(|it| it["Id"] == details["Id"]).unwrap().clone(),
-            details,
-            date: recording.date,
-            set_at: Instant::now(),
-        }
-    }
+        let listed = list.as_array().unwrap();
 
-    /// A running container that was started with `--rm`.
-    pub fn temporary(engine: &str) -> Self {
-        let recording = Recording::of(engine, "temporary");
-        let details = recording.json();
-        let mut summary = Self::recorded(engine, "running").summary;
-        summary["Id"] = details["Id"].clone();
+        // Some containers were removed before the list was recorded.
+        let summary = listed.iter().find(|item| item["Id"] == details["Id"]);
+        let summary = summary.cloned().unwrap_or_else(|| {
+            let mut summary = Self::recorded(engine, "running").summary;
+            summary["Id"] = details["Id"].clone();
+            summary["State"] = details["State"]["Status"].clone();
+            summary
+        });
+
         Self {
             summary,
             details,
             date: recording.date,
             set_at: Instant::now(),
         }
+    }
+
+    /// A running container that was started with `--rm` an hour ago.
+    pub fn temporary(engine: &str) -> Self {
+        Self::recorded(engine, "temporary").later(3_600)
     }
 
     /// The daemon's time, `seconds` ago.
@@ -160,7 +161,7 @@ struct State {
     version: String,
     mode: Mode,
     containers: BTreeMap<String, Container>,
-    /// The events of removed containers, oldest first.
+    /// The events of all containers, oldest first.
     events: Vec<Value>,
     requests: Vec<String>,
 }
@@ -229,16 +230,26 @@ impl Daemon {
         self.state.lock().unwrap().containers.remove(name);
     }
 
-    /// Removes a container with the events that were recorded as `events-ENDING`. It ends at its current
-    /// time, and has had half a minute to react to any signal.
+    /// Removes a container with the events that were recorded as `events-ENDING`.
     pub fn remove_after(&self, name: &str, ending: &str) {
+        self.add_events(name, ending);
+        self.remove(name);
+    }
+
+    /// Gives a container the events that were recorded as `events-ENDING`. They happen at its current
+    /// time, and it has had half a minute to react to any signal.
+    pub fn add_events(&self, name: &str, ending: &str) {
         let mut state = self.state.lock().unwrap();
-        let container = state.containers.remove(name).unwrap();
+        let container = state.containers[name].clone();
         let now = container.date + container.set_at.elapsed();
         let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap();
+
+        // The start of the run that ends is long past.
         let recording = Recording::of(state.engine, &format!("events-{ending}"));
-        for line in recording.body.lines() {
-            let mut event: Value = serde_json::from_str(line).unwrap();
+        let events = recording.body.lines();
+        let events = events.map(|line| serde_json::from_str::<Value>(line).unwrap());
+        let is_start = |event: &Value| event["Action"] == "init" || event["Action"] == "start";
+        for mut event in events.skip_while(is_start) {
             let age = if event["Action"] == "kill" { 30 } else { 0 };
             event["time"] = (now.as_secs() - age).into();
             event["Actor"]["ID"] = container.details["Id"].clone();
@@ -293,7 +304,7 @@ impl State {
     /// The header by which Podman identifies itself.
     fn signature(&self) -> &'static str {
         match self.engine {
-            "podman" => "Libpod-Api-Version: 4.3.1\r\n",
+            "podman" => "Libpod-Api-Version: 5.4.2\r\n",
             _ => "",
         }
     }

@@ -58,12 +58,10 @@ fn rows<'v>(handle: &NodeHandle, view: &'v View, source: &Discovery) -> Vec<&'v 
 
 pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<StoredTarget> {
     let view = handle.view.load();
-    let describe = |row: &Row| {
-        let result = handle.reading(row).last.map(|it| it.result);
-        StoredTarget {
-            definition: row.definition(),
-            is_failing: matches!(result, Some(CheckResult::Failed(_) | UNABLE)),
-        }
+    let describe = |row: &Row| StoredTarget {
+        definition: row.definition(),
+        last_result: handle.reading(row).last.map(|last| last.result),
+        has_warning: !handle.warnings(row.name()).is_empty(),
     };
     let rows = rows(handle, &view, source);
     rows.into_iter().map(describe).collect()

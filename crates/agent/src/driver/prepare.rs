@@ -38,8 +38,8 @@ pub(super) struct Defined {
     is_reading: bool,
     /// It has failed with an HTTP response, and has not been seen in a state other than down since.
     pub(super) may_be_down: bool,
-    /// Its probe reads [`Job::down_with`] and [`Job::is_up`] in every check.
-    needs_status: bool,
+    /// Its probe needs a [`Job::watch`] in every check.
+    needs_watch: bool,
     /// The secret files that were read for it. Most targets have none.
     pub(super) secret_files: Option<Box<SecretFiles>>,
 }
@@ -76,7 +76,7 @@ impl Driver {
             compiled: None,
             is_reading: false,
             may_be_down: false,
-            needs_status: probes::needs_node(&definition.probe),
+            needs_watch: probes::needs_node(&definition.probe),
             secret_files: None,
         };
         self.prepare(slot, &mut defined, definition);
@@ -105,10 +105,8 @@ impl Driver {
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
         let mut down_with = Reason::None;
-        let mut is_up = false;
-        if defined.may_be_down || defined.needs_status {
+        if defined.may_be_down {
             let row = self.node.view().find(&defined.definition().name);
-            is_up = row.is_some_and(|it| it.state() == State::Up);
             match row {
                 Some(row) if row.state() == State::Down => down_with = row.status().reason,
                 _ => defined.may_be_down = false,
@@ -119,12 +117,15 @@ impl Driver {
             None => self.held_checks.entry(check.slot).or_default().push(check),
             Some(Ok(prepared)) => {
                 let prepared = Arc::clone(prepared);
+                let watch = defined
+                    .needs_watch
+                    .then(|| self.node.container_watch(check.slot));
                 self.jobs.push(Job {
                     check,
                     timeout,
                     prepared,
                     down_with,
-                    is_up,
+                    watch: watch.flatten().map(Box::new),
                 });
             }
             Some(Err(why)) => {
@@ -154,6 +155,7 @@ impl Driver {
             timeout,
             local: true,
             transit: health::Transit::default(),
+            container: None,
         });
     }
 

@@ -147,7 +147,7 @@ fn index_links_to_every_page() {
 /// The campaign runs the file, and users copy the text.
 #[test]
 fn the_readme_and_the_docker_guide_show_the_compose_file_that_is_tested() {
-    let file = page("packaging/compose/docker-host.yaml");
+    let file = page("compose.yaml");
     let settings = &file[file.find("name:").expect("a project name")..];
     assert!(page("README.md").contains(settings));
     assert!(page("docs/guides/docker.md").contains(settings));

@@ -5,6 +5,7 @@ use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
+use serde_json::json;
 use testkit::docker::{Container, Daemon, Mode};
 use testkit::webhook::Webhook;
 use testkit::{Wait, free_address};
@@ -74,6 +75,7 @@ fn two_variables_monitor_a_host_and_the_targets_outlast_a_new_host_name() {
 
     node.stop();
     daemon.set("web", recorded("oom"));
+    daemon.add_events("web", "oom");
     node.set_identity("name: 3f2a9c1b7d4e");
     node.boot();
     wait_targets(&node, &["docker/web down", "own down"]);
@@ -152,8 +154,10 @@ fn a_removed_container_with_our_label_pages_and_a_removed_source_takes_its_targe
 fn a_crash_under_rm_pages_and_stays_while_a_stopped_container_leaves() {
     let daemon = Daemon::start("docker");
     let (webhook, hook) = Webhook::start();
+    let mut tool = Container::temporary("docker").with_id("cd").aged(20);
+    tool.details["HostConfig"]["PortBindings"] = json!({ "80/tcp": [{ "HostPort": "80" }] });
     daemon.set("web", Container::temporary("docker").with_id("ab"));
-    daemon.set("tool", Container::temporary("docker").with_id("cd"));
+    daemon.set("tool", tool);
     let mut node = start("a", &daemon, &[], &config(hook, "3s"));
     wait_targets(&node, &["docker/tool up", "docker/web up"]);
     daemon.remove_after("web", "crashed");
@@ -183,6 +187,107 @@ fn a_labelled_container_that_starts_after_the_node_pages_nobody() {
     daemon.set("web", web);
     wait_checks(&node, &daemon, "web", 3);
     assert_eq!(webhook.outages("docker/web"), (0, 0));
+}
+
+/// The titles of the messages with this event.
+fn titles(webhook: &Webhook, event: &str) -> Vec<String> {
+    let mut messages = webhook.messages();
+    messages.retain(|message| message["event"] == event);
+    column(&messages, "title")
+}
+
+/// The recorded container that Docker has restarted once, as it was before and after that.
+fn before_and_after(name: &str) -> [Container; 2] {
+    let mut before = Container::recorded("docker", name).aged(86_400);
+    before.details["RestartCount"] = 0.into();
+
+    let mut after = Container::recorded("docker", name).later(10);
+    after.details["Created"] = before.details["Created"].clone();
+    [before, after]
+}
+
+#[test]
+fn a_crash_is_one_warning_and_an_entry_in_the_history_even_while_the_node_is_stopped() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    let recordings = [("web", "restarted-oom"), ("db", "restarted-by-hand")];
+    for (name, recording) in recordings {
+        let [before, _] = before_and_after(recording);
+        daemon.set(name, before);
+    }
+    let mut node = start("a", &daemon, &[], &config(hook, "2m"));
+    wait_targets(&node, &["docker/db up", "docker/web up"]);
+    let since = node.get("/v1/targets/docker%2Fweb")["since"].clone();
+
+    node.stop();
+    for (name, recording) in recordings {
+        let [_, after] = before_and_after(recording);
+        daemon.set(name, after);
+        daemon.add_events(name, recording);
+    }
+    node.boot();
+    node.wait("it warns", || !webhook.messages().is_empty());
+    node.stop();
+    node.boot();
+    wait_checks(&node, &daemon, "web", 20);
+
+    let warning = "docker/web crashed and was restarted: out of memory";
+    assert_eq!(titles(&webhook, "problem"), [warning]);
+    assert_eq!(webhook.messages().len(), 1);
+    assert_eq!(node.get("/v1/targets/docker%2Fweb")["since"], since);
+    let history = node.get("/v1/targets/docker%2Fweb/history")["transitions"].to_string();
+    assert_eq!(history.matches("container_out_of_memory").count(), 1);
+    assert_has(
+        &node.text("/targets/docker%2Fweb"),
+        &["Restarted after a crash", "container out of memory"],
+    );
+}
+
+#[test]
+fn a_removed_service_is_one_warning_whose_end_only_programs_receive() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    let (chat, slack) = Webhook::start();
+    daemon.set("web", recorded("running"));
+    let sinks = format!("alerts: [{{ name: chat, slack: 'http://{slack}/' }}, ");
+    let config = config(hook, "1s").replace("alerts: [", &sinks);
+    let node = start("a", &daemon, &[], &config);
+    wait_targets(&node, &["docker/web up"]);
+
+    daemon.remove_after("web", "stopped");
+    node.wait("it warns", || {
+        !chat.messages().is_empty() && !webhook.messages().is_empty()
+    });
+    wait_checks(&node, &daemon, "web", 20);
+    daemon.set("web", recorded("running").with_id("ab").aged(0));
+    node.wait("it ends", || webhook.messages().len() == 2);
+    wait_checks(&node, &daemon, "web", 20);
+
+    let warning = "docker/web was removed and has not returned";
+    assert_eq!(titles(&webhook, "problem"), [warning]);
+    assert_eq!(titles(&webhook, "recovery"), ["docker/web has returned"]);
+    assert_eq!(chat.messages().len(), 1);
+}
+
+#[test]
+fn a_service_that_exits_with_status_0_at_a_reboot_and_does_not_return_pages() {
+    let daemon = Daemon::start("docker");
+    let (webhook, hook) = Webhook::start();
+    let stopped = recorded("finished");
+    let mut running = stopped.clone();
+    running.summary["State"] = "running".into();
+    running.details["State"]["Status"] = "running".into();
+    daemon.set("cache", running);
+    let mut node = start("a", &daemon, &[], &config(hook, "5s"));
+    wait_targets(&node, &["docker/cache up"]);
+
+    node.stop();
+    daemon.set("cache", stopped);
+    node.boot();
+
+    node.wait("it pages", || webhook.outages("docker/cache") == (1, 0));
+    wait_checks(&node, &daemon, "cache", 20);
+    wait_targets(&node, &["docker/cache down"]);
 }
 
 #[test]

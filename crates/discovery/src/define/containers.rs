@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base::{Duration, Time};
 use config_reader::{Decoder, Env, Key, Kind, Node, duration_text};
-use model::{Definition, Locations, Subnet};
+use model::{CheckResult, Definition, InconclusiveReason, Locations, Subnet};
 use probes::Probe;
 
 use super::{Defined, Relabeling, literal};
@@ -18,7 +18,7 @@ use crate::source::docker::{
 };
 use crate::source::{ListedTarget, Listing, Source};
 
-/// How long the target of a removed container stays after it has gone down.
+/// How long the target of a removed container stays after it has gone down, or has got its warning.
 const ALERT_FOR: Duration = Duration::from_mins(15);
 
 /// Since when each container with a target has been removed or finished.
@@ -38,16 +38,30 @@ impl Departures {
 pub struct StoredTarget {
     /// Its definition.
     pub definition: Arc<Definition>,
+    /// The result of its last check.
+    pub last_result: Option<CheckResult>,
+    /// Whether it has a warning.
+    pub has_warning: bool,
+}
+
+impl StoredTarget {
     /// Whether its last check has failed, or has had no response from the daemon.
-    pub is_failing: bool,
+    const fn is_failing(&self) -> bool {
+        matches!(
+            self.last_result,
+            Some(CheckResult::Failed(_) | CheckResult::Inconclusive(InconclusiveReason::Unable))
+        )
+    }
 }
 
 /// The stored targets of one container.
 #[derive(Default)]
 struct Stored<'a> {
     own: Option<&'a Definition>,
-    /// See [`StoredTarget::is_failing`].
-    is_failing: bool,
+    /// Whether its own target is failing or has a warning.
+    has_trouble: bool,
+    /// Whether the last check of its own target did not pass.
+    is_in_doubt: bool,
     checks: Vec<&'a Definition>,
 }
 
@@ -106,12 +120,16 @@ impl Discovery {
         for container in &listing.containers {
             let label = Label::of(&container.summary);
             let has_label = !matches!(label, Label::Absent);
-            if container.stage == Stage::Finished && !has_label {
+            let known = stored.get(&*container.name);
+            let is_in_doubt = known.is_some_and(|known| known.is_in_doubt);
+            if container.stage == Stage::Finished && !has_label && !is_in_doubt {
                 continue;
             }
+
             let known = stored.remove(&*container.name).unwrap_or_default();
-            let is_ignored = container.stage == Stage::Stopped && !has_label && known.own.is_none();
-            if !is_ignored && !matches!(label, Label::OptOut) {
+            let is_new_target = container.is_lasting && container.stage != Stage::Stopped;
+            let is_watched = has_label || known.own.is_some() || is_new_target;
+            if is_watched && !matches!(label, Label::OptOut) {
                 builder.add(container, &label, &known);
             }
         }
@@ -120,12 +138,11 @@ impl Discovery {
         departures.0.retain(|name, _| stored.contains_key(&**name));
         for (name, known) in stored {
             let since = *departures.0.entry(name.to_owned()).or_insert(now);
-            if known
-                .own
-                .is_some_and(|own| now.since(since) < builder.stay_of(own, known.is_failing))
+            if let Some(own) = known.own
+                && now.since(since) < builder.stay_of(own, known.has_trouble)
             {
-                builder.keep(known.own, Duration::ZERO);
-                builder.keep(known.checks, source.grace);
+                builder.keep([own], Duration::ZERO);
+                builder.keep(known.checks, builder.delay_of_checks(own));
             }
         }
         builder.defined
@@ -151,7 +168,10 @@ impl<'a> Builder<'a> {
                 None => {
                     let known = all.entry(name).or_default();
                     known.own = Some(definition);
-                    known.is_failing = target.is_failing;
+                    known.has_trouble = target.is_failing() || target.has_warning;
+                    known.is_in_doubt = target
+                        .last_result
+                        .is_some_and(|result| result != CheckResult::Passed);
                 }
             }
         }
@@ -160,14 +180,20 @@ impl<'a> Builder<'a> {
 
     /// How long a target outlasts its container. It goes down if the container has our label, or was
     /// removed after a crash.
-    fn stay_of(&self, own: &Definition, is_failing: bool) -> Duration {
+    fn stay_of(&self, own: &Definition, has_trouble: bool) -> Duration {
         match Probe::of(own) {
-            Probe::Docker(docker) if !docker.is_optional || is_failing => {
+            Probe::Docker(docker) if !docker.is_optional || has_trouble => {
                 docker.grace + own.verdict_time() + ALERT_FOR
             }
-            // One check must have the chance to find a crash.
-            _ => self.source.grace.max(own.interval),
+            // After a reboot, one check begins the grace period, and another finds that it is over.
+            _ => self.source.grace + own.interval * 2 + own.timeout,
         }
+    }
+
+    /// How long the checks of a container that does not run may fail. Its own target must go down first,
+    /// so that its alert replaces theirs.
+    fn delay_of_checks(&self, own: &Definition) -> Duration {
+        self.source.grace + own.verdict_time() + own.interval * 2
     }
 
     fn add(&mut self, container: &Container, label: &Label, known: &Stored<'_>) {
@@ -220,7 +246,7 @@ impl<'a> Builder<'a> {
             Some(config) => self.add_checks(container, config, label, (&own, suffix))?,
             // Only a running container has addresses and ports.
             None if matches!(label, Label::Absent) => {}
-            None => self.keep(known.checks.iter().copied(), self.source.grace),
+            None => self.keep(known.checks.iter().copied(), self.delay_of_checks(&own)),
         }
         self.insert(own, Duration::ZERO);
         Ok(())

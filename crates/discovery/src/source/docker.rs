@@ -11,6 +11,7 @@ use std::time::Instant;
 
 use base::Duration;
 use config_reader::{Decoder, Fields, quote};
+use model::container::LONG_RUN;
 use probes::docker::api::{self, Status, Summary};
 use probes::docker::{self, Client, DaemonAddress, Daemons};
 
@@ -23,9 +24,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const INSPECTION_TIMEOUT: Duration = Duration::from_secs(3);
 /// After this many failed descriptions, the other containers wait for the next list.
 const FAILURES_MAX: usize = 3;
+/// A mistyped command has ended by this time.
+const TRIAL_RUN: Duration = Duration::from_secs(10);
 /// Compose sets these labels.
 pub(crate) const PROJECT: &str = "com.docker.compose.project";
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
+/// Unlike the other two, this one is not in the images that Compose builds, from which `docker run` would copy it.
+const NUMBER: &str = "com.docker.compose.container-number";
 const ONE_OFF: &str = "com.docker.compose.oneoff";
 /// Swarm and Kubernetes give each replacement of a container a new name, and the other two remove their
 /// containers after one job or test.
@@ -72,6 +77,8 @@ pub(crate) struct Container {
     pub(crate) name: String,
     pub(crate) summary: Summary,
     pub(crate) stage: Stage,
+    /// Whether it is meant to keep running, as opposed to a command at a terminal or a step of a build.
+    pub(crate) is_lasting: bool,
     /// Known only for a running container with our label.
     pub(crate) network: Option<NetworkConfig>,
 }
@@ -93,7 +100,7 @@ pub(crate) enum Stage {
     Running,
     /// It is restarting, or has crashed since the source began.
     Failing,
-    /// It has done its work.
+    /// It may have done its work. The check of its target knows whether it was stopped instead.
     Finished,
     /// It does not run for another reason.
     Stopped,
@@ -181,22 +188,32 @@ impl DockerSd {
             let summary = &container.summary;
             let is_current = |it: &Container| {
                 (it.summary.state, &it.summary.description) == (summary.state, &summary.description)
-                    && !matches!(it.stage, Stage::Starting(_))
+                    && !it.changes_with_time()
             };
             let mut is_described = false;
             if let Some(known) = known.remove(&summary.id).filter(is_current) {
                 container.stage = known.stage;
+                container.is_lasting = known.is_lasting;
                 container.network = known.network;
                 is_described = true;
-            } else if container.needs_description() && failures < FAILURES_MAX {
+            } else if container.needs_description() {
                 // One broken container must not stop the discovery of the others.
-                match client.inspect(&summary.id, INSPECTION_TIMEOUT).await {
-                    Ok(Some(details)) => {
+                let description = if failures < FAILURES_MAX {
+                    client.inspect(&summary.id, INSPECTION_TIMEOUT).await.ok()
+                } else {
+                    None
+                };
+                match description {
+                    Some(Some(details)) => {
                         container.complete(&details, self.grace, began.elapsed());
                         is_described = true;
                     }
-                    Ok(None) => {}
-                    Err(_) => failures += 1,
+                    Some(None) => {}
+                    None => {
+                        failures += 1;
+                        // It may be a service, whose target must then report that it cannot be checked.
+                        container.is_lasting = true;
+                    }
                 }
             }
             if is_described {
@@ -225,8 +242,12 @@ impl Container {
             Status::Restarting => Stage::Failing,
             Status::Created | Status::Exited => Stage::Stopped,
         };
+        let is_lasting = summary.labels.contains_key(NUMBER)
+            || label::is_set(&summary)
+            || summary.state == Status::Restarting;
         Some(Self {
             name: name.to_owned(),
+            is_lasting,
             summary,
             stage,
             network: None,
@@ -236,21 +257,46 @@ impl Container {
     fn needs_description(&self) -> bool {
         let summary = &self.summary;
         let is_id = summary.id.bytes().all(|it| it.is_ascii_hexdigit());
-        is_id
-            && (summary.state == Status::Exited
-                || summary.state == Status::Running && label::is_set(summary))
+        let is_needed = match summary.state {
+            Status::Exited => true,
+            Status::Running => label::is_set(summary) || !self.is_lasting,
+            Status::Paused => !self.is_lasting,
+            Status::Created | Status::Restarting => false,
+        };
+        is_id && is_needed
+    }
+
+    /// Whether its description must be read again, even if the list says the same about it.
+    const fn changes_with_time(&self) -> bool {
+        match self.stage {
+            Stage::Starting(_) => true,
+            Stage::Running => !self.is_lasting,
+            Stage::Failing | Stage::Finished | Stage::Stopped => false,
+        }
     }
 
     /// Adds what the list lacks. The source has run for `followed`.
     fn complete(&mut self, details: &api::Container, grace: Duration, followed: Duration) {
+        let has_public_port = self.summary.ports.iter().any(|port| port.public_port != 0);
+        let trial = if has_public_port || details.publishes_port() {
+            TRIAL_RUN
+        } else {
+            LONG_RUN
+        };
+        self.is_lasting |= details.has_restart_policy() || details.run_time() >= trial;
+
         if self.stage == Stage::Stopped {
-            if details.has_ended_normally() {
+            if details.may_have_finished() {
                 self.stage = Stage::Finished;
             } else if details.has_crashed_within(followed) {
                 self.stage = Stage::Failing;
             }
             return;
         }
+        if self.summary.state != Status::Running || !label::is_set(&self.summary) {
+            return;
+        }
+
         let limit = grace + details.health_delay();
         if details.age() < limit && !details.is_healthy() {
             self.stage = Stage::Starting(limit);

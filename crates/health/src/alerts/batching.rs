@@ -267,8 +267,11 @@ impl Alerts {
             let Alert {
                 id, act, record, ..
             } = alert;
+            // A receiver that tracks incidents needs even the end of an event.
+            let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
             let is_needless = *act == Act::Ends
                 && (!sink.subscriptions.up
+                    || record.kind.is_event() && !tracks_incidents
                     || delivery.retries.is_exhausted(sink, alert)
                     || self.abandons_recovery(alert)
                     || !record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect));

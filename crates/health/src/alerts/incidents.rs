@@ -7,6 +7,7 @@
 
 pub(crate) mod absences;
 mod condition;
+mod containers;
 mod dependents;
 mod faults;
 mod findings;
@@ -482,6 +483,7 @@ impl Incidents {
             }
             Key::Delivery(..)
             | Key::Heartbeat(_)
+            | Key::Container(_)
             | Key::Failure(..)
             | Key::OpenGroup(..)
             | Key::Silence(_)

@@ -137,7 +137,7 @@ impl Orphans {
         deleted
     }
 
-    /// Records whether a target name has heartbeat or warning entries that no definition needs.
+    /// Records whether a target name has heartbeat, warning or container entries that no definition needs.
     pub(crate) fn track_entries(&mut self, now: Time, name: &Arc<str>, has_any: bool) {
         track(&mut self.entries, now, name, has_any);
     }
@@ -166,7 +166,7 @@ fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_or
     }
 }
 
-/// The keys of the heartbeat and warning entries of `name` that its definition, if any, does not need.
+/// The keys of the heartbeat, warning and container entries of `name` that its definition, if any, does not need.
 pub(crate) fn unneeded(
     cx: &Context<'_>,
     push: &Heartbeats,
@@ -180,6 +180,11 @@ pub(crate) fn unneeded(
     }
     if incidents.warnings().contains_key(name) && slot().is_none() {
         keys.push(Key::Warnings(Arc::clone(name)));
+    }
+    if slot().is_none() {
+        let watch = Key::Container(Arc::clone(name));
+        let is_stored = cx.cluster.store.get(&watch.to_bytes()).is_some();
+        keys.extend(is_stored.then_some(watch));
     }
     keys
 }

@@ -224,6 +224,7 @@ impl Node {
         let wall = self.shared.context().wall();
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
+        self.verdicts.forget_container(slot);
         self.verdicts(|it, cx| it.take_back_target(cx, &name));
         if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
             let cx = &mut self.shared.context();

@@ -352,6 +352,7 @@ impl Node {
             Kind::Alerts(Key::Heartbeat(target)) => {
                 self.heartbeats(|it, cx| it.record_stored(cx, &target))
             }
+            Kind::Alerts(Key::Container(target)) => self.track_orphans(&target),
             Kind::Alerts(key) => self.incidents(|it, cx| it.entry_stored(cx, key)),
         }
     }

@@ -39,6 +39,7 @@ pub(crate) fn outcome(slot: Slot, ticket: Ticket, result: CheckResult) -> Probed
         cert_lifetime: None,
         asset_name: None,
         excerpt: None,
+        container: None,
         detail: None,
     }
 }

@@ -102,6 +102,11 @@ kinds! {
         /// Some zones see a target as down, but too few for the target to count as down overall.
         Partial "down from some zones" (5, "partial", "TargetDownFromSomeZones",
             "are down from some zones", "are no longer reported down from any zone"),
+        /// A container has crashed, and was restarted before its target went down.
+        Crashed "restarted after a crash" (14, "crash", "ContainerCrashed",
+            "crashed and were restarted", "have not crashed again"),
+        /// The container of a long-running service was removed, and has not returned.
+        Removed "removed" (15, "removed", "ContainerRemoved", "were removed", "have returned"),
     }
     pauses {
         /// A target has been paused for a week, and the pause has no end time.
@@ -153,6 +158,15 @@ impl Kind {
     #[must_use]
     pub const fn is_fault(self) -> bool {
         matches!(self, Self::Fault(_))
+    }
+
+    /// Whether this kind reports a single event, so that its end is no news to a person.
+    #[must_use]
+    pub const fn is_event(self) -> bool {
+        matches!(
+            self,
+            Self::Condition(Condition::Crashed | Condition::Removed)
+        )
     }
 
     /// The asset whose expiry this kind is about, if any.

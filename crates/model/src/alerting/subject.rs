@@ -68,6 +68,8 @@ pub struct Subject {
     pub slow: Option<(Duration, Duration)>,
     /// What an expiry warning is about: the registered domain, or a certificate's subject and host.
     pub asset_name: Option<Arc<str>>,
+    /// The cause of a container's last crash, while it has that warning.
+    pub crash_cause: Option<Arc<str>>,
     /// The open incidents, worst first.
     pub incidents: Box<[Incident]>,
     /// The recent outages, including those that have ended.
@@ -175,7 +177,8 @@ impl Subject {
         if is_checked {
             incidents.extend(warnings.iter().map(Warning::incident));
         }
-        let last = status.recent.last().map_or(status.since, |last| last.at);
+        let last = status.recent.iter().rfind(|change| !change.is_crash());
+        let last = last.map_or(status.since, |last| last.at);
         let rises = definition.interval * u32::from(definition.rule.rise);
         let zones = match &definition.from {
             Some(Locations::Only(zones) | Locations::Each(Some(zones), _)) => {
@@ -214,6 +217,10 @@ impl Subject {
                 _ => None,
             }),
             asset_name: warnings.iter().find_map(Warning::asset_name).cloned(),
+            crash_cause: warnings
+                .iter()
+                .find_map(Warning::crash_cause)
+                .map(Arc::from),
             incidents: incidents.into(),
             outages: RecentOutages::of(status),
             interval: definition.interval,
@@ -382,6 +389,7 @@ impl Subject {
             detail: None,
             slow: None,
             asset_name: None,
+            crash_cause: None,
             incidents: [incident].into(),
             outages: RecentOutages::default(),
             interval: Duration::ZERO,

@@ -1,4 +1,4 @@
-//! Warnings: expiring certificates and domains, slow responses and flapping.
+//! Warnings: expiring certificates and domains, slow responses, flapping, and crashed or removed containers.
 //!
 //! Only a target's owner sees the expiry and the latency. The owner therefore writes these warnings to
 //! the store whenever they change. Every node derives flapping from the status.
@@ -12,7 +12,7 @@ use base::{Duration, Wall};
 use super::kind::{Condition, Kind};
 use super::subject::Incident;
 use crate::status::{State, Transition};
-use crate::{Asset, Expiry};
+use crate::{Asset, Expiry, Reason};
 
 /// A warning that a target's owner has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,17 @@ pub enum Warning {
     Slow(Wall, Duration, Duration),
     /// Since this time, some zones see the target as down, but too few for it to count as down overall.
     Partial(Wall),
+    /// A container has crashed and was restarted, once or repeatedly.
+    Crashed {
+        /// When the first crash was found.
+        first: Wall,
+        /// When the last crash was found.
+        last: Wall,
+        /// The cause of the last crash; [`Reason::ContainerRestarting`] if it is unknown.
+        cause: Reason,
+    },
+    /// Since this time, the container of a long-running service counts as removed.
+    Removed(Wall),
 }
 
 /// The days before an expiry at which the warning is repeated.
@@ -60,8 +71,22 @@ impl Warning {
     pub const fn asset_name(&self) -> Option<&Arc<str>> {
         match self {
             Self::Expiry(_, _, name) => name.as_ref(),
-            Self::Slow(..) | Self::Partial(_) => None,
+            Self::Slow(..) | Self::Partial(_) | Self::Crashed { .. } | Self::Removed(_) => None,
         }
+    }
+
+    /// The cause of a container's last crash, in words.
+    #[must_use]
+    pub fn crash_cause(&self) -> Option<String> {
+        let Self::Crashed { cause, .. } = self else {
+            return None;
+        };
+
+        Some(match cause {
+            Reason::ContainerOutOfMemory => "out of memory".to_owned(),
+            Reason::ContainerExited(status) => format!("exit status {status}"),
+            _ => "the daemon's events do not give the cause".to_owned(),
+        })
     }
 
     /// The incident that this warning causes.
@@ -75,6 +100,10 @@ impl Warning {
             },
             Self::Slow(since, ..) => Incident::warning(Kind::Condition(Condition::Slow), since),
             Self::Partial(since) => Incident::warning(Kind::Condition(Condition::Partial), since),
+            Self::Crashed { first, .. } => {
+                Incident::warning(Kind::Condition(Condition::Crashed), first)
+            }
+            Self::Removed(since) => Incident::warning(Kind::Condition(Condition::Removed), since),
         }
     }
 
@@ -94,6 +123,12 @@ impl Warning {
                 }
                 // Field tag 3 is reserved: the `health` crate appends the warning period under that tag.
                 Self::Partial(since) => w.field(tag_of(Condition::Partial), |w| w.signed(since.0)),
+                Self::Removed(since) => w.field(tag_of(Condition::Removed), |w| w.signed(since.0)),
+                Self::Crashed { first, last, cause } => w.field(tag_of(Condition::Crashed), |w| {
+                    w.signed(first.0);
+                    w.signed(last.0);
+                    w.number(cause.to_stored().into());
+                }),
                 Self::Slow(since, took, most) => w.field(tag_of(Condition::Slow), |w| {
                     w.signed(since.0);
                     for span in [took, most] {
@@ -138,6 +173,12 @@ impl Warning {
                     warnings.push(Self::Slow(since, span()?, span()?));
                 }
                 Some(Condition::Partial) => warnings.push(Self::Partial(Wall(field.signed()?))),
+                Some(Condition::Removed) => warnings.push(Self::Removed(Wall(field.signed()?))),
+                Some(Condition::Crashed) => warnings.push(Self::Crashed {
+                    first: Wall(field.signed()?),
+                    last: Wall(field.signed()?),
+                    cause: Reason::from_stored(field.small("cause")?),
+                }),
                 None => {}
             }
         }
@@ -167,13 +208,15 @@ const fn tag_of(condition: Condition) -> u64 {
     match condition {
         Condition::Slow => 2,
         Condition::Partial => 4,
+        Condition::Crashed => 6,
+        Condition::Removed => 7,
     }
 }
 
 /// The times at which a target went down, if it is flapping.
 pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
     let window = i64::try_from(FLAPS_FOR.as_millis()).expect("minutes");
-    let last = recent.last()?;
+    let last = recent.iter().rfind(|change| !change.is_crash())?;
     let mut downs = Vec::new();
     let mut is_same_outage = false;
     for t in recent {
@@ -197,7 +240,6 @@ pub fn flaps(recent: &[Transition], now: Wall) -> Option<Vec<Wall>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::outcome::Reason;
     use crate::status::Status;
 
     const DAY: i64 = 86_400_000;
@@ -222,6 +264,12 @@ mod tests {
             Warning::Expiry(Expiry::domain(Wall(6)), 0, None),
             Warning::Slow(Wall(7), second, second / 2),
             Warning::Partial(Wall(9)),
+            Warning::Crashed {
+                first: Wall(10),
+                last: Wall(11),
+                cause: Reason::ContainerExited(3),
+            },
+            Warning::Removed(Wall(12)),
         ];
         let back = Warning::decode_all(&Warning::encode_all(&all));
         assert_eq!(back.as_deref(), Ok(&all[..]));

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use base::{Duration, Wall};
+use model::container::{self, Exit, Phase, Role};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
 
@@ -147,39 +148,124 @@ pub(super) enum Engine {
     Podman,
 }
 
+/// The interval and the timeout of a health check that sets none.
+const HEALTH_DEFAULT: Duration = Duration::from_secs(30);
+
 impl Container {
-    /// Whether it has exited with status 0 and is no service, or was a person's shell.
+    /// What the rules need to know.
+    pub(super) fn facts(&self) -> container::Container {
+        let number = self.config.labels.container_number.parse::<u32>();
+        container::Container {
+            id: self.id.clone(),
+            name: self.name.trim_start_matches('/').to_owned(),
+            role: self.role(),
+            is_extra_replica: number.is_ok_and(|number| number > 1),
+            created: self.created,
+            started: self.state.started_at,
+            finished: self.state.finished_at,
+            phase: match self.state.status {
+                Status::Created => Phase::Created,
+                Status::Running => Phase::Running,
+                Status::Paused => Phase::Paused,
+                Status::Restarting => Phase::Restarting,
+                Status::Exited => Phase::Exited,
+            },
+            exit: self.exit(),
+            restart_count: self.restart_count,
+            health_check: self.health_check(),
+        }
+    }
+
+    fn role(&self) -> Role {
+        if self.is_shell() {
+            Role::Shell
+        } else if self.is_service() {
+            Role::Service
+        } else {
+            Role::Other
+        }
+    }
+
+    fn health_check(&self) -> Option<container::HealthCheck> {
+        let health = match self.state.health.status {
+            Health::None => return None,
+            Health::Starting => container::Health::Starting,
+            Health::Healthy => container::Health::Healthy,
+            Health::Unhealthy => container::Health::Unhealthy,
+        };
+        let or_default = |nanoseconds| match nanoseconds {
+            0 => HEALTH_DEFAULT,
+            _ => Duration::from_nanos(nanoseconds),
+        };
+        let settings = &self.config.healthcheck;
+        let interval = or_default(settings.interval);
+
+        Some(container::HealthCheck {
+            health,
+            failures: self.state.health.failing_streak,
+            start_delay: Duration::from_nanos(settings.start_period) + interval,
+            period: interval + or_default(settings.timeout),
+        })
+    }
+
+    /// Whether it has exited with status 0 and may be a job, or was a person's shell.
     #[must_use]
-    pub fn has_ended_normally(&self) -> bool {
-        let is_finished = self.state.exit_code == 0 && !self.is_service();
-        self.state.status == Status::Exited && (is_finished || self.is_shell())
+    pub fn may_have_finished(&self) -> bool {
+        let may_be_done = match self.role() {
+            Role::Service => false,
+            Role::Other => self.state.exit_code == 0,
+            Role::Shell => true,
+        };
+        self.state.status == Status::Exited && may_be_done
+    }
+
+    /// Whether it has any restart policy.
+    #[must_use]
+    pub fn has_restart_policy(&self) -> bool {
+        !matches!(&*self.host_config.restart_policy.name, "" | "no")
+    }
+
+    /// Whether it publishes a port on the host.
+    #[must_use]
+    pub fn publishes_port(&self) -> bool {
+        let mut bindings = self.host_config.port_bindings.values().flatten();
+        bindings.any(|binding| !binding.is_empty())
+    }
+
+    /// The length of its current or last run.
+    #[must_use]
+    pub fn run_time(&self) -> Duration {
+        match self.state.status {
+            Status::Running | Status::Paused => self.age(),
+            Status::Created | Status::Restarting | Status::Exited => {
+                model::between(self.state.started_at, self.state.finished_at)
+            }
+        }
     }
 
     /// Many servers exit with 0 when they are stopped, so a restart policy or a published port counts
     /// as a sign of one.
-    pub(super) fn is_service(&self) -> bool {
+    fn is_service(&self) -> bool {
         let policy = &*self.host_config.restart_policy.name;
-        let mut bindings = self.host_config.port_bindings.values().flatten();
-        matches!(policy, "always" | "unless-stopped") || bindings.any(|it| !it.is_empty())
+        matches!(policy, "always" | "unless-stopped") || self.publishes_port()
     }
 
     /// Whether it is from `docker run -it`. A shell exits with the status of its last command.
-    pub(super) fn is_shell(&self) -> bool {
+    fn is_shell(&self) -> bool {
         let is_attached = match self.engine {
             Engine::Docker => self.config.stdin_once,
             // Podman does not say whether the container was detached.
             Engine::Podman => self.config.open_stdin && !self.is_service(),
         };
         // A service from `docker create -it` looks attached too.
-        let has_policy = !matches!(&*self.host_config.restart_policy.name, "" | "no");
-        self.config.tty && is_attached && !has_policy
+        self.config.tty && is_attached && !self.has_restart_policy()
     }
 
     /// How its last run ended.
     pub(super) const fn exit(&self) -> Exit {
         Exit {
             status: self.state.exit_code,
-            is_out_of_memory: self.state.is_out_of_memory,
+            has_oom_flag: self.state.has_oom_flag,
         }
     }
 
@@ -220,25 +306,9 @@ impl Container {
     /// How long after its start the health check may stay undecided by its own settings.
     #[must_use]
     pub fn health_delay(&self) -> Duration {
-        /// The interval of a health check that sets none.
-        const INTERVAL: Duration = Duration::from_secs(30);
-        if self.state.health.status == Health::None {
-            return Duration::ZERO;
-        }
-        let check = &self.config.healthcheck;
-        let interval = match check.interval {
-            0 => INTERVAL,
-            nanoseconds => Duration::from_nanos(nanoseconds),
-        };
-        Duration::from_nanos(check.start_period) + interval
+        let check = self.health_check();
+        check.map_or(Duration::ZERO, |check| check.start_delay)
     }
-}
-
-/// The end of a container's process.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Exit {
-    pub(super) status: i64,
-    pub(super) is_out_of_memory: bool,
 }
 
 #[derive(Clone, Debug, Deserialize)]
@@ -248,7 +318,10 @@ pub(super) struct State {
     #[serde(default)]
     pub(super) exit_code: i64,
     #[serde(default, rename = "OOMKilled")]
-    pub(super) is_out_of_memory: bool,
+    pub(super) has_oom_flag: bool,
+    /// Why the daemon could not start it.
+    #[serde(default, deserialize_with = "or_default")]
+    pub(super) error: String,
     #[serde(deserialize_with = "time")]
     pub(super) started_at: Wall,
     /// The end of the last run that has ended.
@@ -262,11 +335,14 @@ pub(super) struct State {
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct HealthState {
     pub(super) status: Health,
+    failing_streak: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Health {
+    /// Podman has two more words for a health check that has not run since a start or a stop.
+    #[serde(alias = "reset", alias = "stopped")]
     Starting,
     Healthy,
     Unhealthy,
@@ -287,6 +363,15 @@ struct Config {
     healthcheck: HealthCheck,
     #[serde(deserialize_with = "or_default")]
     exposed_ports: BTreeMap<String, IgnoredAny>,
+    #[serde(deserialize_with = "or_default")]
+    labels: Labels,
+}
+
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+struct Labels {
+    #[serde(rename = "com.docker.compose.container-number")]
+    container_number: String,
 }
 
 /// In nanoseconds; 0 stands for the default.
@@ -295,6 +380,7 @@ struct Config {
 struct HealthCheck {
     interval: u64,
     start_period: u64,
+    timeout: u64,
 }
 
 /// Go writes an empty map or list as `null`.

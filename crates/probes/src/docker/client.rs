@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base::{Duration, Wall};
 use hyper::http::response::Parts;
 use hyper::{StatusCode, header};
+use model::container::{Ending, Lookup};
 use net::http_client::{self, Stream};
 use net::lock;
 use net::resolver::lookup_host;
@@ -20,7 +21,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use super::DaemonAddress;
 use super::api::{Container, Engine, Summary};
-use super::events::{self, Disappearance, Ending};
+use super::events;
 
 /// The largest list of containers. One container takes about 2 KiB.
 const LIST_BYTES_MAX: usize = 64 << 20;
@@ -65,22 +66,44 @@ impl Client {
         name: &str,
         timeout: Duration,
     ) -> Result<Option<Container>, String> {
-        self.within(timeout, self.find(name)).await
+        let (_, container) = self.inspect_dated(name, timeout).await?;
+        Ok(container)
     }
 
-    /// How the last run has ended. `None` if the events are lost, or a proxy denies them.
-    pub(super) async fn ending_of(
+    /// The same, with the daemon's time.
+    pub(super) async fn inspect_dated(
         &self,
-        gone: &Disappearance,
+        name: &str,
         timeout: Duration,
-    ) -> Option<Ending> {
-        let (since, until) = gone.period();
-        let filter = filter("container", &gone.name);
+    ) -> Result<(Wall, Option<Container>), String> {
+        let request = async {
+            let path = format!("/containers/{name}/json");
+            let response = self.get(&path, CONTAINER_BYTES_MAX).await?;
+            let container = self.find(name, &response).await?;
+            Ok((time_of(&response.head), container))
+        };
+        self.within(timeout, request).await
+    }
+
+    /// How the recent runs under a validated `name` have ended. There are none if the events are lost, or a
+    /// proxy denies them.
+    pub(super) async fn endings(
+        &self,
+        name: &str,
+        lookup: &Lookup,
+        timeout: Duration,
+    ) -> Vec<Ending> {
+        let (since, until) = events::period(lookup);
+        let filter = filter("container", name);
         // Podman ends the response only with `stream=false`, which Docker ignores.
         let path = format!("/events?since={since}&until={until}&stream=false{filter}");
         let request = self.get(&path, CONTAINER_BYTES_MAX);
-        let response = self.within(timeout, request).await.ok()?;
-        events::last_ending(&response.body, gone, engine_of(&response.head))
+        let Ok(response) = self.within(timeout, request).await else {
+            return Vec::new();
+        };
+
+        let engine = engine_of(&response.head);
+        events::endings(&response.body, name, lookup.from, engine)
     }
 
     async fn within<T>(
@@ -98,9 +121,8 @@ impl Client {
         self.parse(&response)
     }
 
-    async fn find(&self, name: &str) -> Result<Option<Container>, String> {
-        let path = format!("/containers/{name}/json");
-        let response = self.get(&path, CONTAINER_BYTES_MAX).await?;
+    /// The container in the `response` about `name`.
+    async fn find(&self, name: &str, response: &Response) -> Result<Option<Container>, String> {
         let status = response.head.status;
         // The 404 of a proxy without a route is not JSON.
         let is_json = || serde_json::from_slice::<serde::de::IgnoredAny>(&response.body).is_ok();
@@ -115,7 +137,7 @@ impl Client {
                 return Ok(None);
             }
         }
-        let mut container: Container = self.parse(&response)?;
+        let mut container: Container = self.parse(response)?;
         container.now = time_of(&response.head);
         container.engine = engine_of(&response.head);
         let is_named = container.name.trim_start_matches('/') == name;
@@ -216,6 +238,11 @@ impl Client {
             (_, Ok(file)) if file.is_dir() => format!(
                 "the Docker socket {address} is a directory; correct the path that is mounted there"
             ),
+            // A container's mount keeps a file that was deleted on the host, and never shows its successor.
+            (_, Ok(file)) if file.nlink() == 0 => format!(
+                "the Docker daemon no longer uses the socket that is mounted at {address}; once the \
+                 daemon runs, restart roundsman so that it sees the new socket"
+            ),
             (io::ErrorKind::NotFound, _) => format!(
                 "the Docker socket {address} does not exist; start the daemon, or mount its socket"
             ),
@@ -248,10 +275,8 @@ fn time_of(head: &Parts) -> Wall {
         .get(header::DATE)
         .and_then(|it| it.to_str().ok());
     let date = date.and_then(|it| httpdate::parse_http_date(it).ok());
-    wall_at(date.unwrap_or_else(SystemTime::now))
-}
+    let time = date.unwrap_or_else(SystemTime::now);
 
-pub(super) fn wall_at(time: SystemTime) -> Wall {
     let since_epoch = time.duration_since(UNIX_EPOCH);
     Wall(i64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(i64::MAX))
 }

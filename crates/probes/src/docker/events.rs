@@ -1,12 +1,15 @@
-//! Finds out how a run of a container ended, when its daemon no longer describes it.
+//! Finds out how the runs of a container have ended.
 //!
-//! A systemd unit removes its container or starts it again as soon as it exits, and so does `--rm`. Only
-//! the daemon's recent events then tell a crash from a stop.
+//! A restart policy, a systemd unit or `--rm` starts a container again or removes it as soon as it exits. Only
+//! the daemon's recent events then give its exit status, and only they tell a crash from a stop.
+
+use std::collections::BTreeMap;
 
 use base::Wall;
+use model::container::{EndedBy, Ending, Exit, Lookup};
 use serde::Deserialize;
 
-use super::api::{Engine, Exit};
+use super::api::Engine;
 
 /// The statuses after a clean shutdown, SIGINT, SIGKILL and SIGTERM. They say nothing on Podman, which often
 /// omits the event of a stop under `--rm`.
@@ -16,33 +19,10 @@ const STOP_SECONDS_MAX: i64 = 300;
 /// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, which ask a program to do something other than end.
 const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
 
-/// A run that is over. The times are on the daemon's clock.
-#[derive(Debug)]
-pub(super) struct Disappearance {
-    pub(super) name: String,
-    /// Whether an exit with status 0 is a failure too.
-    pub(super) is_service: bool,
-    /// When it was last seen running.
-    pub(super) seen: Wall,
-    pub(super) missed: Wall,
-}
-
-impl Disappearance {
-    /// The first and the last second of the events that say how it ended.
-    pub(super) const fn period(&self) -> (i64, i64) {
-        (
-            self.seen.0 / 1_000 - STOP_SECONDS_MAX,
-            self.missed.0 / 1_000,
-        )
-    }
-}
-
-/// How a run has ended.
-#[derive(Debug)]
-pub(super) struct Ending {
-    pub(super) id: String,
-    /// `None` if it has done its work, or somebody has stopped it.
-    pub(super) crash: Option<Exit>,
+/// The first and the last second of the events that `lookup` needs.
+pub(super) const fn period(lookup: &Lookup) -> (i64, i64) {
+    let since = lookup.from.0 / 1_000 - STOP_SECONDS_MAX;
+    (since, lookup.until.0 / 1_000)
 }
 
 /// An item of `GET /events`.
@@ -97,31 +77,73 @@ impl Event {
     }
 }
 
-/// How the last run under the name of `gone` has ended; `None` if the events do not say.
-pub(super) fn last_ending(body: &[u8], gone: &Disappearance, engine: Engine) -> Option<Ending> {
+/// The events of one run. The event of a stop follows that of the death, so a run extends to the next start.
+#[derive(Default)]
+struct Run<'a> {
+    started: Option<i64>,
+    /// The event of its death, and the position of that event.
+    death: Option<(usize, &'a Event)>,
+    has_oom_flag: bool,
+    was_stopped: bool,
+}
+
+impl Run<'_> {
+    fn ending(&self, engine: Engine) -> Option<Ending> {
+        let (_, death) = self.death?;
+        let exit = Exit {
+            status: death.actor.attributes.exit_code.parse().ok()?,
+            has_oom_flag: self.has_oom_flag,
+        };
+        let by = match engine {
+            _ if self.was_stopped => EndedBy::Request,
+            Engine::Podman if STOPPED.contains(&exit.status) => EndedBy::Unknown,
+            Engine::Docker | Engine::Podman => EndedBy::Itself,
+        };
+
+        Some(Ending {
+            id: death.actor.id.clone(),
+            started: self
+                .started
+                .map(|seconds| Wall(seconds.saturating_mul(1_000))),
+            exit,
+            by,
+        })
+    }
+}
+
+fn runs_in(events: &[Event]) -> Vec<Run<'_>> {
+    let mut earlier = Vec::new();
+    let mut current: BTreeMap<&str, Run<'_>> = BTreeMap::new();
+    for (position, event) in events.iter().enumerate() {
+        let run = current.entry(&event.actor.id).or_default();
+        match event.action {
+            Action::Start => {
+                earlier.push(std::mem::take(run));
+                run.started = Some(event.time);
+            }
+            Action::Die => run.death = Some((position, event)),
+            Action::Oom => run.has_oom_flag = true,
+            Action::Kill | Action::Stop => run.was_stopped |= event.is_stop(),
+            Action::Other => {}
+        }
+    }
+
+    earlier.extend(current.into_values());
+    earlier
+}
+
+/// How the runs under `name` have ended since `from`, oldest first.
+pub(super) fn endings(body: &[u8], name: &str, from: Wall, engine: Engine) -> Vec<Ending> {
     let events = serde_json::Deserializer::from_slice(body).into_iter();
     let mut events: Vec<Event> = events.map_while(Result::ok).collect();
     // Docker's filter also selects the names that begin with this one.
-    events.retain(|event| event.actor.attributes.name == gone.name);
-    let is_death =
-        |event: &&Event| event.action == Action::Die && event.time >= gone.seen.0 / 1_000;
-    let death = events.iter().rfind(is_death)?;
-    let own = Vec::from_iter(events.iter().filter(|it| it.actor.id == death.actor.id));
-    // The event of a stop follows that of the death, so a run extends to the next start.
-    let mut runs = own.rsplit(|event| event.action == Action::Start);
-    let run = runs.find(|run| run.iter().any(is_death))?;
+    events.retain(|event| event.actor.attributes.name == name);
 
-    let exit = Exit {
-        status: death.actor.attributes.exit_code.parse().ok()?,
-        is_out_of_memory: run.iter().any(|event| event.action == Action::Oom),
-    };
-    let is_finished = exit.status == 0 && !gone.is_service;
-    let is_intended = is_finished || run.iter().any(|event| event.is_stop());
-    if !is_intended && engine == Engine::Podman && STOPPED.contains(&exit.status) {
-        return None;
-    }
-    Some(Ending {
-        id: death.actor.id.clone(),
-        crash: (!is_intended).then_some(exit),
-    })
+    let mut runs = runs_in(&events);
+    runs.retain(|run| {
+        run.death
+            .is_some_and(|(_, death)| death.time >= from.0 / 1_000)
+    });
+    runs.sort_by_key(|run| run.death.map(|(position, _)| position));
+    runs.iter().filter_map(|run| run.ending(engine)).collect()
 }

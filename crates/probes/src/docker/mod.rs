@@ -1,27 +1,26 @@
 //! The `docker` probe: the state of a container, as its Docker or Podman daemon reports it.
 //!
 //! A target only refers to a daemon. Its address comes from the checking node's own settings
-//! ([`Daemons`]), because whoever can reach the socket controls the machine.
+//! ([`Daemons`]), because whoever can reach the socket controls the machine. The probe keeps no state: it
+//! gathers facts for the target's [`Watch`](model::container::Watch), which the node lends to each check.
 
 pub mod api;
 mod client;
 mod daemons;
 mod events;
-mod judge;
-mod last_run;
-mod restarts;
 #[cfg(test)]
 mod tests;
+mod wording;
 
-use std::sync::Mutex;
-use std::time::{Instant, SystemTime};
+use std::cell::RefCell;
 
 use base::Duration;
 use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Kind, Node, Object, duration_text, put, put_if, quote};
 use model::InconclusiveReason;
 use model::codec::{get_span, put_flag, put_span};
-use net::{ConnectOptions, ProbeError, lock};
+use model::container::{Inspection, Presence, Report, Rules};
+use net::{ConnectOptions, ProbeError};
 
 pub use client::Client;
 pub(crate) use daemons::Clients;
@@ -30,7 +29,6 @@ pub use daemons::{DEFAULT_DAEMON, DaemonAddress, Daemons, check_daemon_name};
 use crate::prepare::NO_CONNECTION;
 use crate::profile::Address;
 use crate::{Preparer, ProbeKind, Run};
-use judge::{Judge, Stored};
 
 /// The default of `grace`.
 pub const GRACE: Duration = Duration::from_mins(2);
@@ -67,7 +65,7 @@ impl Docker {
 pub(crate) struct PreparedDocker {
     container: Box<str>,
     daemon: Box<str>,
-    judge: Mutex<Judge>,
+    rules: Rules,
 }
 
 impl ProbeKind for Docker {
@@ -151,10 +149,18 @@ impl ProbeKind for Docker {
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
         let written = preparer.expanded(&self.container)?;
         let container = preparer.value(container_name(&written))?;
+        let presence = match (self.is_optional, preparer.is_discovered) {
+            (false, _) => Presence::Required,
+            (true, false) => Presence::Optional,
+            (true, true) => Presence::Discovered,
+        };
         let prepared = PreparedDocker {
             container: container.into(),
             daemon: self.daemon.clone(),
-            judge: Mutex::new(Judge::new(self.grace, self.is_optional)),
+            rules: Rules {
+                grace: self.grace,
+                presence,
+            },
         };
         Some((NO_CONNECTION, Box::new(prepared)))
     }
@@ -162,29 +168,47 @@ impl ProbeKind for Docker {
     async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
         // The daemon's response is the evidence, so a failure needs no test of the uplink.
         run.trace.record_cached();
-        let unable = |why: String| ProbeError::local(InconclusiveReason::Unable, why);
-        let client = run.shared.docker.get(&prepared.daemon).map_err(unable)?;
+
+        let without_past = RefCell::default();
+        let report = run.container.unwrap_or(&without_past);
+        let result = prepared.check(run, report).await;
+        result.unwrap_or_else(|why| {
+            report.borrow_mut().watch.interrupt();
+            Err(ProbeError::local(InconclusiveReason::Unable, why))
+        })
+    }
+}
+
+impl PreparedDocker {
+    /// Returns the result of the check, or why the daemon gave none.
+    async fn check(
+        &self,
+        run: &Run<'_>,
+        report: &RefCell<Report>,
+    ) -> Result<Result<(), ProbeError>, String> {
+        let mut watch = report.borrow().watch.clone();
+        watch.follow(&self.daemon, &self.container);
+
         // The client has its own time limit, because a slow daemon is no failure of the container.
-        let inspection = client.inspect(&prepared.container, run.timeout);
-        let found = run.trace.untimed(inspection).await.map_err(unable)?;
-        let now = Instant::now();
-        let stored = Stored {
-            is_up: run.is_up,
-            down_with: run.down_with,
-        };
-        let missing = found.is_none().then_some(&*prepared.container);
-        lock(&prepared.judge).resume(stored, missing, now, client::wall_at(SystemTime::now()));
-        let gone = lock(&prepared.judge).disappearance(found.as_ref(), now);
-        if let Some(gone) = gone
-            && let Some(ending) = (run.trace.untimed(client.ending_of(&gone, run.timeout))).await
-        {
-            lock(&prepared.judge).learn(ending);
+        let client = run.shared.docker.get(&self.daemon)?;
+        let request = client.inspect_dated(&self.container, run.timeout);
+        let (now, details) = run.trace.untimed(request).await?;
+        let container = details.as_ref().map(api::Container::facts);
+        let found = Inspection { now, container };
+
+        let mut endings = Vec::new();
+        if let Some(lookup) = watch.lookup(self.rules, &found) {
+            let name = lookup.name.as_deref().unwrap_or(&self.container);
+            if let Ok(name) = container_name(name) {
+                let request = client.endings(name, &lookup, run.timeout);
+                endings = run.trace.untimed(request).await;
+            }
         }
-        let mut judge = lock(&prepared.judge);
-        match &found {
-            Some(container) => judge.judge(container, run.down_with, now),
-            None => Err(judge.judge_absence(now)),
-        }
+
+        let finding = watch.judge(self.rules, &found, &endings);
+        let crash = watch.take_crash(finding);
+        report.replace(Report { watch, crash });
+        Ok(wording::result(finding, details.as_ref()))
     }
 }
 

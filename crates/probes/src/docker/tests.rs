@@ -3,9 +3,12 @@
 mod endings;
 mod specification;
 
-use std::time::Duration;
+use std::cell::RefCell;
+use std::time::{Duration, Instant};
 
-use model::{CheckResult, InconclusiveReason, Outcome, Reason};
+use base::{Time, Wall};
+use model::container::{Report, Watch};
+use model::{CheckResult, InconclusiveReason, Outcome, Reason, State, Status};
 use net::guard::Trust;
 use serde_json::json;
 use testkit::docker::{Container, Daemon, ENGINES, Mode};
@@ -21,8 +24,9 @@ const DAY: u64 = 86_400;
 struct Target {
     shared: Shared,
     prepared: Prepared,
-    down_with: Reason,
-    is_up: bool,
+    report: RefCell<Report>,
+    is_down: bool,
+    began: Instant,
     timeout: Duration,
 }
 
@@ -34,15 +38,27 @@ impl Target {
         Self {
             prepared: prepare(&definition, Trust::Api(std::sync::Arc::default()), &shared).unwrap(),
             shared,
-            down_with: Reason::None,
-            is_up: false,
+            report: RefCell::default(),
+            is_down: false,
+            began: Instant::now(),
             timeout: Duration::from_secs(20),
         }
     }
 
+    /// The same target after an upgrade from 0.4.0, which has stored only its status.
+    fn upgraded(mut self, state: State, reason: Reason) -> Self {
+        let status = Status::new(Wall(0)).changed(state, Wall(0), reason, None, 0);
+        self.report.get_mut().watch = Watch::of_status(&status);
+        self.is_down = state == State::Down;
+        self
+    }
+
     fn outcome(&self) -> Outcome {
+        let now = Time::ZERO + self.began.elapsed();
+        self.report.borrow_mut().watch.advance(now, self.is_down);
+
         let trace = net::Trace::start();
-        let started = std::time::Instant::now();
+        let started = Instant::now();
         let mut run = Run::new(
             &self.prepared.options,
             &self.shared,
@@ -50,8 +66,7 @@ impl Target {
             started,
             self.timeout,
         );
-        run.down_with = self.down_with;
-        run.is_up = self.is_up;
+        run.container = Some(&self.report);
         let found = block_on(trace.until(run.until, std::pin::pin!(self.prepared.run(&run))));
         assert!(trace.is_local());
         let found = found.unwrap_or_else(|| Err(trace.timed_out(self.timeout)));
@@ -112,7 +127,8 @@ fn every_recorded_state_has_its_result_over_a_socket_and_a_proxy() {
         ("running", "passed"),
         ("healthy", "passed"),
         ("unhealthy", "container_unhealthy"),
-        ("starting", "container_unhealthy"),
+        // A first check cannot know for how long the health check has had no verdict.
+        ("starting", "waiting"),
         ("paused", "container_paused"),
         ("created", "container_not_started"),
         ("finished", "container_exited_0"),
@@ -127,11 +143,7 @@ fn every_recorded_state_has_its_result_over_a_socket_and_a_proxy() {
             format!("unix://{}", daemon.socket()),
             daemon.url(),
         ] {
-            for (name, mut result) in expected {
-                // Podman 4.3 does not report the lack of memory.
-                if (engine, name) == ("podman", "oom") {
-                    result = "container_exited_137";
-                }
+            for (name, result) in expected {
                 daemon.set(name, Container::recorded(engine, name).later(DAY));
                 assert_eq!(
                     Target::new(&address, name).check(),
@@ -210,9 +222,9 @@ fn rare_restarts_and_a_short_burst_fail_too_few_checks_for_an_outage() {
 }
 
 #[test]
-fn a_node_that_restarts_during_a_loop_sees_no_recovery() {
-    let (daemon, mut target) = web("docker");
-    target.down_with = Reason::ContainerRestarting;
+fn a_node_that_is_upgraded_during_a_loop_sees_no_recovery() {
+    let (daemon, target) = web("docker");
+    let target = target.upgraded(State::Down, Reason::ContainerRestarting);
     assert_eq!(
         target.sees(&daemon, restarted(40, 0, 20)),
         "container_restarting"
@@ -236,9 +248,6 @@ fn a_new_container_has_its_grace_period_and_its_health_checks_delay() {
             ("created", 130, "container_not_started"),
             ("unhealthy", 100, "waiting"),
             ("unhealthy", 200, "container_unhealthy"),
-            // Its start period is an hour.
-            ("starting", 3_600, "waiting"),
-            ("starting", 4_000, "container_unhealthy"),
             ("crashed", 1, "container_exited_3"),
         ] {
             let (daemon, target) = web(engine);
@@ -249,6 +258,15 @@ fn a_new_container_has_its_grace_period_and_its_health_checks_delay() {
                 "{engine}, {name}, {age} s"
             );
         }
+
+        // Its start period is an hour.
+        let (daemon, target) = web(engine);
+        let starting = Container::recorded(engine, "starting").aged(3_600);
+        assert_eq!(target.sees(&daemon, starting.clone()), "waiting");
+        assert_eq!(
+            target.sees(&daemon, starting.later(400)),
+            "container_unhealthy"
+        );
     }
 }
 
@@ -291,6 +309,7 @@ fn a_container_that_was_healthy_has_no_grace_left_and_restarts_do_not_renew_it()
     let healthy = Container::recorded("docker", "healthy").aged(5);
     let with_health = |mut container: Container, health: &str| {
         container.details["State"]["Health"]["Status"] = health.into();
+        container.details["State"]["Health"]["FailingStreak"] = 3.into();
         container
     };
     assert_eq!(target.sees(&daemon, healthy.clone()), "passed");
@@ -324,6 +343,77 @@ fn an_optional_container_may_end_normally_or_vanish_but_not_crash() {
         service.details["State"]["ExitCode"] = 0.into();
         assert_eq!(target.sees(&daemon, service), "container_exited_0");
     }
+}
+
+#[test]
+fn a_verdict_that_the_daemon_has_discarded_is_awaited_for_one_interval_and_timeout() {
+    for name in ["unpaused", "restored"] {
+        let (daemon, target) = web("docker");
+        let undecided = Container::recorded("docker", name).later(DAY);
+        let mut healthy = undecided.clone();
+        healthy.details["State"]["Health"]["Status"] = "healthy".into();
+
+        // The interval is ten minutes.
+        assert_eq!(target.sees(&daemon, healthy), "passed");
+        assert_eq!(target.sees(&daemon, undecided.clone()), "waiting");
+        assert_eq!(
+            target.sees(&daemon, undecided.clone().later(620)),
+            "waiting"
+        );
+        assert_eq!(
+            target.sees(&daemon, undecided.later(640)),
+            "container_unhealthy"
+        );
+    }
+}
+
+#[test]
+fn podmans_other_words_for_an_undecided_health_check_do_not_pass() {
+    for word in ["reset", "stopped"] {
+        let (daemon, target) = web("podman");
+        let mut container = Container::recorded("podman", "healthy").aged(0);
+        container.details["State"]["Health"]["Status"] = word.into();
+
+        assert_eq!(target.sees(&daemon, container.clone()), "waiting");
+        assert_eq!(
+            target.sees(&daemon, container.later(200)),
+            "container_unhealthy"
+        );
+    }
+}
+
+#[test]
+fn a_failed_start_has_the_daemons_reason() {
+    for (engine, name, reason) in [
+        ("docker", "start-failed", "executable file not found"),
+        ("docker", "port-taken", "port is already allocated"),
+        ("docker", "port-taken-later", "port is already allocated"),
+        ("podman", "port-taken", "address already in use"),
+    ] {
+        let (daemon, target) = web(engine);
+        daemon.set("web", Container::recorded(engine, name).later(DAY));
+
+        let detail = target.outcome().detail.unwrap();
+        assert!(detail.contains(reason), "{engine}, {name}: {detail}");
+    }
+}
+
+#[test]
+fn a_mounted_socket_that_the_daemon_has_replaced_asks_for_a_restart() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("docker.sock");
+    drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
+
+    // Like a mount, a descriptor keeps showing the old file.
+    let flags = rustix::fs::OFlags::PATH | rustix::fs::OFlags::CLOEXEC;
+    let mount = rustix::fs::open(&path, flags, rustix::fs::Mode::empty()).unwrap();
+    let descriptor = std::os::fd::AsRawFd::as_raw_fd(&mount);
+    let target = Target::new(&format!("/proc/self/fd/{descriptor}"), "web");
+    assert!(target.check().ends_with("does not respond"));
+
+    std::fs::remove_file(&path).unwrap();
+    let _successor = std::os::unix::net::UnixListener::bind(&path).unwrap();
+    assert!(target.check().contains("restart roundsman"));
 }
 
 #[test]

@@ -94,10 +94,7 @@ fn a_truncated_body_is_a_failure_even_if_every_check_waits_for_memory() {
     http.max_body = 1 << 30;
     http.expect.body = [BodyRule::Matches("ready".into())].into();
     let jobs: Vec<Job> = (0..6).map(|slot| crew.job(slot, http.clone())).collect();
-    let again = |job: &Job| Job {
-        prepared: Arc::clone(&job.prepared),
-        ..*job
-    };
+    let again = Job::clone;
     let failed: BTreeSet<_> = (0..2)
         .flat_map(|_| crew.run(jobs.iter().map(again).collect()))
         .filter(|one| matches!(one.outcome.result, CheckResult::Failed(_)))

@@ -52,7 +52,7 @@ impl Crew {
             timeout: Duration::from_secs(5),
             prepared: Arc::new(prepared),
             down_with: Reason::None,
-            is_up: false,
+            watch: None,
         }
     }
 

@@ -117,6 +117,10 @@ pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<a
                 format!("slow since {since}: {} (limit: {most:?})", latency(*took))
             }
             (Warning::Partial(_), _, Some(zones)) => format!("{zones} (since {since})"),
+            (Warning::Crashed { last, .. }, ..) => {
+                let cause = warning.crash_cause().unwrap_or_default();
+                format!("crashed and was restarted at {}: {cause}", rfc3339(*last))
+            }
             (_, Kind::Condition(it), _) => format!("{} (since {since})", it.adjective()),
             (_, kind, _) => format!("{} (since {since})", kind.name()),
         };

@@ -350,7 +350,9 @@ impl TargetDetails {
                 )
             }
             Condition::Up => {
-                let from = self.changes.last().map(|change| change.transition.from);
+                let mut transitions = self.changes.iter().map(|change| change.transition);
+                let last = transitions.rfind(|transition| !transition.is_crash());
+                let from = last.map(|transition| transition.from);
                 let because = if from == Some(Condition::Down) {
                     checks(rule.rise, "passed") + &cite(&format!("rise {}", rule.rise))
                 } else {

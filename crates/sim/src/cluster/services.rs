@@ -95,6 +95,7 @@ impl Cluster {
                 .expiry(target)
                 .filter(|_| result == CheckResult::Passed),
             excerpt: None,
+            container: None,
             detail: (self.lacks_proxy(node, target)).then(|| "cannot connect to the proxy".into()),
         };
         self.send_at(now + took, node, Message::Probed(now + took, probed));
@@ -224,6 +225,7 @@ impl Cluster {
             asset_name: None,
             expiry: None,
             excerpt: None,
+            container: None,
             detail: outcome.detail,
         };
         self.submit(node, Input::Probed(probed));

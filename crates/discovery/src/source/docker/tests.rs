@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Duration, Time};
 use config_reader::Decoder;
 use config_reader::yaml::Reader;
-use model::{Definition, Distance, Subnet};
+use model::{CheckResult, Definition, Distance, InconclusiveReason, Reason, Subnet};
 use probes::target::defaults::Defaults;
 use probes::target::target_to_json;
 use serde_json::{Value, json};
@@ -17,6 +17,7 @@ use crate::config::{self, Discovery, is_restricted};
 use crate::{Departures, Fetcher, Machine, StoredTarget};
 
 const LABEL: &str = "roundsman.check";
+const NUMBER: &str = "com.docker.compose.container-number";
 const DAY: u64 = 86_400;
 
 fn source(keys: &str) -> Result<Discovery, String> {
@@ -47,8 +48,10 @@ struct Host {
     departures: Departures,
     now: Time,
     targets: BTreeMap<Arc<str>, Definition>,
-    /// The targets whose checks fail.
-    failing: Vec<&'static str>,
+    /// The last results that are not passes.
+    results: BTreeMap<&'static str, CheckResult>,
+    /// The targets that have a warning.
+    warned: Vec<&'static str>,
     errors: Vec<String>,
 }
 
@@ -63,7 +66,8 @@ impl Host {
             departures: Departures::default(),
             now: Time::ZERO,
             targets: BTreeMap::new(),
-            failing: Vec::new(),
+            results: BTreeMap::new(),
+            warned: Vec::new(),
             errors: Vec::new(),
         };
         host.restart(false);
@@ -101,7 +105,8 @@ impl Host {
             .unwrap();
         let stored = self.targets.values().map(|it| StoredTarget {
             definition: Arc::new(it.clone()),
-            is_failing: self.failing.contains(&&*it.name),
+            last_result: Some(*self.results.get(&*it.name).unwrap_or(&CheckResult::Passed)),
+            has_warning: self.warned.contains(&&*it.name),
         });
         let stored = Vec::from_iter(stored);
         let known = (&stored[..], &mut self.departures);
@@ -181,7 +186,7 @@ fn a_crashed_container_stays_across_restarts_and_an_old_one_needs_our_label() {
         assert_eq!(host.after(0), ["wanted", "web"]);
         host.daemon.set("web", host.recorded("crashed"));
         // This one is never seen running.
-        let mut new = host.recorded("crashed").with_id("ab");
+        let mut new = host.recorded("crashed").with_id("ab").labelled(NUMBER, "1");
         new.details["State"]["FinishedAt"] = new.clone().later(60).ago(0);
         host.daemon.set("new", new);
         assert_eq!(host.after(5), ["new", "wanted", "web"]);
@@ -203,27 +208,93 @@ fn removed_and_finished_containers_leave_after_their_stated_times() {
     host.daemon.remove("plain");
     host.daemon.remove("web");
     host.after(5);
-    assert_eq!(host.after(115), ["job", "plain", "web", "web:80"]);
+    assert_eq!(host.after(145), ["job", "plain", "web", "web:80"]);
     assert_eq!(host.after(5), ["web", "web:80"]);
-    assert_eq!(host.after(925), ["web", "web:80"]);
+    assert_eq!(host.after(895), ["web", "web:80"]);
     assert_eq!(host.after(5), [""; 0]);
 }
 
 #[test]
-fn a_container_that_was_removed_after_a_crash_stays_as_long_as_one_with_our_label() {
+fn a_removed_container_with_a_failure_or_a_warning_stays_as_long_as_one_with_our_label() {
     let mut host = Host::new("docker", "docker_sd: {}, interval: 5m, fall: 1");
     host.daemon.set("crashed", host.recorded("running"));
+    host.daemon.set("missed", host.recorded("hostnet"));
     host.daemon.set("stopped", host.recorded("healthy"));
+    let all = host.after(5);
+    all.iter().for_each(|name| host.daemon.remove(name));
     host.after(5);
-    host.daemon.remove("crashed");
-    host.daemon.remove("stopped");
-    host.after(5);
-    // The first check since then may come this late.
-    assert_eq!(host.after(295), ["crashed", "stopped"]);
-    host.failing.push("docker/crashed");
-    assert_eq!(host.after(5), ["crashed"]);
-    assert_eq!(host.after(700), ["crashed"]);
+
+    // The check that finds the end of the grace period may come this late.
+    assert_eq!(host.after(720), all);
+    let crash = CheckResult::Failed(Reason::ContainerExited(3));
+    host.results.insert("docker/crashed", crash);
+    host.warned.push("docker/missed");
+    assert_eq!(host.after(10), ["crashed", "missed"]);
+    assert_eq!(host.after(280), ["crashed", "missed"]);
     assert_eq!(host.after(400), [""; 0]);
+}
+
+#[test]
+fn a_container_that_has_exited_with_status_0_stays_until_its_check_passes() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.daemon.set("cache", host.recorded("running"));
+    host.after(5);
+    host.daemon.set("cache", host.recorded("finished"));
+
+    for result in [
+        CheckResult::Inconclusive(InconclusiveReason::Starting),
+        CheckResult::Failed(Reason::ContainerExited(0)),
+    ] {
+        host.results.insert("docker/cache", result);
+        host.after(5);
+        assert_eq!(host.after(DAY), ["cache"]);
+    }
+
+    host.results.clear();
+    host.after(5);
+    assert_eq!(host.after(DAY), [""; 0]);
+}
+
+#[test]
+fn a_container_without_a_sign_of_a_service_becomes_a_target_after_ten_minutes() {
+    for engine in ENGINES {
+        let mut host = Host::new(engine, "docker_sd: {}");
+        let plain = Container::recorded(engine, "hostnet");
+        let mut server = plain.clone().with_id("ab");
+        server.details["HostConfig"]["PortBindings"] = json!({ "80/tcp": [{ "HostPort": "80" }] });
+        // An image that Compose has built passes this label on to `docker run`.
+        let plain = plain.labelled("com.docker.compose.project", "shop");
+        for name in ["running", "shop-db-1"] {
+            host.daemon
+                .set(name, Container::recorded(engine, name).aged(0));
+        }
+
+        for (age, expected) in [
+            (1, "running shop-db-1"),
+            (10, "running server shop-db-1"),
+            (590, "running server shop-db-1"),
+            (600, "plain running server shop-db-1"),
+        ] {
+            host.daemon.set("plain", plain.clone().aged(age));
+            host.daemon.set("server", server.clone().aged(age));
+            assert_eq!(host.after(5).join(" "), expected, "{engine}, {age} s");
+        }
+    }
+}
+
+#[test]
+fn a_mistyped_command_and_a_step_of_a_build_are_no_targets() {
+    let mut host = Host::new("docker", "docker_sd: {}");
+    host.after(0);
+    for name in ["building", "build-failed", "start-failed", "crashed"] {
+        let mut container = Container::recorded("docker", name).aged(1);
+        container.details["State"]["FinishedAt"] = container.clone().later(5).ago(0);
+        container.details["HostConfig"]["PortBindings"] =
+            json!({ "80/tcp": [{ "HostPort": "80" }] });
+        host.daemon.set(name, container);
+    }
+
+    assert_eq!(host.after(5), [""; 0]);
 }
 
 #[test]
@@ -252,7 +323,8 @@ fn the_checks_of_a_replaced_container_wait_for_it_and_then_return_to_their_rule(
     host.daemon
         .set("web", host.recorded("created").labelled(LABEL, "/"));
     host.after(5);
-    assert_eq!(host.target("web:80")["fall"], 12);
+    // The container's own target goes down first, after 15 checks.
+    assert_eq!(host.target("web:80")["fall"], 17);
 
     let new = host
         .recorded("labelled")
@@ -420,12 +492,17 @@ fn a_container_that_cannot_be_described_does_not_hide_the_others() {
     broken.details["State"] = Value::Null;
     host.daemon.set("broken", broken);
     assert_eq!(host.label("/"), ["web", "web:80"]);
+
+    let mut running = host.recorded("hostnet");
+    running.details["State"] = Value::Null;
+    host.daemon.set("unknown", running);
+    assert_eq!(host.after(5), ["unknown", "web", "web:80"]);
 }
 
 #[test]
 fn a_job_that_runs_again_and_fails_between_two_lists_becomes_a_target() {
     let mut host = Host::new("docker", "docker_sd: {}");
-    let mut job = host.recorded("finished");
+    let mut job = host.recorded("finished").labelled(NUMBER, "1");
     host.daemon.set("job", job.clone());
     assert_eq!(host.after(0), [""; 0]);
     job.summary["Status"] = "Exited (1) 2 seconds ago".into();

@@ -11,8 +11,8 @@ use base::{Duration, Slot};
 use model::outcome::Probed;
 use model::{Asset, CheckResult, Definition, Expiry, ProbeSpec, Reason, State};
 
-use super::Incidents;
 use super::recurrence::{Assessment, Standing, Topic};
+use super::{Incidents, containers};
 use crate::alerts::{Key, Warning};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -103,6 +103,7 @@ fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> S
         Warning::Slow(..) => topic == Topic::Latency,
         // This warning is left over from when the target was checked from each zone, so drop it.
         Warning::Partial(_) => false,
+        Warning::Crashed { .. } | Warning::Removed(_) => false,
     });
     Standing {
         warning: warning.cloned(),
@@ -142,7 +143,8 @@ impl Incidents {
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
         let threshold = self.thresholds.0.get(&slot);
-        let may_warn = threshold.is_some() || probed.expiry.is_some();
+        let container = probed.container.as_deref();
+        let may_warn = threshold.is_some() || probed.expiry.is_some() || container.is_some();
         let is_quiet = self.warnings.is_empty() && self.recurrences.is_empty();
         let active = &cx.active[slot.index()];
         if active.role != Role::Owner || !may_warn && is_quiet {
@@ -164,7 +166,8 @@ impl Incidents {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
         };
-        let warnings: Vec<Warning> = expiry.warning.into_iter().chain(slow.warning).collect();
+        let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(slow.warning));
+        warnings.extend(containers::warnings(container, stored, cx.wall()));
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
             let recurring = [

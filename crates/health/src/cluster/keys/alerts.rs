@@ -8,6 +8,7 @@
 //! | `s`, id | a silence or an acknowledgement |
 //! | `w`, target | the warnings that the target's owner found |
 //! | `h`, target | the target's last heartbeat |
+//! | `c`, target | what the target remembers about its container |
 //! | `b`, node | the named node is isolated: it reaches no target |
 //! | `d`, node | the named node is dead, and membership has dropped it |
 //! | `k`, node | the sinks that the named node can send to |
@@ -25,6 +26,7 @@ pub(crate) enum Key {
     Silence(Arc<str>),
     Warnings(Arc<str>),
     Heartbeat(Arc<str>),
+    Container(Arc<str>),
     Isolation(Arc<str>),
     Dropped(Arc<str>),
     Able(Arc<str>),
@@ -42,6 +44,7 @@ impl Key {
             Self::Silence(id) => (b's', id.as_bytes().to_vec()),
             Self::Warnings(target) => (b'w', target.as_bytes().to_vec()),
             Self::Heartbeat(target) => (b'h', target.as_bytes().to_vec()),
+            Self::Container(target) => (b'c', target.as_bytes().to_vec()),
             Self::Isolation(node) => (b'b', node.as_bytes().to_vec()),
             Self::Dropped(node) => (b'd', node.as_bytes().to_vec()),
             Self::Able(node) => (b'k', node.as_bytes().to_vec()),
@@ -66,6 +69,7 @@ impl Key {
             b's' => Some(Self::Silence(text.into())),
             b'w' => Some(Self::Warnings(text.into())),
             b'h' => Some(Self::Heartbeat(text.into())),
+            b'c' => Some(Self::Container(text.into())),
             b'b' => Some(Self::Isolation(text.into())),
             b'd' => Some(Self::Dropped(text.into())),
             b'k' => Some(Self::Able(text.into())),
@@ -91,6 +95,7 @@ mod tests {
             Key::Silence(a()),
             Key::Warnings(b()),
             Key::Heartbeat(a()),
+            Key::Container(a()),
             Key::Isolation(a()),
             Key::Dropped(a()),
             Key::Able(b()),

@@ -423,6 +423,7 @@ impl TestCluster {
                 let result = self.seen.get(&(at, name)).copied();
                 let probed = Probed {
                     excerpt: self.hosts[at].excerpt.clone(),
+                    container: None,
                     timeout: Duration::from_millis(500),
                     local: is_local || !self.hosts[at].is_remote,
                     address: Some(crate::targets::testing::host(slot, [10, 1])),

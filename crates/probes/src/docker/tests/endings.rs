@@ -1,13 +1,14 @@
 //! Runs whose end only the daemon's events show, and nodes that restart meanwhile.
 
 use base::Wall;
-use model::Reason;
+use model::container::{EndedBy, Exit};
+use model::{Reason, State};
 use serde_json::json;
 use testkit::docker::{Container, Daemon, ENGINES, Recording};
 
 use super::{DAY, Target, web};
-use crate::docker::api::{Engine, Exit};
-use crate::docker::events::{Disappearance, last_ending};
+use crate::docker::api::Engine;
+use crate::docker::events::endings;
 
 #[test]
 fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
@@ -19,7 +20,7 @@ fn a_container_under_rm_fails_after_a_crash_but_not_after_a_stop() {
             ("stopped", "waiting"),
             ("removed", "waiting"),
         ] {
-            // Podman 4.3 reports a lack of memory exactly as it reports a stop.
+            // Podman's events do not tell a lack of memory from a forced removal.
             if (engine, ending) == ("podman", "oom") {
                 result = "waiting";
             }
@@ -72,14 +73,51 @@ fn a_unit_that_crashes_every_few_minutes_is_a_loop_and_one_that_is_restarted_is_
 
 /// The crash in `events`, which are about the container `name`.
 pub(super) fn crash_in(events: &str, name: &str) -> Option<Exit> {
-    let gone = Disappearance {
-        name: name.to_owned(),
-        is_service: false,
-        seen: Wall(0),
-        missed: Wall(i64::MAX),
-    };
-    let ending = last_ending(events.as_bytes(), &gone, Engine::Docker);
-    ending.expect("the container has ended").crash
+    let mut endings = endings(events.as_bytes(), name, Wall(0), Engine::Docker);
+    let ending = endings.pop().expect("the container has ended");
+    (ending.by == EndedBy::Itself).then_some(ending.exit)
+}
+
+#[test]
+fn a_restart_by_the_policy_is_a_crash_with_its_cause_and_one_by_hand_is_none() {
+    for (engine, name, cause) in [
+        (
+            "docker",
+            "restarted-oom",
+            Some(Reason::ContainerOutOfMemory),
+        ),
+        (
+            "docker",
+            "restarted-crash",
+            Some(Reason::ContainerExited(3)),
+        ),
+        ("docker", "restarted-by-hand", None),
+        (
+            "podman",
+            "restarted-oom",
+            Some(Reason::ContainerExited(137)),
+        ),
+        (
+            "podman",
+            "restarted-crash",
+            Some(Reason::ContainerExited(3)),
+        ),
+        ("podman", "restarted-by-hand", None),
+    ] {
+        let daemon = Daemon::start(engine);
+        let target = Target::new(&daemon.socket(), "{ container: web, grace: off }");
+        let restarted = Container::recorded(engine, name);
+        let mut before = restarted.clone().aged(DAY);
+        before.details["RestartCount"] = 0.into();
+
+        assert_eq!(target.sees(&daemon, before), "passed");
+        daemon.add_events("web", name);
+        assert_eq!(target.sees(&daemon, restarted.later(10)), "passed");
+        assert_eq!(target.report.borrow().crash, cause, "{engine}, {name}");
+
+        assert_eq!(target.check(), "passed");
+        assert_eq!(target.report.borrow().crash, None);
+    }
 }
 
 #[test]
@@ -187,50 +225,50 @@ fn a_container_that_is_removed_long_after_its_crash_has_been_dealt_with() {
 }
 
 #[test]
-fn after_a_reboot_a_container_that_was_up_has_its_grace_period_unless_it_has_crashed() {
-    for (recording, is_up, grace, result) in [
-        (None, true, "2m", "waiting"),
-        (None, true, "off", "container_not_found"),
-        (None, false, "2m", "container_not_found"),
-        (Some("stopped"), true, "2m", "waiting"),
-        (Some("stopped"), true, "off", "container_exited_137"),
-        (Some("stopped"), false, "2m", "container_exited_137"),
-        (Some("crashed"), true, "2m", "container_exited_3"),
-        (Some("oom"), true, "2m", "container_out_of_memory"),
+fn after_an_upgrade_and_a_reboot_a_container_that_was_up_has_its_grace_period() {
+    for (recording, state, grace, result) in [
+        (None, State::Up, "2m", "waiting"),
+        (None, State::Up, "off", "container_not_found"),
+        (None, State::Unknown, "2m", "container_not_found"),
+        (Some("stopped"), State::Up, "2m", "waiting"),
+        (Some("stopped"), State::Up, "off", "container_exited_137"),
+        (
+            Some("stopped"),
+            State::Unknown,
+            "2m",
+            "container_exited_137",
+        ),
+        (Some("oom"), State::Up, "2m", "container_out_of_memory"),
     ] {
         let daemon = Daemon::start("docker");
         let settings = format!("{{ container: web, grace: {grace} }}");
-        let mut target = Target::new(&daemon.socket(), &settings);
-        target.is_up = is_up;
+        let target = Target::new(&daemon.socket(), &settings).upgraded(state, Reason::None);
         if let Some(name) = recording {
             daemon.set("web", Container::recorded("docker", name));
         }
-        assert_eq!(target.check(), result, "{recording:?}, {is_up}, {grace}");
+        assert_eq!(target.check(), result, "{recording:?}, {state:?}, {grace}");
     }
-
-    let (daemon, mut target) = web("docker");
-    target.is_up = true;
-    // The kernel has killed only a child process, perhaps long ago.
-    let mut shut_down = Container::recorded("docker", "oom");
-    shut_down.details["State"]["ExitCode"] = 143.into();
-    assert_eq!(target.sees(&daemon, shut_down.clone()), "waiting");
-    target.sees(&daemon, Container::recorded("docker", "running"));
-    assert_eq!(target.sees(&daemon, shut_down), "container_exited_143");
-    let stopped = Container::recorded("docker", "stopped");
-    assert_eq!(target.sees(&daemon, stopped), "container_exited_137");
 }
 
 #[test]
-fn a_restart_of_the_node_does_not_hide_the_crash_of_a_removed_container() {
+fn a_child_that_ran_out_of_memory_long_before_a_shutdown_is_no_crash() {
+    let (daemon, target) = web("docker");
+    let target = target.upgraded(State::Up, Reason::None);
+    let mut shut_down = Container::recorded("docker", "oom");
+    shut_down.details["State"]["ExitCode"] = 143.into();
+
+    assert_eq!(target.sees(&daemon, shut_down), "waiting");
+}
+
+#[test]
+fn an_upgrade_of_the_node_does_not_hide_the_crash_of_a_removed_container() {
     let daemon = Daemon::start("docker");
-    let restarted = || Target::new(&daemon.socket(), "{ container: web, optional: true }");
-    let mut target = restarted();
-    target.down_with = Reason::ContainerOutOfMemory;
-    assert_eq!(target.check(), "container_out_of_memory");
+    let target = || Target::new(&daemon.socket(), "{ container: web, optional: true }");
+    let down = target().upgraded(State::Down, Reason::ContainerOutOfMemory);
+    assert_eq!(down.check(), "container_out_of_memory");
 
     daemon.set("web", Container::temporary("docker").today());
     daemon.remove_after("web", "crashed");
-    let mut target = restarted();
-    target.is_up = true;
-    assert_eq!(target.check(), "container_exited_3");
+    let up = target().upgraded(State::Up, Reason::None);
+    assert_eq!(up.check(), "container_exited_3");
 }

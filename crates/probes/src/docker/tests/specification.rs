@@ -141,6 +141,7 @@ fn of_all_specified_states_only_a_running_and_not_unhealthy_container_passes() {
             let mut container = Container::recorded("docker", "healthy").later(DAY);
             container.details["State"]["Status"] = status.clone();
             container.details["State"]["Health"]["Status"] = health.clone();
+            container.details["State"]["Health"]["FailingStreak"] = 1.into();
             match &*target.sees(&daemon, container) {
                 "passed" => passed.push(format!("{status} {health}")),
                 result => assert!(

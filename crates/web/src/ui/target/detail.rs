@@ -18,7 +18,7 @@ use axum::response::Response;
 use base::Duration;
 use config_reader::text::encode_segment;
 use health::journal::Selection;
-use health::{Audience, Missing, OpenRow, Row};
+use health::{Audience, Missing, OpenRow, Row, Transition};
 use maud::{Markup, html};
 use probes::target::target_to_json;
 use serde_json::json;
@@ -131,7 +131,7 @@ pub(in crate::ui) async fn show(
             }
             (uptime::card(&shown, &window, &plot))
             div.columns {
-                (incident_card(&viewer, &name, &found))
+                (incident_card(&viewer, details, &found))
                 @if push.is_none() && !shown.details.row.is_overall() { (checks::card(shown.details)) }
             }
         }
@@ -174,7 +174,8 @@ async fn read_details(
     all
 }
 
-fn incident_card(viewer: &Viewer, name: &str, found: &Incidents) -> Markup {
+fn incident_card(viewer: &Viewer, details: &TargetDetails, found: &Incidents) -> Markup {
+    let name = details.row.name();
     let listed = &found.items[..found.items.len().min(INCIDENTS_LISTED)];
     html! {
         section.card #incidents aria-label="Incidents" {
@@ -183,6 +184,23 @@ fn incident_card(viewer: &Viewer, name: &str, found: &Incidents) -> Markup {
             (incidents::list(viewer, listed, false))
             @if listed.len() < found.items.len() {
                 p.more { a href={ "/incidents?target=" (encode_segment(name)) } { "All incidents of this target" } }
+            }
+            (crashes(details))
+        }
+    }
+}
+
+/// The latest crashes of a container that was restarted before its target went down.
+fn crashes(details: &TargetDetails) -> Markup {
+    let transitions = details.changes.iter().rev().map(|change| change.transition);
+    let crashes = transitions.filter(Transition::is_crash);
+    let crashes = Vec::from_iter(crashes.take(INCIDENTS_LISTED));
+
+    html! {
+        @if !crashes.is_empty() {
+            h3 { "Restarted after a crash" }
+            dl #crashes {
+                @for crash in crashes { dt { (parts::moment(crash.at)) } dd { (crash.reason.description()) } }
             }
         }
     }

@@ -1,0 +1,39 @@
+//! Decides the warnings about a container that has crashed and was restarted, or that was removed.
+
+use base::Wall;
+use model::between;
+use model::container::{CRASH_WINDOW, Report};
+
+use crate::alerts::Warning;
+
+/// The container's warnings after a check, given the target's `stored` warnings.
+pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -> Vec<Warning> {
+    let Some(report) = report else {
+        return Vec::new();
+    };
+
+    let crash = crash_warning(report, stored, now);
+    let removal = report.watch.is_removed().then(|| {
+        let mut known = stored.iter();
+        let known = known.find(|warning| matches!(warning, Warning::Removed(_)));
+        known.cloned().unwrap_or(Warning::Removed(now))
+    });
+    crash.into_iter().chain(removal).collect()
+}
+
+/// Crashes in quick succession share one warning, and so cause one message.
+fn crash_warning(report: &Report, stored: &[Warning], now: Wall) -> Option<Warning> {
+    let open = stored.iter().find(|warning| match warning {
+        Warning::Crashed { last, .. } => between(*last, now) < CRASH_WINDOW,
+        _ => false,
+    });
+    let Some(cause) = report.crash else {
+        return open.cloned();
+    };
+
+    Some(Warning::Crashed {
+        first: open.map_or(now, |warning| warning.incident().began),
+        last: now,
+        cause,
+    })
+}
