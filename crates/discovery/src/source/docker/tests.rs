@@ -286,8 +286,10 @@ fn a_container_without_a_sign_of_a_service_becomes_a_target_after_ten_minutes() 
 fn a_mistyped_command_and_a_step_of_a_build_are_no_targets() {
     let mut host = Host::new("docker", "docker_sd: {}");
     host.after(0);
-    for name in ["building", "build-failed", "start-failed", "crashed"] {
-        let mut container = Container::recorded("docker", name).aged(1);
+    let names = ["building", "build-failed", "start-failed", "crashed"];
+    for (number, name) in names.into_iter().enumerate() {
+        let recorded = Container::recorded("docker", name);
+        let mut container = recorded.with_id(&format!("a{number}")).aged(1);
         container.details["State"]["FinishedAt"] = container.clone().later(5).ago(0);
         container.details["HostConfig"]["PortBindings"] =
             json!({ "80/tcp": [{ "HostPort": "80" }] });
