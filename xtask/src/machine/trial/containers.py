@@ -25,7 +25,8 @@ from watching import (
 from workload import CRASHES, IDLE, RESTART, SERVE
 
 LITTLE_MEMORY = "--memory 32m --memory-swap 32m"
-LEAKS = f"trap 'exec tail /dev/zero' USR1; {IDLE}"
+# On a busy machine, Docker misses the lack of memory if the container ends at once, and reports only the status.
+LEAKS = f"trap 'tail /dev/zero; sleep 5; exit 137' USR1; {IDLE}"
 
 
 def start_long_runs() -> None:

@@ -23,13 +23,20 @@ FAILS_SOON = "sleep 20; exit 1"
 KEYBOARD, TERMINAL = os.openpty()
 
 
+def shell_has_state(expected: str) -> None:
+    state = run("docker inspect --format '{{.State.Status}} {{.State.ExitCode}}' shell")
+    expect(state == expected, f"the shell should be {expected}, but is {state}")
+
+
 def start_long_runs() -> None:
     """Starts the containers that must have run for ten minutes, so that the setup counts towards that."""
     workload.start("backup", script=FINISHES)
 
-    shell = workload.command("shell", f"--interactive --tty {workload.port()}", "sh")
+    # A client that passes SIGTERM on to the shell would delay the reboot.
+    options = f"--interactive --tty --sig-proxy=false {workload.port()}"
+    shell = workload.command("shell", options, "sh")
     subprocess.Popen(shlex.split(shell), stdin=TERMINAL, stdout=TERMINAL, stderr=TERMINAL)
-    eventually(lambda: run("docker top shell"))
+    eventually(lambda: shell_has_state("running 0"))
 
 
 def restart_by_hand_sends_nothing() -> None:
@@ -74,12 +81,7 @@ def failed_build_step_sends_nothing() -> None:
 def interactive_shell_sends_nothing() -> None:
     workload.wait_for_age("shell", LONG_RUN_SECONDS + 30)
     os.write(KEYBOARD, b"exit 1\n")
-
-    def has_ended() -> None:
-        state = run("docker inspect --format '{{.State.Status}} {{.State.ExitCode}}' shell")
-        expect(state == "exited 1", f"the shell is {state}")
-
-    eventually(has_ended)
+    eventually(lambda: shell_has_state("exited 1"))
     send_nothing(discovered("shell"))
 
 
