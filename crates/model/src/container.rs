@@ -15,7 +15,9 @@ mod watch;
 
 use base::Duration;
 
-pub use facts::{Container, EndedBy, Ending, Exit, Health, HealthCheck, Inspection, Phase, Role};
+pub use facts::{
+    Container, EndedBy, Ending, Events, Exit, Health, HealthCheck, Inspection, Phase, Role,
+};
 pub use run::Lookup;
 pub use watch::{Finding, Presence, Report, Rules, Wait, Watch};
 

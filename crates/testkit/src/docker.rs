@@ -163,6 +163,8 @@ struct State {
     containers: BTreeMap<String, Container>,
     /// The events of all containers, oldest first.
     events: Vec<Value>,
+    /// Whether other events have filled the daemon's buffer, so that one may be missing without a restart.
+    is_busy: bool,
     requests: Vec<String>,
 }
 
@@ -182,6 +184,7 @@ impl Daemon {
             mode: Mode::Serving,
             containers: BTreeMap::new(),
             events: Vec::new(),
+            is_busy: true,
             requests: Vec::new(),
         }));
         let directory = tempfile::tempdir().unwrap();
@@ -264,6 +267,13 @@ impl Daemon {
         state.events.retain(|event| event["Action"] != action);
     }
 
+    /// Drops all events, as a restart of Docker does.
+    pub fn restart(&self) {
+        let mut state = self.state.lock().unwrap();
+        state.events.clear();
+        state.is_busy = false;
+    }
+
     /// Changes how requests are treated.
     pub fn set_mode(&self, mode: Mode) {
         self.state.lock().unwrap().mode = mode;
@@ -316,6 +326,11 @@ impl State {
         if self.engine == "podman" && parameter("stream=") != Some("false") {
             return response(500, "", "the real response would not end");
         }
+        if self.is_busy && parameter("filters=").is_none() {
+            let other = json!({ "Type": "container", "Action": "exec_die" });
+            return response(200, self.signature(), &format!("{other}\n").repeat(256));
+        }
+
         let period = time("since=")..=time("until=");
         let is_selected = |event: &&Value| period.contains(&event["time"].as_u64().unwrap());
         let events = self.events.iter().filter(is_selected);

@@ -283,6 +283,7 @@ fn a_service_that_exits_with_status_0_at_a_reboot_and_does_not_return_pages() {
 
     node.stop();
     daemon.set("cache", stopped);
+    daemon.restart();
     node.boot();
 
     node.wait("it pages", || webhook.outages("docker/cache") == (1, 0));

@@ -45,6 +45,13 @@ pub struct Container {
     pub health_check: Option<HealthCheck>,
 }
 
+impl Container {
+    /// When it last started or exited.
+    pub(super) fn last_change(&self) -> Wall {
+        self.started.max(self.finished)
+    }
+}
+
 /// What a container is for, as far as its settings show.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
@@ -119,6 +126,11 @@ impl Exit {
         self.has_oom_flag && !STOPPED.contains(&self.status)
     }
 
+    /// Whether a shutdown of the host leaves such a status behind.
+    pub(super) fn is_like_a_shutdown(self) -> bool {
+        STOPPED.contains(&self.status) || self.was_killed() && !self.has_oom_flag
+    }
+
     /// Whether the process has received SIGKILL.
     #[must_use]
     pub const fn was_killed(self) -> bool {
@@ -147,6 +159,15 @@ impl Exit {
             has_oom_flag,
         })
     }
+}
+
+/// What the daemon's recent events say about one name.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Events {
+    /// The ends of its runs, oldest first.
+    pub endings: Vec<Ending>,
+    /// Whether the events reach back exactly to the daemon's start, so that a missing one shows its restart.
+    pub are_complete: bool,
 }
 
 /// The end of a run, according to the daemon's recent events.

@@ -43,9 +43,12 @@ impl HealthRecord {
         let is_new_run = !was_healthy && between(container.started, now) < limit;
         let may_wait = if is_new_run {
             between(unhealthy_since, now) < limit
-        } else {
+        } else if check.failures == 0 {
             // Docker discards its verdict at a pause and at its own restart, until the health check runs again.
-            check.failures == 0 && between(undecided_since, now) < check.period
+            between(undecided_since, now) < check.period
+        } else {
+            // The health check runs again, and has retries left.
+            was_healthy && check.health == Health::Starting
         };
 
         match check.health {

@@ -83,6 +83,13 @@ impl Restarts {
         }
     }
 
+    /// Forgets the restarts that the container needed to get going, once it runs steadily.
+    pub(super) fn forgive(&mut self, container: &Container, now: Wall) {
+        if container.phase == Phase::Running && !self.is_unstable(container, now) {
+            self.recent.clear();
+        }
+    }
+
     /// Records the restarts since the previous check. `end` is that of the run which this one follows.
     pub(super) fn observe(
         &mut self,

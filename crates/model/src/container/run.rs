@@ -2,12 +2,14 @@
 
 use base::{Duration, Wall};
 
-use super::{Container, EndedBy, Ending, Exit, Inspection, LONG_RUN, Role};
+use super::{Container, EndedBy, Ending, Events, Exit, Inspection, LONG_RUN, Role};
 use crate::alerting::after;
 use crate::between;
 
-/// How far back a node looks for the end of a run that it has not seen since its own start.
+/// How far back a node looks for the end of a run, which may have come while the node was stopped.
 const DOWNTIME_MAX: Duration = Duration::from_mins(10);
+/// How long after the start of a run a busy daemon may write the event of that start.
+const START_EVENT_DELAY_MAX: Duration = Duration::from_secs(30);
 /// A daemon gives its time, and that of its events, in whole seconds.
 const RESOLUTION: Duration = Duration::from_secs(1);
 
@@ -54,6 +56,16 @@ pub(super) enum End {
     Unknown,
 }
 
+/// Whether a restart of the host or the daemon has ended a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reboot {
+    No,
+    /// The run has ended unobserved, and in the way that a shutdown ends it.
+    Possible,
+    /// The daemon has forgotten the end of the run.
+    Certain,
+}
+
 /// The events that can tell how a run has ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lookup {
@@ -73,6 +85,7 @@ pub(super) struct Run {
     pub(super) name: String,
     pub(super) role: Role,
     pub(super) is_extra_replica: bool,
+    /// When the first known container of this name was created.
     pub(super) created: Wall,
     pub(super) started: Wall,
     /// The time since it was last seen alive. It changes in every check, so it is stored only once the run has ended.
@@ -84,13 +97,14 @@ pub(super) struct Run {
 }
 
 impl Run {
-    pub(super) fn of(container: &Container, now: Wall) -> Self {
+    pub(super) fn of(container: &Container, previous: Option<&Self>, now: Wall) -> Self {
+        let created = previous.map_or(container.created, |run| run.created);
         Self {
             id: container.id.clone(),
             name: container.name.clone(),
             role: container.role,
             is_extra_replica: container.is_extra_replica,
-            created: container.created,
+            created: created.min(container.created),
             started: container.started,
             seen: Some(Stopwatch::start(now)),
             end: None,
@@ -128,11 +142,11 @@ impl Run {
     }
 
     pub(super) fn lookup(&self, found: &Inspection) -> Lookup {
-        let long_ago = Wall(found.now.0 - DOWNTIME_MAX.as_millis() as i64);
-        let seen = self.seen.map_or(long_ago, |seen| seen.started);
+        let seen = self.seen.map_or(found.now, |seen| seen.started);
+        let long_ago = Wall(seen.0 - DOWNTIME_MAX.as_millis() as i64);
         let container = found.container.as_ref();
         let own = container.filter(|container| container.id == self.id);
-        let from = own.map_or(seen, |container| container.finished.min(seen));
+        let from = own.map_or(long_ago, |container| container.finished.min(long_ago));
 
         // A proxy may omit the daemon's time from its response about a missing container.
         let estimate = self
@@ -157,33 +171,68 @@ impl Run {
         }
     }
 
-    /// Whether this very run is known to have ended by itself, and so not through a shutdown.
-    pub(super) fn has_ended_by_itself(&self, found: &Inspection, endings: &[Ending]) -> bool {
+    /// The end of this very run, as opposed to a later one.
+    fn own_ending<'a>(&self, events: &'a Events) -> Option<&'a Ending> {
+        let latest_start = after(self.started, START_EVENT_DELAY_MAX);
         let is_own = |ending: &&Ending| {
-            let latest_start = after(self.started, RESOLUTION);
-            ending.started.is_none_or(|start| start <= latest_start)
+            let has_same_start = ending.started.is_none_or(|start| start <= latest_start);
+            self.id.is_empty() || ending.id == self.id && has_same_start
         };
-        let own = endings.first().filter(is_own);
-        let container = found.container.as_ref();
-
-        self.end == Some(End::Finished)
-            || own.is_some_and(|ending| ending.by == EndedBy::Itself)
-            || container.is_some_and(|last| self.is_of(last) && last.exit.lacked_memory())
+        events.endings.iter().rfind(is_own)
     }
 
-    /// Notes the latest of `endings`. `is_shutdown` says that the run's end coincides with one of the host.
-    pub(super) fn learn(&mut self, endings: &[Ending], is_shutdown: bool) {
+    /// Whether a reboot has ended this run. `was_interrupted` says that the node could not watch all the time.
+    pub(super) fn reboot(
+        &self,
+        found: &Inspection,
+        events: &Events,
+        was_interrupted: bool,
+    ) -> Reboot {
+        let container = found.container.as_ref();
+        let exit = container
+            .filter(|last| self.is_of(last))
+            .map(|last| last.exit);
+        let own = self.own_ending(events);
+
+        let has_ended_by_itself = self.end == Some(End::Finished)
+            || own.is_some_and(|ending| ending.by == EndedBy::Itself)
+            || exit.is_some_and(Exit::lacked_memory);
+        if has_ended_by_itself {
+            return Reboot::No;
+        }
+        if events.are_complete && own.is_none() {
+            return Reboot::Certain;
+        }
+
+        // A daemon that remembers the stop has not restarted, but whoever stopped the node and the container
+        // together may be starting them one after the other.
+        let is_awaited = matches!(self.end, None | Some(End::Unknown))
+            && !container.is_some_and(|next| next.phase.is_alive());
+        let is_plausible =
+            exit.is_none_or(Exit::is_like_a_shutdown) && (is_awaited || !events.are_complete);
+        if was_interrupted && is_plausible {
+            return Reboot::Possible;
+        }
+        Reboot::No
+    }
+
+    /// Notes the latest of the `events`.
+    pub(super) fn learn(&mut self, found: &Inspection, events: &Events, reboot: Reboot) {
         let is_first_report = self.end.is_none();
 
+        // A replacement that exists is judged by its own state.
+        let successor = found.container.as_ref().filter(|next| next.id != self.id);
+        let mut endings = events.endings.iter();
+        let latest = endings.rfind(|ending| successor.is_none_or(|next| next.id != ending.id));
+
         // The first report on a container counts, because the daemon drops its oldest events, such as a stop.
-        let latest = endings.last().filter(|ending| ending.id != self.ended_id);
-        if let Some(ending) = latest {
+        if let Some(ending) = latest.filter(|ending| ending.id != self.ended_id) {
             self.end = Some(self.end_of(ending));
             self.ended_id.clone_from(&ending.id);
         }
 
         let end = self.end.get_or_insert(End::Unknown);
-        if *end == End::Unknown && is_first_report && is_shutdown {
+        if *end == End::Unknown && is_first_report && reboot == Reboot::Certain {
             *end = End::Stopped;
         }
     }

@@ -100,6 +100,8 @@ fn a_restart_by_hand_an_update_and_a_round_of_work_are_nothing() {
 
     let update = [(50, Stop(0)), (51, Remove), (140, Create), (150, Crash(1))];
     assert_always_told(&service(&update), &[]);
+    let retries_at_once = [(50, Stop(0)), (51, Create), (52, Crash(1))];
+    assert_always_told(&service(&retries_at_once), &[]);
 }
 
 #[test]
@@ -173,6 +175,62 @@ fn a_host_that_reboots_while_the_node_runs_has_the_same_grace_period() {
 }
 
 #[test]
+fn a_restart_of_the_daemon_between_two_checks_is_a_reboot_too() {
+    let restart = [(100, Shutdown(0)), (101, DaemonStart)];
+    assert_told(&plain(&restart), &[(exited(0), 240..252)]);
+
+    let waits = every(3, 102..140, Crash(1));
+    assert_told(
+        &service(&[&restart[..], &[(101, Start)], &waits].concat()),
+        &[],
+    );
+}
+
+#[test]
+fn the_restarts_during_a_boot_do_not_count_towards_a_later_loop() {
+    let mut steps = vec![(160, Start), (300, Crash(137))];
+    steps.extend(every(1, 161..165, Crash(1)));
+    assert_always_told(&service(&reboot(0, &steps)), &[(OUT_OF_MEMORY, 300..310)]);
+
+    let mut slow = vec![(160, Start)];
+    slow.extend(every(28, 188..275, Crash(1)));
+    assert_always_told(&service(&reboot(0, &slow)), &[]);
+}
+
+#[test]
+fn a_restart_of_the_node_alone_is_no_reboot() {
+    let around_restart =
+        |steps: &[(u64, Step)]| [&[(48, NodeStop), (55, NodeStart)], steps].concat();
+
+    let updated = around_restart(&[(50, Stop(0)), (51, Create), (80, Exit(1))]);
+    assert_told(&service(&updated), &[(exited(1), 100..110)]);
+
+    let without_events = |steps| Scenario {
+        has_events: false,
+        ..plain(&around_restart(steps))
+    };
+    assert_told(&without_events(&[(50, Exit(0))]), &[]);
+    assert_told(&without_events(&[(50, Exit(1))]), &[(exited(1), 75..85)]);
+}
+
+#[test]
+fn a_container_that_was_stopped_together_with_the_node_has_its_grace_period() {
+    let steps = [
+        (48, NodeStop),
+        (50, Stop(143)),
+        (55, NodeStart),
+        (150, Start),
+    ];
+    assert_told(&service(&steps), &[]);
+
+    let without_events = Scenario {
+        has_events: false,
+        ..service(&reboot(0, &[(200, Start), (205, Crash(1))]))
+    };
+    assert_told(&without_events, &[]);
+}
+
+#[test]
 fn a_container_that_does_not_return_after_a_reboot_is_an_outage_whatever_its_status() {
     for status in [0, 1, 143, 255] {
         let scenario = plain(&reboot(status, &[]));
@@ -189,7 +247,7 @@ fn restarts_renew_no_grace_period() {
 
     let mut never_starts = vec![(160, Start)];
     never_starts.extend(every(3, 161..1_200, Crash(1)));
-    assert_always_told(&service(&reboot(0, &never_starts)), &[(LOOP, 300..310)]);
+    assert_always_told(&service(&reboot(0, &never_starts)), &[(LOOP, 300..320)]);
 }
 
 #[test]
@@ -224,6 +282,9 @@ fn a_discarded_verdict_keeps_the_state_until_the_health_check_is_overdue() {
     let live_restore = [(50, DaemonStop), (65, DaemonStart)];
     assert_always_told(&checked(&[&live_restore[..], &[healthy]].concat()), &[]);
 
+    let fails_once = [(120, Verdict(Health::Starting, 1)), (180, healthy.1)];
+    assert_always_told(&checked(&[&live_restore[..], &fails_once].concat()), &[]);
+
     let overdue = Finding::Undecided(base::Duration::from_secs(90));
     assert_always_told(
         &checked(&live_restore),
@@ -240,7 +301,15 @@ fn a_discarded_verdict_keeps_the_state_until_the_health_check_is_overdue() {
 fn the_removal_of_a_long_running_service_is_one_warning_or_an_outage_if_it_is_required() {
     let removed = plain(&[(50, Stop(0)), (51, Remove)]);
     assert_told(&removed, &[(Told::Removal, 160..170)]);
-    let restart = [(400, NodeStop), (410, NodeStart)];
+    let updated = [(20, Stop(0)), (20, Create), (200, Stop(0)), (201, Remove)];
+    assert_told(&service(&updated), &[(Told::Removal, 310..320)]);
+
+    let restart = [
+        (150, NodeStop),
+        (150, NodeStart),
+        (400, NodeStop),
+        (410, NodeStart),
+    ];
     let steps = [&removed.steps[..], &restart].concat();
     assert_told(&plain(&steps), &[(Told::Removal, 160..170)]);
     let under_rm = service(&reboot(0, &[(100, Remove)]));
@@ -263,7 +332,7 @@ fn scaling_down_and_the_removal_of_a_young_or_stopped_container_are_no_warning()
     };
     assert_told(&replica, &[]);
 
-    let young = [(20, Stop(0)), (20, Create), (200, Stop(0)), (201, Remove)];
+    let young = [(0, Create), (200, Stop(0)), (201, Remove)];
     assert_told(&service(&young), &[]);
 
     let stopped = service(&[(50, Stop(0)), (100, Remove)]);

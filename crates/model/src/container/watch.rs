@@ -4,8 +4,8 @@ use base::{Duration, Time, Wall, hash64};
 
 use super::health::HealthRecord;
 use super::restarts::{Restarter, Restarts};
-use super::run::{End, Lookup, Run, Stopwatch};
-use super::{Container, EndedBy, Ending, Exit, Inspection, Phase, Role};
+use super::run::{End, Lookup, Reboot, Run, Stopwatch};
+use super::{Container, EndedBy, Ending, Events, Exit, Inspection, Phase, Role};
 use crate::{Reason, State, Status, between};
 
 /// The settings of a target.
@@ -164,14 +164,14 @@ impl Watch {
         is_needed.then(|| run.lookup(found))
     }
 
-    /// The result of a check. `endings` are those of [`Self::lookup`], oldest first.
-    pub fn judge(&mut self, rules: Rules, found: &Inspection, endings: &[Ending]) -> Finding {
+    /// The result of a check. `events` are those of [`Self::lookup`].
+    pub fn judge(&mut self, rules: Rules, found: &Inspection, events: &Events) -> Finding {
         self.resume(found.now);
-        self.note_end(found, endings);
+        self.note_end(found, events);
 
         let finding = match &found.container {
             Some(container) => {
-                self.note_start(rules, container, found.now, endings.last());
+                self.note_start(rules, container, found.now, events.endings.last());
                 self.judge_container(rules, container, found.now)
             }
             None => self.judge_absence(rules),
@@ -214,16 +214,23 @@ impl Watch {
             .is_some_and(|booted| booted.is_within(rules.grace))
     }
 
-    /// Notes how the known run has ended. If it did so unobserved and not by itself, the host has rebooted.
-    fn note_end(&mut self, found: &Inspection, endings: &[Ending]) {
+    /// Whether the container last started or exited within the grace period of the last boot.
+    fn has_changed_at_boot(&self, rules: Rules, container: &Container) -> bool {
+        let changed = container.last_change();
+        self.booted
+            .is_some_and(|booted| between(booted.started, changed) < rules.grace)
+    }
+
+    /// Notes how the known run has ended, and begins the grace period if that was through a reboot.
+    fn note_end(&mut self, found: &Inspection, events: &Events) {
         let was_interrupted = std::mem::take(&mut self.is_interrupted);
         let Some(run) = self.run.as_mut().filter(|run| run.is_over(found)) else {
             return;
         };
 
-        let has_rebooted = was_interrupted && !run.has_ended_by_itself(found, endings);
-        run.learn(endings, has_rebooted);
-        if !has_rebooted {
+        let reboot = run.reboot(found, events, was_interrupted);
+        run.learn(found, events, reboot);
+        if reboot == Reboot::No {
             return;
         }
 
@@ -248,13 +255,19 @@ impl Watch {
             Some(Restarter::Supervisor) if let Some(End::Crashed(exit)) = end => crash_of(exit),
             Some(Restarter::Supervisor) | None => None,
         };
-        if !self.is_new(rules, now) && !self.is_booting(rules) {
+
+        let is_in_grace = self.is_booting(rules)
+            || self.has_changed_at_boot(rules, container)
+            || self.is_new(rules, container.last_change());
+        if is_in_grace {
+            self.restarts.forgive(container, now);
+        } else {
             self.unreported_crash = crash.or(self.unreported_crash);
         }
 
         self.is_removed = false;
         if container.phase.is_alive() {
-            self.run = Some(Run::of(container, now));
+            self.run = Some(Run::of(container, self.run.as_ref(), now));
         } else if let Some(run) = &mut self.run
             && matches!(run.end, Some(End::Crashed(_)))
             && !run.was_seen_within(rules.grace)
@@ -264,8 +277,8 @@ impl Watch {
         }
     }
 
-    fn is_new(&self, rules: Rules, now: Wall) -> bool {
-        between(self.restarts.created, now) < rules.grace
+    fn is_new(&self, rules: Rules, at: Wall) -> bool {
+        between(self.restarts.created, at) < rules.grace
     }
 
     fn judge_container(&mut self, rules: Rules, container: &Container, now: Wall) -> Finding {
@@ -274,6 +287,10 @@ impl Watch {
 
         match container.phase {
             _ if is_restarting && is_new => Finding::Waiting(Wait::Restart),
+            // Only a restart after the grace period shows that the boot has failed.
+            Phase::Running if is_restarting && self.has_changed_at_boot(rules, container) => {
+                Finding::Waiting(Wait::Boot)
+            }
             _ if is_restarting => Finding::Restarting,
             Phase::Running => self.health.judge(container, now, rules.grace),
             Phase::Paused => {

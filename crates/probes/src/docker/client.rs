@@ -12,7 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use base::{Duration, Wall};
 use hyper::http::response::Parts;
 use hyper::{StatusCode, header};
-use model::container::{Ending, Lookup};
+use model::container::{Events, Lookup};
 use net::http_client::{self, Stream};
 use net::lock;
 use net::resolver::lookup_host;
@@ -85,25 +85,43 @@ impl Client {
         self.within(timeout, request).await
     }
 
-    /// How the recent runs under a validated `name` have ended. There are none if the events are lost, or a
-    /// proxy denies them.
-    pub(super) async fn endings(
-        &self,
-        name: &str,
-        lookup: &Lookup,
-        timeout: Duration,
-    ) -> Vec<Ending> {
+    /// How the recent runs under a validated `name` have ended. A proxy may deny that.
+    pub(super) async fn events(&self, name: &str, lookup: &Lookup, timeout: Duration) -> Events {
+        let found = self.within(timeout, self.find_events(name, lookup)).await;
+        found.unwrap_or_default()
+    }
+
+    async fn find_events(&self, name: &str, lookup: &Lookup) -> Result<Events, String> {
         let (since, until) = events::period(lookup);
-        let filter = filter("container", name);
+        let response = self
+            .events_in(since, until, &filter("container", name))
+            .await?;
+        let engine = engine_of(&response.head);
+        let endings = events::endings(&response.body, name, lookup.from, engine);
+
+        let are_complete = match engine {
+            // Its events outlast a reboot.
+            Engine::Podman => false,
+            Engine::Docker if endings.is_empty() => {
+                let all = self.events_in(1, until, "").await?;
+                !events::fill_the_buffer(&all.body)
+            }
+            Engine::Docker => true,
+        };
+        Ok(Events {
+            endings,
+            are_complete,
+        })
+    }
+
+    async fn events_in(&self, since: i64, until: i64, filter: &str) -> Result<Response, String> {
         // Podman ends the response only with `stream=false`, which Docker ignores.
         let path = format!("/events?since={since}&until={until}&stream=false{filter}");
-        let request = self.get(&path, CONTAINER_BYTES_MAX);
-        let Ok(response) = self.within(timeout, request).await else {
-            return Vec::new();
-        };
-
-        let engine = engine_of(&response.head);
-        events::endings(&response.body, name, lookup.from, engine)
+        let response = self.get(&path, CONTAINER_BYTES_MAX).await?;
+        if response.head.status != StatusCode::OK {
+            return Err(self.no_response());
+        }
+        Ok(response)
     }
 
     async fn within<T>(

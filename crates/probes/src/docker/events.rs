@@ -8,12 +8,15 @@ use std::collections::BTreeMap;
 use base::Wall;
 use model::container::{EndedBy, Ending, Exit, Lookup};
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 
 use super::api::Engine;
 
 /// The statuses after a clean shutdown, SIGINT, SIGKILL and SIGTERM. They say nothing on Podman, which often
 /// omits the event of a stop under `--rm`.
 const STOPPED: [i64; 4] = [0, 130, 137, 143];
+/// Docker keeps its last 256 events. The newest of them may be later than a request's period.
+const FULL_BUFFER: usize = 200;
 /// How long a container may still run after the signal that stops it.
 const STOP_SECONDS_MAX: i64 = 300;
 /// SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH, which ask a program to do something other than end.
@@ -23,6 +26,12 @@ const RELOAD_SIGNALS: [&str; 4] = ["1", "10", "12", "28"];
 pub(super) const fn period(lookup: &Lookup) -> (i64, i64) {
     let since = lookup.from.0 / 1_000 - STOP_SECONDS_MAX;
     (since, lookup.until.0 / 1_000)
+}
+
+/// Whether Docker may have dropped older events, given all that it has.
+pub(super) fn fill_the_buffer(body: &[u8]) -> bool {
+    let events = serde_json::Deserializer::from_slice(body).into_iter::<IgnoredAny>();
+    events.map_while(Result::ok).count() >= FULL_BUFFER
 }
 
 /// An item of `GET /events`.

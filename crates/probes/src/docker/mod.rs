@@ -19,7 +19,7 @@ use base::wire::{DecodeError, Reader, Writer};
 use config_reader::{Check, Decoder, Kind, Node, Object, duration_text, put, put_if, quote};
 use model::InconclusiveReason;
 use model::codec::{get_span, put_flag, put_span};
-use model::container::{Inspection, Presence, Report, Rules};
+use model::container::{Events, Inspection, Presence, Report, Rules};
 use net::{ConnectOptions, ProbeError};
 
 pub use client::Client;
@@ -196,16 +196,16 @@ impl PreparedDocker {
         let container = details.as_ref().map(api::Container::facts);
         let found = Inspection { now, container };
 
-        let mut endings = Vec::new();
+        let mut events = Events::default();
         if let Some(lookup) = watch.lookup(self.rules, &found) {
             let name = lookup.name.as_deref().unwrap_or(&self.container);
             if let Ok(name) = container_name(name) {
-                let request = client.endings(name, &lookup, run.timeout);
-                endings = run.trace.untimed(request).await;
+                let request = client.events(name, &lookup, run.timeout);
+                events = run.trace.untimed(request).await;
             }
         }
 
-        let finding = watch.judge(self.rules, &found, &endings);
+        let finding = watch.judge(self.rules, &found, &events);
         let crash = watch.take_crash(finding);
         report.replace(Report { watch, crash });
         Ok(wording::result(finding, details.as_ref()))

@@ -297,6 +297,8 @@ fn a_mistyped_command_and_a_step_of_a_build_are_no_targets() {
     }
 
     assert_eq!(host.after(5), [""; 0]);
+    host.daemon.set("building", host.recorded("building"));
+    assert_eq!(host.after(5), [""; 0]);
 }
 
 #[test]

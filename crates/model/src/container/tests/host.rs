@@ -4,8 +4,8 @@ use base::{Duration, Time, Wall};
 
 use crate::Reason;
 use crate::container::{
-    Container, EndedBy, Ending, Exit, Finding, Health, HealthCheck, Inspection, Phase, Presence,
-    Role, Rules, Watch,
+    Container, EndedBy, Ending, Events, Exit, Finding, Health, HealthCheck, Inspection, Phase,
+    Presence, Role, Rules, Watch,
 };
 
 const DAY: u64 = 86_400;
@@ -59,6 +59,8 @@ pub(super) struct Scenario {
     pub(super) presence: Presence,
     pub(super) has_health_check: bool,
     pub(super) is_extra_replica: bool,
+    /// A proxy may deny them.
+    pub(super) has_events: bool,
     pub(super) steps: Vec<(u64, Step)>,
 }
 
@@ -67,6 +69,7 @@ struct Host {
     container: Container,
     exists: bool,
     is_daemon_running: bool,
+    has_events: bool,
     /// The time of each death, and what the events say about it.
     events: Vec<(Wall, Ending)>,
     start_event: Option<Wall>,
@@ -91,6 +94,7 @@ impl Scenario {
             presence: Presence::Discovered,
             has_health_check: false,
             is_extra_replica: false,
+            has_events: true,
             steps: steps.to_vec(),
         }
     }
@@ -149,6 +153,7 @@ impl Host {
             container,
             exists: true,
             is_daemon_running: true,
+            has_events: scenario.has_events,
             events: Vec::new(),
             start_event: None,
             clock_offset: 0,
@@ -252,15 +257,16 @@ impl Node {
             now: host.wall(second),
             container: host.exists.then(|| host.container.clone()),
         };
-        let mut endings = Vec::new();
-        if let Some(lookup) = watch.lookup(rules, &found) {
+        let mut events = Events::default();
+        if let Some(lookup) = watch.lookup(rules, &found).filter(|_| host.has_events) {
             let period = lookup.from..=lookup.until;
-            let events = host.events.iter().filter(|(at, _)| period.contains(at));
-            endings.extend(events.map(|(_, ending)| ending.clone()));
+            let selected = host.events.iter().filter(|(at, _)| period.contains(at));
+            events.endings = selected.map(|(_, ending)| ending.clone()).collect();
+            events.are_complete = true;
         }
 
         let was_removed = watch.is_removed();
-        let finding = watch.judge(rules, &found, &endings);
+        let finding = watch.judge(rules, &found, &events);
         let crash = watch.take_crash(finding).map(Told::Crash);
         let removal = (watch.is_removed() && !was_removed).then_some(Told::Removal);
         self.stored = watch.encode();

@@ -251,6 +251,26 @@ fn after_an_upgrade_and_a_reboot_a_container_that_was_up_has_its_grace_period() 
 }
 
 #[test]
+fn a_missing_event_shows_a_restart_of_docker_only_if_its_buffer_is_not_full() {
+    for (engine, has_restarted, result) in [
+        ("docker", true, "waiting"),
+        ("docker", false, "container_exited_3"),
+        ("podman", true, "container_exited_3"),
+    ] {
+        let (daemon, target) = web(engine);
+        let exited = Container::recorded(engine, "crashed").later(DAY);
+        let mut running = exited.clone();
+        running.details["State"]["Status"] = "running".into();
+        assert_eq!(target.sees(&daemon, running), "passed");
+
+        if has_restarted {
+            daemon.restart();
+        }
+        assert_eq!(target.sees(&daemon, exited), result, "{engine}");
+    }
+}
+
+#[test]
 fn a_child_that_ran_out_of_memory_long_before_a_shutdown_is_no_crash() {
     let (daemon, target) = web("docker");
     let target = target.upgraded(State::Up, Reason::None);
