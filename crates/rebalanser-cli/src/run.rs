@@ -13,6 +13,7 @@ mod predecessor;
 mod processes;
 mod progress;
 pub(crate) mod reaper;
+mod worker;
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

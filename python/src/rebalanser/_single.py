@@ -1,7 +1,8 @@
 """The channel of a process that `rebalanser run` has started for one resource.
 
 The program releases the resource when this process and all its descendants are gone, so the channel only translates:
-the environment is the `start`, SIGTERM is the `stop`, and the exit status is the `stopped`.
+the environment is the `start`, SIGTERM is the `stop`, and the exit status is the `stopped`. The program sends that
+signal only to this process at first, because it listens on the address that is named after the program's mark.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import signal
 import socket
 import sys
 import threading
@@ -25,6 +27,7 @@ _EXIT_GRACE_S = 5.0
 
 class SingleChannel(Channel):
     def __init__(self) -> None:
+        self._lock: int | None = None
         super().__init__()
         self._progress_file = os.environ.get("REBALANSER_PROGRESS_FILE")
         self._has_started = False
@@ -47,15 +50,28 @@ class SingleChannel(Channel):
                 Path(self._progress_file).touch()
 
     def try_take(self) -> bool:
+        if sys.platform != "linux" or "REBALANSER_MARK" not in os.environ:
+            return True
+
         # All workers of a pre-forking server have the same token. An abstract address is freed when its process dies.
-        if sys.platform == "linux" and "REBALANSER_MARK" in os.environ:
-            with socket.socket(socket.AF_UNIX) as lock:
-                try:
-                    lock.bind(f"\0rebalanser-{os.environ['REBALANSER_MARK']}")
-                except OSError as error:
-                    return error.errno != errno.EADDRINUSE
-                self._descriptors.append(os.dup(lock.fileno()))
+        with socket.socket(socket.AF_UNIX) as lock:
+            try:
+                lock.bind(f"\0rebalanser-{os.environ['REBALANSER_MARK']}")
+            except OSError as error:
+                return error.errno != errno.EADDRINUSE
+
+            # A process that ignores the signal relies on another to get it.
+            if signal.getsignal(signal.SIGTERM) != signal.SIG_IGN:
+                lock.listen()
+            self._lock = lock.detach()
         return True
+
+    def close(self) -> None:
+        # The worker keeps the address until it exits, because its cleanup may need its subprocesses.
+        if self.is_forked and self._lock is not None:
+            os.close(self._lock)
+            self._lock = None
+        super().close()
 
     def leave(self) -> None:
         # A thread that the work has left behind would keep the process, and so the resource, forever.

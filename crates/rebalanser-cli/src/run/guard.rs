@@ -29,6 +29,7 @@ use super::deadline::Deadline;
 use super::guarded::{KILLED, own_program};
 use super::ignores_hangup;
 use super::processes::{MARK_VARIABLE, Mark};
+use super::worker::Worker;
 use crate::{Failure, out};
 
 /// A suspension of the machine is noticed within this time.
@@ -172,8 +173,10 @@ fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
     let mut killed = false;
     let mut stopping = false;
     let mut terminated = vec![child];
+    // Set while only the worker has had SIGTERM.
+    let mut worker: Option<Worker> = None;
     loop {
-        let timeout = if killed || code.is_some() {
+        let timeout = if killed || code.is_some() || worker.is_some() {
             SWEEP_INTERVAL
         } else {
             until.left().min(POLL_INTERVAL)
@@ -185,17 +188,22 @@ fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
             Ok(Message::Until(next)) if !until.has_come() => until = next,
             Ok(Message::Stop) if !stopping && code.is_none() => {
                 stopping = true;
-                let _ = kill_process_group(child, Signal::TERM);
+                worker = Worker::stop(until);
+                if worker.is_none() {
+                    let _ = kill_process_group(child, Signal::TERM);
+                }
             }
             Ok(Message::Exited(pid, status)) if pid == child => code = Some(status),
             Ok(Message::NoChildren) if killed && stopping => return KILLED,
             Ok(Message::NoChildren) => return code.unwrap_or(1),
             _ => {}
         }
+
+        worker.take_if(|worker| worker.stop_group_if_due(child, until));
         if until.has_come() || (is_idle && code.is_some() && !stopping) {
             killed = true;
             kill_all(child, code.is_none());
-        } else if stopping && code.is_some() {
+        } else if stopping && code.is_some() && worker.is_none() {
             // A wrapper script dies of SIGTERM at once, while its children may still be saving their work.
             terminate_orphans(&mut terminated);
         }

@@ -17,6 +17,7 @@ use super::multiplex::Timeouts;
 use super::observe::Observer;
 use super::predecessor::{self, Predecessor};
 use super::progress::{ProgressDeadline, ProgressFiles};
+use super::worker::{STOP_BUDGET_VARIABLE, STOP_TIMEOUT_VARIABLE};
 use super::{Signals, child, environment, multiplex, raise_files};
 use crate::Failure;
 use crate::arguments::Run;
@@ -233,8 +234,8 @@ fn variables(
     variables.push(("REBALANSER_MEMBER".into(), member.into()));
     // SIGTERM carries no deadline, and that of a `stop` line ends with the current lease.
     let millis = |time: Duration| OsString::from(time.as_millis().to_string());
-    variables.push(("REBALANSER_STOP_TIMEOUT_MS".into(), millis(stop_timeout)));
-    variables.push(("REBALANSER_STOP_BUDGET_MS".into(), millis(stop_budget)));
+    variables.push((STOP_TIMEOUT_VARIABLE.into(), millis(stop_timeout)));
+    variables.push((STOP_BUDGET_VARIABLE.into(), millis(stop_budget)));
     variables
 }
 
