@@ -52,21 +52,21 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let config = |name| group.config().named(name).with_ttl(Duration::from_secs(1));
 
     let of_ann = ledger.clone();
-    let ann = group.join_with(config("ann"), move |work| {
+    let ann = group.try_join_with(config("ann"), move |work| {
         let ledger = of_ann.clone();
-        async move {
-            let _ = tokio::task::spawn_blocking(move || stall(&work, &ledger)).await;
-        }
+        tokio::task::spawn_blocking(move || stall(&work, &ledger))
     })?;
     ann.joined().await?;
     tokio::time::sleep(Duration::from_millis(500)).await;
 
-    let _ben = group.join_with(config("ben"), move |work| {
+    let _ben = group.try_join_with(config("ben"), move |work| {
         let ledger = ledger.clone();
         async move {
-            while !work.is_stopped() && ledger.write("ben", work.token()).is_ok() {
+            while !work.is_stopped() {
+                ledger.write("ben", work.token())?;
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
+            Ok::<(), String>(())
         }
     })?;
     // Dropping the member starts a handover, but ann's work ignores the stop request.

@@ -16,16 +16,17 @@ use rebalanser::{Group, Member, Work};
 type Consumers = Arc<Mutex<BTreeMap<String, String>>>;
 
 /// Works on one queue until it is asked to stop.
-async fn consume(worker: String, queue: Work, consumers: Consumers) {
-    if let Ok(mut consumers) = consumers.lock() {
-        consumers.insert(queue.resource().to_owned(), worker);
-    }
+async fn consume(worker: String, queue: Work, consumers: Consumers) -> Result<(), String> {
+    let name = queue.resource().to_owned();
+    let poisoned = |_| format!("cannot note the consumer of {}", queue.resource());
+    consumers.lock().map_err(poisoned)?.insert(name, worker);
+
     loop {
         tokio::select! {
             // A real worker takes the next message here, and finishes it before it checks for a
-            // stop.
+            // stop. If it keeps returning errors, the queue moves to another worker.
             () = tokio::time::sleep(Duration::from_millis(20)) => {}
-            () = queue.stopped() => return,
+            () = queue.stopped() => return Ok(()),
         }
     }
 }
@@ -33,7 +34,7 @@ async fn consume(worker: String, queue: Work, consumers: Consumers) {
 fn join(group: &Group, name: &str, consumers: &Consumers) -> Result<Member, Box<dyn Error>> {
     let (worker, consumers) = (name.to_owned(), consumers.clone());
     let work = move |queue| consume(worker.clone(), queue, consumers.clone());
-    Ok(group.join_with(group.config().named(name), work)?)
+    Ok(group.try_join_with(group.config().named(name), work)?)
 }
 
 async fn show(after: &str, consumers: &Consumers) {

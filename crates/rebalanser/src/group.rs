@@ -118,7 +118,8 @@ impl Group {
     /// The function should use its resource until [`Work::stopped`] completes, then clean up and
     /// return. If it is still running at [`Work::ends_by`], it is cancelled at its next `await`. If
     /// it panics or returns early, it is called again after a delay, with a new token. If it keeps
-    /// failing, the resource moves to another member ([`Work::mark_failed`]). Run blocking code
+    /// failing, the resource moves to another member. A function that can fail should return its error
+    /// through [`Self::try_join_with`], or call [`Work::mark_failed`]. Run blocking code
     /// with [`tokio::task::spawn_blocking`], and keep a clone of the [`Work`] there until that code
     /// ends.
     ///
@@ -152,6 +153,33 @@ impl Group {
             while running.join_next().await.is_some() {}
         });
         Ok(member)
+    }
+
+    /// Joins the group with the default settings; see [`Self::try_join_with`].
+    pub fn try_join<F, W, E>(&self, work: F) -> Result<Member, ConfigError>
+    where
+        F: Fn(Work) -> W + Send + Sync + 'static,
+        W: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        self.try_join_with(self.config(), work)
+    }
+
+    /// Like [`Self::join_with`], for a function that can fail.
+    ///
+    /// An error is logged and counts as a failure, however long the function has run. After three failures in
+    /// a row, the resource moves to another member. `Ok` counts as [completed](Work::mark_completed). In both
+    /// cases, the function is called again unless the work was asked to stop.
+    pub fn try_join_with<F, W, E>(&self, config: Config, work: F) -> Result<Member, ConfigError>
+    where
+        F: Fn(Work) -> W + Send + Sync + 'static,
+        W: Future<Output = Result<(), E>> + Send + 'static,
+        E: fmt::Display,
+    {
+        self.join_with(config, move |resource| {
+            let call = work(resource.clone());
+            async move { record_result(&resource, call.await) }
+        })
     }
 
     /// Joins the group, and reports changes to this member's resources as a stream of events.
@@ -228,6 +256,16 @@ async fn run_work<W: Future<Output = ()>>(work: Arc<impl Fn(Work) -> W>, resourc
             tracing::warn!(event = "work_cancelled", resource = held.resource(), "work did not stop in time and was cancelled");
         }
     }
+}
+
+fn record_result(work: &Work, result: Result<(), impl fmt::Display>) {
+    let Err(error) = result else {
+        return work.mark_completed();
+    };
+
+    work.mark_failed();
+    let resource = work.resource();
+    tracing::error!(event = "work_failed", resource, "work failed: {error:#}");
 }
 
 fn boot_info() -> BootInfo {

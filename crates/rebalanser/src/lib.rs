@@ -2,17 +2,29 @@
 //! resource and as few moves as possible.
 //!
 //! ```
-//! use rebalanser::Group;
+//! use rebalanser::{Ending, Group, Work};
+//! use tokio::signal::unix::{SignalKind, signal};
+//!
+//! async fn consume(work: Work) -> std::io::Result<()> {
+//!     println!("consuming {} with token {}", work.resource(), work.token());
+//! #   std::process::exit(0);
+//!     work.stopped().await;
+//!     Ok(())
+//! }
 //!
 //! # #[tokio::main(flavor = "current_thread")] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! let mut terminate = signal(SignalKind::terminate())?;
 //! let group = Group::in_memory("orders");
 //! group.add(["queue-1", "queue-2", "queue-3"]).await?;
-//! let member = group.join(|work| async move {
-//!     println!("consuming {} with token {}", work.resource(), work.token());
-//!     work.stopped().await;
-//! })?;
-//! member.joined().await?;
-//! member.leave().await;
+//! let member = group.try_join(consume)?;
+//!
+//! let ending = tokio::select! {
+//!     ending = member.ended() => ending,
+//!     _ = terminate.recv() => member.leave().await,
+//! };
+//! if ending != Ending::Left {
+//!     return Err(ending.to_string().into());
+//! }
 //! # Ok(()) }
 //! ```
 //!
@@ -37,10 +49,6 @@
 //! let registry = rebalanser::registry::open("postgres://app@db/app")?;
 //! let queues = rebalanser::ResourceList::new(["q1", "q2", "q3"])?;
 //! let group = rebalanser::Group::new(registry, "orders").with_resources(queues);
-//! let member = group.join(|work| async move {
-//!     work.stopped().await;
-//! })?;
-//! member.ended().await;
 //! # Ok(()) }
 //! ```
 //!
@@ -53,7 +61,7 @@
 //!    seen is safe from a process that resumes after a pause of any length. See [`Work::token`].
 //! 3. **Every resource is served, and the load is even**, once the registry responds. After a crash
 //!    this takes [`Config::ttl`], 1.5 s and about ten round trips to the registry, plus two per 60
-//!    resources. Work that keeps failing or hanging on one member moves to another ([`Work::mark_failed`],
+//!    resources. Work that keeps failing or hanging on one member moves to another ([`Group::try_join`],
 //!    [`Group::with_progress_deadline`]).
 //!
 //! A garbage collector, a suspend or the migration of a virtual machine can pause a process beyond

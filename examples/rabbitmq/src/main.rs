@@ -62,7 +62,7 @@ async fn main() -> Result<()> {
     if let Some(ttl) = arguments.ttl {
         config = config.with_ttl(ttl);
     }
-    let member = group.join_with(config, move |work| Arc::clone(&consumer).run(work))?;
+    let member = group.try_join_with(config, move |work| Arc::clone(&consumer).run(work))?;
     let ending = tokio::select! {
         ending = member.ended() => ending,
         _ = terminate.recv() => member.leave().await,
@@ -80,13 +80,17 @@ struct Consumer {
 }
 
 impl Consumer {
-    /// Runs while this member owns a queue. After an error, the library calls it again with backoff.
-    async fn run(self: Arc<Self>, work: Work) {
+    /// Runs while this member owns a queue. After an error, the library calls it again with backoff. After
+    /// three in a row, it moves the queue to another member.
+    async fn run(self: Arc<Self>, work: Work) -> Result<()> {
         self.print(&work, "started", "");
-        if let Err(error) = self.consume(&work).await {
+        let result = self.consume(&work).await;
+        if let Err(error) = &result {
             self.print(&work, "failed", &format!("{error:#}"));
         }
+
         self.print(&work, "stopped", "");
+        result
     }
 
     /// Processes one message at a time until the queue moves to another member.

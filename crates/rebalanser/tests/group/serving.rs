@@ -119,3 +119,32 @@ async fn a_declared_list_is_served_and_cannot_be_changed_by_hand() {
     assert!(ResourceList::new([""]).is_err());
     assert!(ResourceList::weighted([("a", 1), ("a", 2)]).is_err());
 }
+
+#[tokio::test]
+async fn a_resource_moves_away_from_a_member_whose_function_gives_up_only_after_ten_seconds() {
+    let (group, tracker) = (Group::in_memory("orders"), Tracker::default());
+    group.add(numbered(2)).await.expect("in memory");
+    let gives_up = async |_: Work| {
+        tokio::time::sleep(Duration::from_millis(10_100)).await;
+        Err("no response from the broker")
+    };
+
+    let a = group.try_join_with(config(&group, "a"), gives_up);
+    let a = a.expect("the config is valid");
+    let _b = tracker.join(&group, "b");
+    until("a has failed", || a.statistics().failures >= 1).await;
+
+    tracker.until(&["b"], 2).await;
+}
+
+#[tokio::test]
+async fn a_function_that_returns_ok_at_once_is_called_again_and_has_not_failed() {
+    let group = Group::in_memory("orders");
+    group.add(["job"]).await.expect("in memory");
+
+    let member = group.try_join(async |_: Work| Ok::<(), String>(()));
+    let member = member.expect("the config is valid");
+    until("it has run five times", || member.statistics().starts >= 5).await;
+
+    assert_eq!(member.statistics().failures, 0);
+}

@@ -26,6 +26,9 @@ pub(crate) struct Queue {
     may_repeat: bool,
 }
 
+/// The name of a member that cannot reach the broker. It is the only one that may fail.
+pub(crate) const CUT_OFF: &str = "cut-off";
+
 #[derive(Debug, Default)]
 pub(crate) struct History {
     pub(crate) queues: BTreeMap<String, Queue>,
@@ -75,6 +78,7 @@ impl History {
                 self.repeats += u64::from(is_repeat);
                 *self.processed.entry(line.member).or_default() += 1;
             }
+            "failed" if line.member == CUT_OFF => {}
             // This includes a refusal by the broker, which would otherwise hide a second owner.
             _ => bail!("a consumer failed"),
         }

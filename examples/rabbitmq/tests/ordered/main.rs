@@ -19,7 +19,7 @@ use registry::log::{Member, Settings};
 use testkit::{Process, Signal, Wait, command};
 use tokio::runtime::Runtime;
 
-use history::History;
+use history::{CUT_OFF, History};
 
 const QUEUES: [&str; 6] = ["q0", "q1", "q2", "q3", "q4", "q 5"];
 /// Messages per queue before each step: enough for several seconds of work.
@@ -35,6 +35,30 @@ enum Step {
 #[test]
 #[ignore = "needs rabbitmq-server, and takes a minute"]
 fn every_message_is_processed_in_order_by_one_consumer_at_a_time() {
+    with_broker(join_leave_and_kill);
+}
+
+#[test]
+#[ignore = "needs rabbitmq-server, and takes a minute"]
+fn the_queues_of_a_member_that_cannot_reach_the_broker_move_to_the_others() {
+    with_broker(|test| {
+        // Connections to it succeed and then stay silent, so each attempt takes the whole timeout.
+        let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
+        test.spawn(CUT_OFF, silent.local_addr()?.port())?;
+        wait("it has started every queue", || {
+            Ok(test.history()?.queues.len() == QUEUES.len())
+        })?;
+
+        test.publish()?;
+        test.join()?;
+        wait("the other member processes every queue", || {
+            let mut queues = test.history()?.queues.into_values();
+            Ok(queues.all(|queue| queue.last > 0))
+        })
+    });
+}
+
+fn with_broker(scenario: fn(&mut Test<'_>) -> Result<()>) {
     // The script of the same name in `PATH` insists on the system's user and directories.
     let server = "/usr/lib/rabbitmq/bin/rabbitmq-server";
     let Some(server) = testkit::program("ROUNDSMAN_TEST_RABBITMQ", server) else {
@@ -43,19 +67,22 @@ fn every_message_is_processed_in_order_by_one_consumer_at_a_time() {
     if !testkit::enter_network() {
         return;
     }
+
     let mut folder = tempfile::tempdir().unwrap();
     folder.disable_cleanup(true);
-    let logs = folder.path().display().to_string();
-    run(&server, folder.path()).unwrap_or_else(|error| panic!("{error:#}\nlogs: {logs}"));
+    let run = || {
+        let port = testkit::free_address().port();
+        let _broker = broker::start(&server, folder.path(), port)?;
+        scenario(&mut Test::new(folder.path(), port)?)
+    };
+    let logs = folder.path().display();
+    run().unwrap_or_else(|error| panic!("{error:#}\nlogs: {logs}"));
     folder.disable_cleanup(false);
 }
 
 #[expect(clippy::print_stderr, reason = "the summary of a manual run")]
-fn run(server: &Path, folder: &Path) -> Result<()> {
+fn join_leave_and_kill(test: &mut Test<'_>) -> Result<()> {
     use Step::{Join, Kill, Leave};
-    let port = testkit::free_address().port();
-    let _broker = broker::start(server, folder, port)?;
-    let mut test = Test::new(folder, port)?;
     for step in [
         Join, Join, Join, Kill, Join, Leave, Join, Join, Kill, Kill, Join, Leave, Join, Kill,
     ] {
@@ -162,16 +189,22 @@ impl<'a> Test<'a> {
     fn join(&mut self) -> Result<()> {
         self.joined += 1;
         let name = format!("m{}", self.joined);
+        self.spawn(&name, self.port)?;
+        self.wait_until_busy(&name)
+    }
+
+    /// Starts a member that expects the broker on `port`.
+    fn spawn(&mut self, name: &str, port: u16) -> Result<()> {
         let member = Process::spawn(
             command(env!("CARGO_BIN_EXE_rebalanser-rabbitmq"))
-                .args(["--group", "orders", "--name", &name, "--ttl", "5s"])
+                .args(["--group", "orders", "--name", name, "--ttl", "5s"])
                 .args(["--registry", &self.registry])
-                .arg(format!("--amqp=amqp://guest:guest@127.0.0.1:{}", self.port))
+                .arg(format!("--amqp=amqp://guest:guest@127.0.0.1:{port}"))
                 .stdout(self.output()?)
                 .stderr(File::create(self.folder.join(format!("{name}.log")))?),
         );
-        self.members.push_back((name.clone(), member));
-        self.wait_until_busy(&name)
+        self.members.push_back((name.to_owned(), member));
+        Ok(())
     }
 
     fn leave(&mut self) -> Result<()> {
