@@ -9,7 +9,7 @@ use base::Wall;
 use super::{Finding, Health, Presence, Role, Watch};
 use crate::{Reason, State, Status};
 use host::Step::{
-    ClockStep, Crash, Create, DaemonStart, DaemonStop, Exit, NodeStart, NodeStop, Pause, Remove,
+    ClockJump, Crash, Create, DaemonStart, DaemonStop, Exit, NodeStart, NodeStop, Pause, Remove,
     Shutdown, Start, Stop, Unpause, Verdict,
 };
 use host::{Scenario, Step, Told, exit};
@@ -161,7 +161,7 @@ fn nothing_is_sent_within_the_grace_period_of_a_boot() {
     }
 
     // The host corrects its clock by an hour.
-    let steps = reboot(0, &[(175, ClockStep(3_600)), (270, Start)]);
+    let steps = reboot(0, &[(175, ClockJump(3_600)), (270, Start)]);
     assert_told(&service(&steps), &[]);
 }
 

@@ -40,7 +40,7 @@ pub(super) enum Step {
     NodeStop,
     NodeStart,
     /// The daemon's clock is set forward by this many seconds.
-    ClockStep(u64),
+    ClockJump(u64),
 }
 
 /// What a user is told.
@@ -200,7 +200,7 @@ impl Host {
                 self.set_health(Health::Starting, 0);
             }
             Step::DaemonStart => self.is_daemon_running = true,
-            Step::ClockStep(seconds) => self.clock_offset += seconds,
+            Step::ClockJump(seconds) => self.clock_offset += seconds,
             Step::NodeStop | Step::NodeStart => {}
         }
     }
