@@ -28,9 +28,9 @@ def behind_a_shell(command: list[str]) -> list[str]:
     return ["sh", "-c", f"{shlex.join(command)}; true"]
 
 
-def start_member(group: Group, command: list[str], stop_timeout: str = "30s") -> subprocess.Popen[bytes]:
+def start_member(group: Group, command: list[str], *more: str, stop_timeout: str = "30s") -> subprocess.Popen[bytes]:
     group.add("a")
-    flags = [*group.flags, "--name", "ann", "--stop-timeout", stop_timeout]
+    flags = [*group.flags, "--name", "ann", "--stop-timeout", stop_timeout, *more]
     member = group.sandbox.spawn("ann", [PROGRAM, "run", *flags, "--", *command])
     until(lambda: group.sandbox.events("tool"))
     return member
@@ -109,3 +109,24 @@ def test_a_process_that_is_left_behind_gets_sigterm_when_the_worker_exits(group:
 
     assert member.wait(TIMEOUT_S) == 0
     assert statuses(sandbox) == ["TERM"]
+
+
+def test_a_wrapper_learns_of_the_stop_at_once_and_its_cleanup_is_not_cut_short(group: Group, sandbox: Sandbox) -> None:
+    worker = shlex.join(sandbox.script(TOOL))
+    cleanup = "wait $!; sleep 0.5; echo cleanup $? 0 - >>events; exit"
+    member = start_member(group, ["sh", "-c", f"trap '{cleanup}' TERM; {worker} & wait $!; echo next - 0 - >>events"])
+
+    member.terminate()
+    until(lambda: sandbox.events("stop"))
+    sandbox.open_gate("gate")
+
+    assert member.wait(TIMEOUT_S) == 0
+    assert [event[:2] for event in sandbox.events()[2:]] == [("status", "0"), ("cleanup", "0")]
+
+
+def test_a_hung_tool_gets_sigterm_at_the_progress_deadline(group: Group, sandbox: Sandbox) -> None:
+    start_member(group, sandbox.script(TOOL), "--progress-deadline", "5s", stop_timeout="10m")
+
+    until(lambda: statuses(sandbox))
+
+    assert statuses(sandbox)[0] == "-15"

@@ -167,9 +167,11 @@ impl Group {
 
     /// Like [`Self::join_with`], for a function that can fail.
     ///
-    /// An error is logged and counts as a failure, however long the function has run. After three failures in
-    /// a row, the resource moves to another member. `Ok` counts as [completed](Work::mark_completed). In both
-    /// cases, the function is called again unless the work was asked to stop.
+    /// An error is logged. Unless the work was asked to stop, it counts as a failure however long the function
+    /// has run, and after three failures in a row the resource moves to another member.
+    ///
+    /// `Ok` counts as [completed](Work::mark_completed), so the function is called again on this member. Return
+    /// an error if a connection or a stream ends unexpectedly.
     pub fn try_join_with<F, W, E>(&self, config: Config, work: F) -> Result<Member, ConfigError>
     where
         F: Fn(Work) -> W + Send + Sync + 'static,

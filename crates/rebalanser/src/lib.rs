@@ -7,7 +7,6 @@
 //!
 //! async fn consume(work: Work) -> std::io::Result<()> {
 //!     println!("consuming {} with token {}", work.resource(), work.token());
-//! #   std::process::exit(0);
 //!     work.stopped().await;
 //!     Ok(())
 //! }
@@ -21,6 +20,7 @@
 //! let ending = tokio::select! {
 //!     ending = member.ended() => ending,
 //!     _ = terminate.recv() => member.leave().await,
+//! #   _ = member.joined() => member.leave().await,
 //! };
 //! if ending != Ending::Left {
 //!     return Err(ending.to_string().into());
@@ -49,6 +49,8 @@
 //! let registry = rebalanser::registry::open("postgres://app@db/app")?;
 //! let queues = rebalanser::ResourceList::new(["q1", "q2", "q3"])?;
 //! let group = rebalanser::Group::new(registry, "orders").with_resources(queues);
+//! # async fn consume(_: rebalanser::Work) -> std::io::Result<()> { Ok(()) }
+//! let member = group.try_join(consume)?;
 //! # Ok(()) }
 //! ```
 //!

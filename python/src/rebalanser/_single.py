@@ -1,8 +1,8 @@
 """The channel of a process that `rebalanser run` has started for one resource.
 
 The program releases the resource when this process and all its descendants are gone, so the channel only translates:
-the environment is the `start`, SIGTERM is the `stop`, and the exit status is the `stopped`. The program sends that
-signal only to this process at first, because it listens on the address that is named after the program's mark.
+the environment is the `start`, SIGTERM is the `stop`, and the exit status is the `stopped`. At a planned stop, the
+program spares the descendants of the process that listens on the address for its mark.
 """
 
 from __future__ import annotations
@@ -67,7 +67,7 @@ class SingleChannel(Channel):
         return True
 
     def close(self) -> None:
-        # The worker keeps the address until it exits, because its cleanup may need its subprocesses.
+        # The worker keeps the address until it exits, so that no other process starts the work during its cleanup.
         if self.is_forked and self._lock is not None:
             os.close(self._lock)
             self._lock = None

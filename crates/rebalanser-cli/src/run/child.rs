@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use rebalanser::{Event, Events, Work};
+use rebalanser::{Event, Events, Monitor, Work};
 use tokio::time::sleep;
 use tracing::{error, info, warn};
 
@@ -16,11 +16,13 @@ use super::progress::{ProgressFile, ProgressFiles};
 pub(crate) async fn supervise(
     template: Template,
     mut events: Events,
+    monitor: Monitor,
     counters: Arc<Counters>,
     progress: Option<ProgressFiles>,
 ) {
     let supervisor = Arc::new(Supervisor {
         template,
+        monitor,
         counters,
         progress,
     });
@@ -33,6 +35,7 @@ pub(crate) async fn supervise(
 
 struct Supervisor {
     template: Template,
+    monitor: Monitor,
     counters: Arc<Counters>,
     /// `None` without a progress deadline.
     progress: Option<ProgressFiles>,
@@ -53,10 +56,10 @@ impl Supervisor {
             }
         };
         let Some(file) = file else {
-            return self.follow(child, &work).await;
+            return self.follow(child, &work, None).await;
         };
         tokio::select! {
-            () = self.follow(child, &work) => {}
+            () = self.follow(child, &work, Some(&file)) => {}
             never = file.follow(&work) => match never {},
         }
         // A slow disk must not delay the handover.
@@ -86,8 +89,18 @@ impl Supervisor {
         }
     }
 
+    /// A stop is planned unless the lease is running out or the command hangs.
+    async fn stop(&self, child: &mut Guarded, progress: Option<&ProgressFile>) {
+        let has_lease = self.monitor.statistics().ready;
+        if has_lease && !progress.is_some_and(ProgressFile::is_overdue) {
+            child.stop_as_planned().await;
+        } else {
+            child.terminate().await;
+        }
+    }
+
     /// Passes deadlines and the stop request on to the command's guard, and records how the command ended.
-    async fn follow(&self, mut child: Guarded, work: &Work) {
+    async fn follow(&self, mut child: Guarded, work: &Work, progress: Option<&ProgressFile>) {
         let resource = work.resource();
         let token = work.token();
         let mut is_stopping = false;
@@ -107,7 +120,7 @@ impl Supervisor {
                 },
                 () = work.stopped(), if !is_stopping => {
                     is_stopping = true;
-                    child.terminate().await;
+                    self.stop(&mut child, progress).await;
                 }
                 () = sleep(until_kill.unwrap_or(RENEW_INTERVAL).min(RENEW_INTERVAL)) => {}
             }

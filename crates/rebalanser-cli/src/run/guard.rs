@@ -26,9 +26,9 @@ use rustix::process::{
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::deadline::Deadline;
-use super::guarded::{KILLED, own_program};
+use super::guarded::{KILLED, PLANNED_STOP, own_program};
 use super::ignores_hangup;
-use super::processes::{MARK_VARIABLE, Mark};
+use super::processes::{MARK_VARIABLE, Mark, children_of};
 use super::worker::Worker;
 use crate::{Failure, out};
 
@@ -43,8 +43,8 @@ const UNREAD_INTERVAL: Duration = Duration::from_millis(20);
 enum Message {
     /// The command may run until then.
     Until(Deadline),
-    /// The command must stop.
-    Stop,
+    /// The command must stop. A planned stop leaves time for the tools of a worker.
+    Stop { is_planned: bool },
     /// A child has exited, with the exit code that a shell would report.
     Exited(Pid, u8),
     /// No child is left.
@@ -173,7 +173,6 @@ fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
     let mut killed = false;
     let mut stopping = false;
     let mut terminated = vec![child];
-    // Set while only the worker has had SIGTERM.
     let mut worker: Option<Worker> = None;
     loop {
         let timeout = if killed || code.is_some() || worker.is_some() {
@@ -186,11 +185,12 @@ fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
         match message {
             // A deadline that has passed is final: a `run` that was paused may renew it too late.
             Ok(Message::Until(next)) if !until.has_come() => until = next,
-            Ok(Message::Stop) if !stopping && code.is_none() => {
+            Ok(Message::Stop { is_planned }) if !stopping && code.is_none() => {
                 stopping = true;
-                worker = Worker::stop(until);
-                if worker.is_none() {
-                    let _ = kill_process_group(child, Signal::TERM);
+                worker = is_planned.then(|| Worker::stop(child, until)).flatten();
+                match &worker {
+                    Some(worker) => terminated.extend(worker.groups()),
+                    None => _ = kill_process_group(child, Signal::TERM),
                 }
             }
             Ok(Message::Exited(pid, status)) if pid == child => code = Some(status),
@@ -199,11 +199,13 @@ fn watch(child: Pid, mut until: Deadline, messages: &Receiver<Message>) -> u8 {
             _ => {}
         }
 
-        worker.take_if(|worker| worker.stop_group_if_due(child, until));
+        if let Some(worker) = &mut worker {
+            worker.stop_tools_if_due(until);
+        }
         if until.has_come() || (is_idle && code.is_some() && !stopping) {
             killed = true;
             kill_all(child, code.is_none());
-        } else if stopping && code.is_some() && worker.is_none() {
+        } else if stopping && code.is_some() {
             // A wrapper script dies of SIGTERM at once, while its children may still be saving their work.
             terminate_orphans(&mut terminated);
         }
@@ -235,19 +237,7 @@ fn terminate_orphans(terminated: &mut Vec<Pid>) {
 
 /// The command and the orphans that the guard has adopted.
 fn children() -> Vec<Pid> {
-    // The ids in the `/proc` of another PID namespace would refer to other processes here.
-    if !super::processes::are_visible() {
-        return Vec::new();
-    }
-    let tasks = std::fs::read_dir("/proc/self/task")
-        .into_iter()
-        .flatten()
-        .flatten();
-    let lists = tasks.filter_map(|task| std::fs::read_to_string(task.path().join("children")).ok());
-    let all = lists.collect::<Vec<_>>().join(" ");
-    all.split_whitespace()
-        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
-        .collect()
+    children_of(rustix::process::getpid())
 }
 
 /// Service managers signal every process of a service. A guard exits only after its command.
@@ -281,12 +271,15 @@ fn adopt_orphans() {
 fn listen(control: UnixStream, messages: Sender<Message>) {
     thread::spawn(move || {
         for line in BufReader::new(control).lines().map_while(Result::ok) {
-            let message = line.parse().map_or(Message::Stop, Message::Until);
+            let is_planned = line == PLANNED_STOP;
+            let message = line
+                .parse()
+                .map_or(Message::Stop { is_planned }, Message::Until);
             if messages.send(message).is_err() {
                 return;
             }
         }
-        let _ = messages.send(Message::Stop);
+        let _ = messages.send(Message::Stop { is_planned: false });
     });
 }
 

@@ -28,6 +28,8 @@ pub(crate) const KILL_MARGIN: Duration = Duration::from_millis(100);
 pub(crate) const RENEW_INTERVAL: Duration = Duration::from_millis(200);
 /// The exit code of a process that SIGKILL ended.
 pub(crate) const KILLED: u8 = 137;
+/// The line that requests a planned stop from a guard. Any other word requests SIGTERM for the whole process group.
+pub(crate) const PLANNED_STOP: &str = "planned stop";
 const PROGRESS_VARIABLE: &str = "REBALANSER_PROGRESS_FILE";
 
 /// How `run` starts its command.
@@ -149,6 +151,11 @@ impl Guarded {
     /// Makes the guard send SIGTERM.
     pub(crate) async fn terminate(&mut self) {
         self.send("stop\n").await;
+    }
+
+    /// The same, but the tools of a Python worker get the signal later.
+    pub(crate) async fn stop_as_planned(&mut self) {
+        self.send(&format!("{PLANNED_STOP}\n")).await;
     }
 
     async fn send(&mut self, line: &str) {

@@ -108,6 +108,7 @@ pub(crate) async fn run(
         (false, false) => tokio::spawn(child::supervise(
             template,
             events,
+            member.monitor(),
             counters,
             setup.progress_files.take(),
         )),

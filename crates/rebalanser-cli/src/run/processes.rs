@@ -120,6 +120,23 @@ pub(crate) fn are_visible() -> bool {
     fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == own.as_str())
 }
 
+/// The children of a process, including the orphans that it has adopted.
+pub(crate) fn children_of(parent: Pid) -> Vec<Pid> {
+    // The ids in the `/proc` of another PID namespace would refer to other processes here.
+    if !are_visible() {
+        return Vec::new();
+    }
+
+    let tasks = fs::read_dir(format!("/proc/{}/task", parent.as_raw_pid()));
+    let tasks = tasks.into_iter().flatten().flatten();
+    let lists = tasks.filter_map(|task| fs::read_to_string(task.path().join("children")).ok());
+    let all = lists.collect::<Vec<_>>().join(" ");
+
+    all.split_whitespace()
+        .filter_map(|pid| Pid::from_raw(pid.parse().ok()?))
+        .collect()
+}
+
 /// The live processes that match, without this one. Reads all of `/proc`, so call it on a blocking thread.
 pub(crate) fn find(matches: impl Fn(&Process) -> bool) -> Vec<Process> {
     if !are_visible() {

@@ -8,6 +8,7 @@ use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use humantime::format_duration;
 use rebalanser::Work;
 use tempfile::TempDir;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
 use crate::Failure;
 
@@ -82,7 +84,8 @@ impl ProgressFiles {
         Ok(ProgressFile {
             path: path.into(),
             created,
-            interval: self.deadline.poll_interval(),
+            deadline: self.deadline,
+            is_overdue: AtomicBool::new(false),
         })
     }
 }
@@ -91,7 +94,8 @@ impl ProgressFiles {
 pub(crate) struct ProgressFile {
     path: Arc<Path>,
     created: Version,
-    interval: Duration,
+    deadline: ProgressDeadline,
+    is_overdue: AtomicBool,
 }
 
 impl ProgressFile {
@@ -99,17 +103,27 @@ impl ProgressFile {
         &self.path
     }
 
+    /// Whether the command has missed its deadline.
+    pub(crate) fn is_overdue(&self) -> bool {
+        self.is_overdue.load(Ordering::Relaxed)
+    }
+
     /// Reports each change of the file as progress of `work`.
     pub(crate) async fn follow(&self, work: &Work) -> Infallible {
         let mut last = self.created;
+        let mut changed_at = Instant::now();
         loop {
-            tokio::time::sleep(self.interval).await;
+            tokio::time::sleep(self.deadline.poll_interval()).await;
             let path = self.path.clone();
             if let Ok(current) = blocking(move || version(&path)).await
                 && std::mem::replace(&mut last, current) != current
             {
                 work.report_progress();
+                changed_at = Instant::now();
             }
+
+            let is_overdue = changed_at.elapsed() >= self.deadline.for_command();
+            self.is_overdue.store(is_overdue, Ordering::Relaxed);
         }
     }
 

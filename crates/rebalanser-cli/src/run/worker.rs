@@ -1,16 +1,18 @@
-//! Lets a worker of the Python package finish its work before the other processes of its command get SIGTERM.
+//! Spares the tools of a Python worker at a planned stop, so that they can finish their work.
 //!
-//! Such a worker listens on an abstract socket that is named after its guard's [`Mark`]. It never accepts: the
-//! connection only tells the guard which process it is, and breaks when that process exits.
+//! The worker and the processes around it, such as a shell or a web server, get SIGTERM at once. The worker's
+//! descendants get it later. No process gets it twice, because a second signal could end its cleanup.
+//!
+//! A worker of the package listens on an abstract socket that is named after its guard's mark. It never
+//! accepts, because a connection only tells the guard which process it is.
 
-use std::io::{ErrorKind, Read};
-use std::os::unix::net::UnixStream;
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
+use rustix::process::{Pid, Signal, getpgid, getpid, kill_process};
 
 use super::deadline::Deadline;
-use super::processes::{self, MARK_VARIABLE, Mark};
+use super::processes::{MARK_VARIABLE, Process, children_of};
 
 /// The variables that carry `--stop-timeout` and `--stop-budget` to guards and commands.
 pub(crate) const STOP_TIMEOUT_VARIABLE: &str = "REBALANSER_STOP_TIMEOUT_MS";
@@ -21,7 +23,7 @@ const RESERVE_MIN: Duration = Duration::from_secs(1);
 /// A deadline that comes this much earlier than the stop timeout is that of the lease.
 const LEASE_MARGIN: Duration = Duration::from_millis(500);
 
-/// When the rest of a command must get SIGTERM, counted from the stop request.
+/// When the tools must get SIGTERM, counted from the stop request.
 #[derive(Clone, Copy, Debug)]
 struct Grace {
     stop_timeout: Duration,
@@ -51,80 +53,109 @@ fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()
 }
 
-/// A worker that has had SIGTERM ahead of the command's process group.
+/// A worker that has had SIGTERM ahead of its descendants.
 #[derive(Debug)]
 pub(super) struct Worker {
     pid: Pid,
-    connection: UnixStream,
+    /// The process groups of the command and of the worker. A tool in another group is not meant to get their signals.
+    groups: [Pid; 2],
+    /// The processes that have had SIGTERM. Any children that they start afterwards are part of their cleanup.
+    signaled: HashSet<Pid>,
+    /// Whether the descendants that the worker had at the end of the grace period have had SIGTERM.
+    has_ended_grace: bool,
     stopped_at: Instant,
     grace: Grace,
 }
 
 impl Worker {
-    /// Sends SIGTERM to the command's worker. Returns `None` if there is none, or no time to wait for it.
-    pub(super) fn stop(until: Deadline) -> Option<Self> {
+    /// Sends SIGTERM to the processes of `command`, except those below its worker. Returns `None`, and sends
+    /// nothing, if there is no worker or no time to wait for it.
+    pub(super) fn stop(command: Pid, until: Deadline) -> Option<Self> {
         let grace = Grace::from_environment()?;
         if grace.is_over(Duration::ZERO, until.left()) {
             return None;
         }
 
-        let (pid, connection) = connect(Mark(number(MARK_VARIABLE)?))?;
-        kill_process(pid, Signal::TERM).ok()?;
-        Some(Self {
+        // Any process of the machine can listen on an abstract address, so the worker must be below the guard.
+        let pid = listener(number(MARK_VARIABLE)?)?;
+        let around = trees(children_of(getpid()), |parent| parent != pid);
+        if !around.contains(&pid) {
+            return None;
+        }
+
+        let mut worker = Self {
             pid,
-            connection,
+            groups: [command, getpgid(Some(pid)).ok()?],
+            signaled: HashSet::new(),
+            has_ended_grace: false,
             stopped_at: Instant::now(),
             grace,
-        })
+        };
+        worker.signal(around);
+        Some(worker)
     }
 
-    /// Sends SIGTERM to the rest of `group` if that is due. Returns whether it was.
-    pub(super) fn stop_group_if_due(&mut self, group: Pid, until: Deadline) -> bool {
-        if self.has_exited() {
-            let _ = kill_process_group(group, Signal::TERM);
-            return true;
-        }
-        if !self.grace.is_over(self.stopped_at.elapsed(), until.left()) {
-            return false;
-        }
-
-        // A second signal could end the worker in the middle of its cleanup.
-        let others = processes::find(|process| {
-            process.group == group.as_raw_pid() && process.pid != self.pid
-        });
-        for process in others {
-            let _ = kill_process(process.pid, Signal::TERM);
-        }
-        true
+    /// The process groups whose signals this value sends.
+    pub(super) const fn groups(&self) -> [Pid; 2] {
+        self.groups
     }
 
-    fn has_exited(&mut self) -> bool {
-        let read = self.connection.read(&mut [0]);
-        !read.is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+    /// Sends SIGTERM to the worker's descendants once it has exited or the grace period is over.
+    pub(super) fn stop_tools_if_due(&mut self, until: Deadline) {
+        let has_exited = Process::read(self.pid).is_none_or(|process| process.is_zombie);
+        if !has_exited && !self.grace.is_over(self.stopped_at.elapsed(), until.left()) {
+            return;
+        }
+
+        // The guard adopts what the worker leaves behind.
+        let mut roots = children_of(getpid());
+        if !std::mem::replace(&mut self.has_ended_grace, true) {
+            roots.extend(children_of(self.pid));
+        }
+        let tools = trees(roots, |parent| !self.signaled.contains(&parent));
+        self.signal(tools);
+    }
+
+    fn signal(&mut self, processes: Vec<Pid>) {
+        for pid in processes {
+            let is_in_group = getpgid(Some(pid)).is_ok_and(|group| self.groups.contains(&group));
+            if is_in_group && self.signaled.insert(pid) {
+                let _ = kill_process(pid, Signal::TERM);
+            }
+        }
     }
 }
 
-/// Finds the worker among the processes that have `mark`.
+/// The `roots` and their descendants, parents first. The children of a process count only if `descends` accepts it.
+fn trees(roots: Vec<Pid>, descends: impl Fn(Pid) -> bool) -> Vec<Pid> {
+    let mut all = roots;
+    let mut next = 0;
+    while let Some(&parent) = all.get(next) {
+        if descends(parent) {
+            all.extend(children_of(parent));
+        }
+        next += 1;
+    }
+    all
+}
+
+/// The process that listens on the address for `mark`.
 #[cfg(target_os = "linux")]
-fn connect(mark: Mark) -> Option<(Pid, UnixStream)> {
+fn listener(mark: u64) -> Option<Pid> {
     use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType, sockopt};
 
-    let name = format!("rebalanser-{}", mark.0);
+    let name = format!("rebalanser-{mark}");
     let address = SocketAddrUnix::new_abstract_name(name.as_bytes()).ok()?;
     let flags = SocketFlags::NONBLOCK | SocketFlags::CLOEXEC;
     let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::STREAM, flags, None);
     let socket = socket.ok()?;
     rustix::net::connect(&socket, &address).ok()?;
 
-    // Any process of the machine can listen on an abstract address.
-    let pid = sockopt::socket_peercred(&socket).ok()?.pid;
-    let process = processes::Process::read(pid).filter(|_| processes::are_visible())?;
-    let is_ours = process.marks().any(|own| own == mark);
-    is_ours.then(|| (pid, socket.into()))
+    Some(sockopt::socket_peercred(&socket).ok()?.pid)
 }
 
 #[cfg(not(target_os = "linux"))]
-const fn connect(_: Mark) -> Option<(Pid, UnixStream)> {
+const fn listener(_: u64) -> Option<Pid> {
     None
 }
 
