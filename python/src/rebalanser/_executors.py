@@ -12,7 +12,8 @@ from collections.abc import Callable
 from concurrent.futures import Executor, Future, ThreadPoolExecutor
 from typing import TypeVar
 
-from ._job import current_job
+from ._job import Job, current_job
+from ._references import referred_jobs, scheduled_inputs
 from ._tasks import admit, earlier_jobs, other_jobs
 
 _T = TypeVar("_T")
@@ -37,15 +38,20 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
 
     def run_in_executor(executor: Executor | None, func: Callable[..., _T], *args: object) -> asyncio.Future[_T]:
         starter = current_job.get()
-        if starter is None:
+        # No stack shows the work of a scheduler's job while the call waits for a thread.
+        users = referred_jobs(scheduled_inputs(args))
+        job = None
+        others: frozenset[Job] = frozenset()
+        if starter is not None:
+            job = admit(starter, func, [func, *args])
+            if job is None:
+                refused: asyncio.Future[_T] = loop.create_future()
+                refused.cancel()
+                return refused
+            others = other_jobs(starter, job)
+            users |= {job, *others}
+        if not users:
             return original(executor, func, *args)
-        job = admit(starter, func, [func, *args])
-        if job is None:
-            refused: asyncio.Future[_T] = loop.create_future()
-            refused.cancel()
-            return refused
-
-        others = other_jobs(starter, job)
 
         # Unlike `to_thread`, this method passes no context, but the thread may start tasks.
         def run() -> _T:
@@ -63,7 +69,7 @@ def track_executor_calls(loop: asyncio.AbstractEventLoop) -> None:
             call = executor.submit(run)
         else:
             call = executor.submit(func, *args)
-        for user in (job, *others):
+        for user in users:
             user.calls.add(call)
             call.add_done_callback(user.calls.remove)
         return asyncio.wrap_future(call, loop=loop)

@@ -45,6 +45,8 @@ class Job:
         self.token = token
         self.stop_event = threading.Event()
         self.on_stop: Callable[[], None] = lambda: None
+        #: Returns the function's argument, or `None` if nothing refers to it.
+        self.work: Callable[[], object] = lambda: None
         #: The worker's event loop, and the task of a coroutine function while it runs.
         self.loop: asyncio.AbstractEventLoop | None = None
         self.task: asyncio.Task[None] | None = None
@@ -89,6 +91,7 @@ class Job:
         self._due_at = float("inf")
         self._has_refused = False
         self._has_warned = False
+        self._has_reported_use = False
         self._next_progress = float("-inf")
         self._has_unsent_progress = False
 
@@ -124,6 +127,16 @@ class Job:
         elif loop is not self.loop and task not in self.tasks_elsewhere:
             self.tasks_elsewhere.add(task)
             task.add_done_callback(self.tasks_elsewhere.discard)
+
+    def report_if_released(self) -> None:
+        """Names the code that reads an attribute of the work, once, if another member may have the resource."""
+        if self.has_ended and self.shares_process and not self._has_reported_use:
+            self._has_reported_use = True
+            caller = traceback.extract_stack(limit=3)[0]
+            self._print(
+                f"was released, but is still used by {caller.name} ({caller.filename}:{caller.lineno}). This is an "
+                "error, because another member may have the resource; end that code before the function returns\n"
+            )
 
     def report_refusal(self) -> None:
         if not self._has_refused:

@@ -23,19 +23,49 @@ _RESUMABLE = inspect.CO_GENERATOR | inspect.CO_COROUTINE | inspect.CO_ASYNC_GENE
 #: Limits the inputs of one search, and the attributes of each, because every new task is searched.
 _MAX_VALUES = 256
 _PLAIN_TYPES = (str, bytes, int, float, bool, type(None), FunctionType)
+_BINDING_TYPES = (MethodType, functools.partial, FunctionType, CoroutineType)
 
 
-def referred_jobs(inputs: Iterable[object]) -> set[Job]:
-    """The jobs whose work is one of `inputs` or an attribute of one. Callbacks and coroutines add their own inputs."""
+def referred_jobs(inputs: Iterable[object], cache: dict[int, list[Job]] | None = None) -> set[Job]:
+    """The jobs whose work is one of `inputs` or an attribute of one. Callbacks and coroutines add their own inputs.
+
+    `cache` has the jobs in the attributes of the objects that need no search, by their id.
+    """
+    cache = {} if cache is None else cache
     jobs = set()
-    values: list[Any] = list(inputs)
+    for value in with_bound_inputs(inputs):
+        if type(value) is Work or type(value) is AsyncWork:
+            jobs.add(value._untracked_job)
+        elif type(value).__module__ != "builtins":
+            if id(value) not in cache:
+                attributes = itertools.islice(_attributes(value), _MAX_VALUES)
+                cache[id(value)] = [it._untracked_job for it in attributes if type(it) is Work or type(it) is AsyncWork]
+            jobs.update(cache[id(value)])
+    return jobs
+
+
+def with_bound_inputs(inputs: Iterable[object]) -> list[object]:
+    """The inputs, and those of the callbacks and coroutines among them."""
+    values = list(inputs)
     # The list grows during the loop.
     for value in itertools.islice(values, _MAX_VALUES):
-        values.extend(_bound_inputs(value))
-        for candidate in (value, *itertools.islice(_attributes(value), _MAX_VALUES)):
-            if type(candidate) is Work or type(candidate) is AsyncWork:
-                jobs.add(candidate._untracked_job)
-    return jobs
+        if type(value) in _BINDING_TYPES:
+            values.extend(_bound_inputs(value))
+    return values[:_MAX_VALUES]
+
+
+def scheduled_inputs(values: Iterable[object]) -> Iterator[object]:
+    """The function and arguments of each value that describes a call, as the job of a scheduler does."""
+    for value in values:
+        if type(value).__module__ == "builtins":
+            continue
+        # `getattr` would run the code of lazy proxies.
+        for name in ("func", "args", "kwargs"):
+            part = inspect.getattr_static(value, name, None)
+            if type(part) is MemberDescriptorType:
+                with contextlib.suppress(AttributeError, TypeError):
+                    part = part.__get__(value)
+            yield from part if type(part) is tuple else list(part.values()) if type(part) is dict else [part]
 
 
 def mentions(job: Job, inputs: list[object]) -> bool:
@@ -64,16 +94,16 @@ def own_tasks(job: Job, tasks: set[asyncio.Task[Any]]) -> set[asyncio.Task[Any]]
     return own & tasks
 
 
-def is_busy_with(frame: FrameType | None, job: Job) -> bool:
-    """Whether the function of this frame, or one of its callers, was given the job's work."""
+def stack_jobs(frame: FrameType | None) -> set[Job] | None:
+    """The jobs whose work the function of this frame, or one of its callers, was given. `None` if that is unknown."""
+    jobs = set()
     while frame is not None:
-        if job in referred_jobs(frame_inputs(frame)):
-            return True
+        jobs |= referred_jobs(frame_inputs(frame))
         # The frame was suspended after the stack was sampled, so its callers are unknown.
         if frame.f_back is None and frame.f_code.co_flags & _RESUMABLE:
-            return True
+            return None
         frame = frame.f_back
-    return False
+    return jobs
 
 
 def coroutine_inputs(coroutine: object) -> list[object]:
@@ -119,8 +149,6 @@ def _bound_inputs(value: object) -> Iterator[object]:
 
 def _attributes(value: Any) -> Iterator[object]:  # noqa: ANN401
     kind = type(value)
-    if kind.__module__ == "builtins":
-        return
     with contextlib.suppress(Exception):
         yield from list(object.__getattribute__(value, "__dict__").values())
     if issubclass(kind, tuple):

@@ -10,16 +10,16 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
-import threading
 import time
 from collections import defaultdict
-from collections.abc import AsyncGenerator, Iterable, Mapping
+from collections.abc import AsyncGenerator
 from types import FrameType
 from typing import Any
 
 from ._job import Job
-from ._references import frame_inputs, is_busy_with, is_meant_for, own_tasks
-from ._tasks import context_for, name_of, owner
+from ._references import frame_inputs, is_meant_for, own_tasks
+from ._tasks import context_for, name_of, names_of, owner
+from ._users import Users
 
 #: The least seconds between checks of what has outlived its function.
 _SWEEP_INTERVAL_S = 0.02
@@ -39,27 +39,30 @@ class Sweeper:
         self._loop = loop
         self._ending: dict[Job, _Ending] = {}
         self._next_sweep: asyncio.Handle | None = None
+        #: The loop's time before which another sweep would exceed `_MAX_LOAD`.
+        self._rests_until = float("-inf")
 
     def add(self, job: Job) -> None:
         self._ending[job] = _Ending(job)
         if self._next_sweep is None:
-            self._next_sweep = self._loop.call_soon(self._sweep)
+            self._next_sweep = self._loop.call_later(max(0.0, self._rests_until - self._loop.time()), self._sweep)
 
     def _sweep(self) -> None:
         started = time.thread_time()
         tasks = defaultdict(set)
         for task in asyncio.all_tasks(self._loop):
             tasks[owner(task)].add(task)
-        frames = other_threads() if any(job.threads for job in self._ending) else {}
+        users = Users()
 
         for job, ending in list(self._ending.items()):
-            if ending.advance(tasks[job] | job.tasks_given_away, busy_threads(job, frames)):
+            if ending.advance(tasks[job] | job.tasks_given_away, users):
                 del self._ending[job]
                 # The callbacks of the last task may still be queued.
                 self._loop.call_soon(job.release)
 
-        delay = max(_SWEEP_INTERVAL_S, (time.thread_time() - started) / _MAX_LOAD)
-        self._next_sweep = self._loop.call_later(delay, self._sweep) if self._ending else None
+        rest = (time.thread_time() - started) / _MAX_LOAD
+        self._rests_until = self._loop.time() + rest
+        self._next_sweep = self._loop.call_later(max(_SWEEP_INTERVAL_S, rest), self._sweep) if self._ending else None
 
 
 class _Ending:
@@ -79,7 +82,7 @@ class _Ending:
         self._has_shared_generators = False
         self._hold_generators()
 
-    def advance(self, tasks: set[asyncio.Task[Any]], threads: list[str]) -> bool:
+    def advance(self, tasks: set[asyncio.Task[Any]], users: Users) -> bool:
         """Takes the next step. Returns whether the job can be released."""
         job = self._job
         # Tasks that a cancelled task starts are spared while it runs, because its cleanup may need them.
@@ -91,7 +94,9 @@ class _Ending:
             self._lasting &= tasks
         self._hold_generators()
         is_in_grace = time.monotonic() < job.cancel_at
-        job.lingering = _names(tasks | job.shared_handlers) + threads
+        # The job's tasks hold the release anyway, so the costly search for other tasks can wait for their end.
+        others = users.threads(job) + ([] if tasks else users.tasks(job))
+        job.lingering = names_of(tasks) + others
 
         # One idle sweep proves little: a task's callback or a pool's thread may be about to start the next piece.
         was_busy = self._was_busy
@@ -115,7 +120,7 @@ class _Ending:
         for process in job.subprocesses:
             process.kill()
         # These cannot be cancelled. In a process with one resource, they end with it.
-        if job.shares_process and (threads or job.shared_handlers):
+        if job.shares_process and others:
             return False
         return not job.subprocesses and not job.calls
 
@@ -146,7 +151,7 @@ class _Ending:
 
     def _restart_for(self, possibly_shared: set[asyncio.Task[Any]]) -> None:
         if possibly_shared:
-            self._job.restart_process(f"has left the task {', '.join(_names(possibly_shared))} running")
+            self._job.restart_process(f"has left the task {', '.join(names_of(possibly_shared))} running")
 
     def _cancel(self, tasks: set[asyncio.Task[Any]]) -> None:
         if not tasks:
@@ -210,25 +215,6 @@ class _Ending:
         closing = set(generators)
         self._generators = [it for it in self._generators if it not in closing]
         self._job.lingering = ["the cleanup of an asynchronous generator"]
-
-
-def other_threads() -> dict[int, FrameType]:
-    """The current frame of every thread but the calling one."""
-    frames = sys._current_frames()
-    frames.pop(threading.get_ident(), None)
-    return frames
-
-
-def busy_threads(job: Job, frames: Mapping[int, FrameType]) -> list[str]:
-    """Names the threads, and the tasks of their event loops, that still use the job's work."""
-    names = [name for thread, name in job.threads.copy().items() if is_busy_with(frames.get(thread), job)]
-    # A loop that is no longer run does not call the callback of a finished task.
-    tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
-    return names + _names(tasks)
-
-
-def _names(tasks: Iterable[asyncio.Task[Any]]) -> list[str]:
-    return sorted({name_of(task.get_coro()) for task in tasks})
 
 
 def _frame(generator: AsyncGenerator[object, None]) -> FrameType | None:

@@ -10,16 +10,15 @@ import asyncio
 import contextvars
 import gc
 import sys
-from collections.abc import AsyncGenerator, Coroutine
+from collections.abc import AsyncGenerator, Coroutine, Iterable
 from typing import Any, TypeVar
 
+from ._chains import shared_tasks
 from ._job import Job, current_job
 from ._references import coroutine_inputs, is_meant_for, mentions, referred_jobs
 
 _T = TypeVar("_T")
 
-# The loop keeps only weak references to tasks.
-_shared_tasks: set[asyncio.Task[Any]] = set()
 #: The jobs that have given this task, or one of its ancestors, to another job.
 earlier_jobs: contextvars.ContextVar[frozenset[Job]] = contextvars.ContextVar(
     "rebalanser_earlier_jobs", default=frozenset()
@@ -32,8 +31,8 @@ def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None =
     task = context_for(None).run(asyncio.create_task, coroutine, name=name)
     for job in jobs:
         job.shared_handlers.discard(task)
-    _shared_tasks.add(task)
-    task.add_done_callback(_shared_tasks.discard)
+    shared_tasks.add(task)
+    task.add_done_callback(shared_tasks.discard)
     return task
 
 
@@ -132,6 +131,10 @@ def track_generators() -> None:
 def name_of(function: object) -> str:
     """The name of a function, coroutine or generator. Its `repr` could reveal the arguments."""
     return getattr(function, "__qualname__", type(function).__name__)
+
+
+def names_of(tasks: Iterable[asyncio.Task[Any]]) -> list[str]:
+    return sorted({name_of(task.get_coro()) for task in tasks})
 
 
 def owner(task: asyncio.Task[Any]) -> Job | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+import weakref
 
 from ._job import Job
 
@@ -11,6 +12,7 @@ from ._job import Job
 class _BaseWork:
     def __init__(self, job: Job) -> None:
         self._untracked_job = job
+        job.work = weakref.ref(self)
 
     def __repr__(self) -> str:
         job = self._untracked_job
@@ -25,11 +27,13 @@ class _BaseWork:
     @property
     def resource(self) -> str:
         """The name of the resource."""
+        self._untracked_job.report_if_released()
         return self._job.resource
 
     @property
     def token(self) -> int:
         """The fencing token, which is larger than that of every earlier start for this resource."""
+        self._untracked_job.report_if_released()
         return self._job.token
 
     @property

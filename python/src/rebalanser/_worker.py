@@ -15,6 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import thread as thread_pools
 from typing import Any, NoReturn
 
+from ._chains import record_existing_tasks, record_inputs
 from ._channel import Channel, NoMemberError
 from ._dispatcher import Dispatcher
 from ._executors import track_executor_calls
@@ -23,9 +24,10 @@ from ._multiplex import MultiplexChannel
 from ._signals import on_sigterm
 from ._single import SingleChannel
 from ._subprocesses import track_subprocesses
-from ._sweeper import Sweeper, busy_threads, other_threads
+from ._sweeper import Sweeper
 from ._tasks import track_generators, track_tasks
 from ._timing import stop_timeout
+from ._users import Users
 from ._work import AsyncWork, Work
 
 #: The seconds between attempts to take over from another process of the command.
@@ -43,9 +45,10 @@ def run(function: Callable[[Work], object] | Callable[[AsyncWork], Awaitable[obj
     asyncio subprocesses are killed. Under `rebalanser run`, the resource is released when this process and its
     descendants are gone.
 
-    With `--multiplex`, it is released when those tasks and subprocesses, their calls in executors and the threads that
-    use the work have ended. A remaining task that does not refer to the work may be shared, so all work stops and the
-    process is restarted. Standard input is empty, and standard output goes to standard error.
+    With `--multiplex`, it is released when those tasks and subprocesses, their calls in executors, the threads that
+    use the work and the coroutines that refer to it have ended. A remaining task that does not refer to the work may be
+    shared, so all work stops and the process is restarted. Standard input is empty, and standard output goes to
+    standard error.
 
     When the member exits or the process receives SIGTERM, stops all work and returns once it has ended. Exits with a
     message if the process was not started by `rebalanser run`.
@@ -138,6 +141,7 @@ class _Worker:
             dispatcher.run()
             self._in_loop(lambda: ended.set_result(None))
 
+        self._in_loop(record_existing_tasks)
         threading.Thread(target=dispatch, name="rebalanser", daemon=True).start()
         cancellation = None
         while not ended.done():
@@ -178,7 +182,7 @@ class _Worker:
             self._loop.call_soon_threadsafe(self._sweeper.add, job, context=self._context)
         except RuntimeError:
             # A closed loop runs no tasks.
-            if not job.calls and not job.subprocesses and not busy_threads(job, other_threads()):
+            if not job.calls and not job.subprocesses and not Users().threads(job):
                 job.release()
 
     def _call(self, job: Job) -> None:
@@ -208,6 +212,7 @@ class _Worker:
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)
+        record_inputs(task, [self._function])
         job.task = task
         task.add_done_callback(end)
 

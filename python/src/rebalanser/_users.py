@@ -1,0 +1,49 @@
+"""Finds the threads and tasks that refer to a work. The release waits for them, but they are never cancelled."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+import threading
+from collections import defaultdict
+from concurrent.futures import thread as thread_pools
+from typing import Any
+
+from ._chains import tasks_by_referred_job
+from ._job import Job
+from ._references import stack_jobs
+from ._tasks import names_of
+
+
+class Users:
+    """Serves all jobs of one sweep, and searches each thread and task at most once."""
+
+    def __init__(self) -> None:
+        self._frames = sys._current_frames()
+        del self._frames[threading.get_ident()]
+        self._by_thread: dict[int, set[Job] | None] = {}
+        self._by_job: defaultdict[Job, set[asyncio.Task[Any]]] | None = None
+        self._pool_threads = {it.ident: it.name for it in threading.enumerate() if it in thread_pools._threads_queues}
+
+    def threads(self, job: Job) -> list[str]:
+        """Names the threads that refer to the work, and the job's tasks in their event loops."""
+        # A thread outside a pool may run for as long as the process, so it counts only once it has used the work.
+        candidates = {**self._pool_threads, **job.threads.copy()} if job.work() is not None else {}
+        names = [name for thread, name in candidates.items() if thread is not None and self._refers_to(thread, job)]
+        # A loop that is no longer run does not call the callback of a finished task.
+        tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
+        return names + names_of(tasks)
+
+    def tasks(self, job: Job) -> list[str]:
+        """Names the tasks of the running loop that refer to the work."""
+        if job.work() is None:
+            return names_of(job.shared_handlers)
+        if self._by_job is None:
+            self._by_job = tasks_by_referred_job(asyncio.all_tasks())
+        return names_of(job.shared_handlers | self._by_job[job])
+
+    def _refers_to(self, thread: int, job: Job) -> bool:
+        if thread not in self._by_thread:
+            self._by_thread[thread] = stack_jobs(self._frames.get(thread))
+        jobs = self._by_thread[thread]
+        return jobs is None or job in jobs
