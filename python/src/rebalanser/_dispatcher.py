@@ -7,12 +7,15 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from . import _restarts
 from ._channel import Channel
 from ._job import Job
 from ._timing import grace_period, stop_budget
 
 #: The seconds between checks of the jobs that have outlived their function.
 _CHECK_INTERVAL_S = 0.1
+#: The member starts completed work again within this many seconds.
+_MAX_PAUSE_S = 15.0
 
 
 class Dispatcher:
@@ -27,6 +30,10 @@ class Dispatcher:
         self._deferred: dict[tuple[str, int], Job] = {}
         #: The errors of the resources that had failed by themselves, and were released during a restart.
         self._failures: dict[str, str | None] = {}
+        #: Those among them whose leftovers needed the restart.
+        self._culprits: list[str] = []
+        #: The monotonic time at which a function last returned by itself.
+        self._completed_at = float("-inf")
         self._next_check = 0.0
         self._flush_interval: float | None = None
         self._next_flush = 0.0
@@ -52,6 +59,10 @@ class Dispatcher:
                     # Another process may continue to read, and must find whole lines.
                     if not self._jobs and (self.error or not self._channel.partial_line):
                         break
+        if self._culprits:
+            _restarts.record(self._culprits)
+        elif self._channel.is_disconnected:
+            _restarts.forget()
         for job in self._deferred.values():
             # A completion would reset the count of failures, and a broken resource would never move.
             job.error = self._failures.get(job.resource)
@@ -67,6 +78,7 @@ class Dispatcher:
         for job in self._running():
             if job.deadline is None:
                 job.stop(grace)
+            job.end_postponement()
 
     def _apply(self, request: dict[str, Any]) -> None:
         if request["type"] == "start":
@@ -78,6 +90,8 @@ class Dispatcher:
             if running is not None:
                 time_left = request["timeout_ms"] / 1000
                 running.deadline = time.monotonic() + time_left
+                # In the other order, the leftovers could be cancelled and released without the restart.
+                running.end_postponement()
                 running.stop(grace_period(time_left))
             elif key in self._deferred:
                 self._deferred.pop(key).release()
@@ -115,6 +129,7 @@ class Dispatcher:
                 ending = list(self._jobs.values() if is_restarting else self._finished)
             for job in ending:
                 job.check_overdue()
+            self._check_restart([job for job in ending if job.needs_restart])
             if is_restarting:
                 for job in [*ending, *self._deferred.values()]:
                     # The program does not know of the restart yet, and would take it for a hang.
@@ -122,6 +137,20 @@ class Dispatcher:
                     job.interrupt_if_overdue()
             self._next_check = time.monotonic() + _CHECK_INTERVAL_S
         return max(0.0, self._next_check - time.monotonic())
+
+    def _check_restart(self, failed: list[Job]) -> None:
+        """Spares the leftovers of failed jobs only for as long as other resources work."""
+        if not failed:
+            return
+        jobs = self._running()
+        others_work = time.monotonic() < self._completed_at + _MAX_PAUSE_S or not all(
+            job.stop_event.is_set() for job in jobs
+        )
+        is_last = self._channel.is_shutting_down and all(job.waits_for_others for job in jobs)
+        for job in failed:
+            job.end_postponement(only_if_due=others_work)
+            if is_last:
+                job.stop(0)
 
     def _running(self) -> list[Job]:
         with self._lock:
@@ -137,5 +166,9 @@ class Dispatcher:
             self._finished.discard(job)
             if self._channel.is_restarting and job.failed_before_stop:
                 self._failures[job.resource] = job.error
+                if job.needs_restart:
+                    self._culprits.append(job.resource)
+            elif job.error is None and job.deadline is None:
+                self._completed_at = time.monotonic()
             if self._jobs.pop((job.resource, job.token), None) and not self._jobs:
                 self._channel.wake()

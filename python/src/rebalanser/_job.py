@@ -14,6 +14,7 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet
 
+from . import _restarts
 from ._channel import Channel
 from ._timing import grace_period, stop_timeout
 
@@ -29,6 +30,8 @@ _WARN_AFTER_S = 2.0
 #: The seconds after the grace period at which they end the process, unless a `stop` request has set a deadline. The
 #: program sets none for work that it believes to be running, so the resource would count as served forever.
 _EXIT_AFTER_S = 30.0
+#: The seconds by which a restart is postponed. A restart of 2 s then costs the other resources 2 % of their time.
+_POSTPONE_S = 90.0
 _SHARING_ADVICE = "open what several resources share before `serve`, or with `rebalanser.create_shared_task`"
 
 #: Tasks inherit it from the task that creates them.
@@ -55,6 +58,10 @@ class Job:
         self.finished_at = float("inf")
         self.cancel_at = float("inf")
         self.failed_before_stop = False
+        #: It has failed by itself, and has left something that may be shared.
+        self.needs_restart = False
+        #: The leftovers of such a job are only kept for the other resources.
+        self.waits_for_others = False
         self.error: str | None = None
         #: The monotonic time by which the work must have ended. Only a `stop` request sets it.
         self.deadline: float | None = None
@@ -89,6 +96,8 @@ class Job:
         self._stopping = threading.Lock()
         #: The end of the stop timeout, counted from the first stop for any reason.
         self._due_at = float("inf")
+        #: The monotonic time and the message of a postponed restart.
+        self._postponed: tuple[float, str] | None = None
         self._has_refused = False
         self._has_warned = False
         self._has_reported_use = False
@@ -144,15 +153,54 @@ class Job:
             self._print(f"has ended, so its new tasks and calls in executors are cancelled; {_SHARING_ADVICE}\n")
 
     def restart_process(self, reason: str, proof: str = "`work`") -> None:
-        """Stops all work and has the program start a new process, unless this one will serve nothing else anyway."""
-        if not self.shares_process or self._channel.is_shutting_down:
+        """Stops all work and has the program start a new process, unless this one will serve nothing else anyway.
+
+        After repeated failures, this is postponed, and the grace period lasts until then.
+        """
+        if not self.shares_process or (self.is_postponed and not self.is_closed):
             return
-        self._print(
+        message = (
             f"{reason}, which other resources may depend on, so all work stops and the process restarts. To avoid "
             f"this, {_SHARING_ADVICE}; end all else before the function returns, or pass it {proof}\n"
         )
-        self._channel.is_restarting = True
-        self._channel.shut_down()
+        if self.failed_before_stop and not self.is_closed and not self.needs_restart:
+            self.needs_restart = True
+            if not self._channel.is_shutting_down and _restarts.is_repeated(self.resource) and self._postpone(message):
+                self._print(f"keeps failing and {reason}; the restart is postponed by up to {_POSTPONE_S:g} s\n")
+                return
+        self._begin_restart(message)
+
+    @property
+    def is_postponed(self) -> bool:
+        return self._postponed is not None
+
+    def end_postponement(self, only_if_due: bool = False) -> None:
+        """Begins a postponed restart. The other resources get as much time as in a prompt one."""
+        postponed = self._postponed
+        if postponed is None or (only_if_due and time.monotonic() < postponed[0]):
+            return
+        self._begin_restart(postponed[1])
+        self.stop(grace_period() / 2)
+        self._postponed = None
+
+    def _postpone(self, message: str) -> bool:
+        with self._stopping:
+            if self.deadline is not None or self._channel.is_shutting_down:
+                return False
+            restart_at = time.monotonic() + _POSTPONE_S
+            self._postponed = (restart_at, message)
+            self.cancel_at = restart_at + grace_period() / 2
+            return True
+
+    def _begin_restart(self, message: str) -> None:
+        if not self._channel.is_shutting_down:
+            self._print(message)
+            self._channel.is_restarting = True
+            self._channel.shut_down()
+
+    @property
+    def is_in_grace(self) -> bool:
+        return time.monotonic() < self.cancel_at
 
     def finish(self) -> None:
         """Records the end of the function, in its thread, and stops its remaining users."""
@@ -177,7 +225,7 @@ class Job:
         if self.deadline is not None:
             return
 
-        if self.lingering and now < self.cancel_at:
+        if (self.lingering or self.needs_restart) and now < self.cancel_at:
             # The program does not know of this wait, and would take it for a hang.
             self.report_progress()
         has_finished = now >= self.finished_at
@@ -225,6 +273,7 @@ class Job:
         with self._lock:
             # This comes first, so that a job whose release has been read is never found overdue.
             self.has_ended = True
+            self._postponed = None
             # An error during a restart may come from the loss of a shared task, which is not this resource's failure.
             is_excused = self._channel.is_restarting and not self.failed_before_stop
             if self.error is not None and not is_excused:

@@ -2,7 +2,8 @@
 
 Tasks can finish during the job's grace period, and are then cancelled. Cancelling one that is not certainly the job's
 own may break a client that other resources use, so the process restarts. That restart begins halfway through the wait,
-while the other resources can still finish their messages with the client.
+while the other resources can still finish their messages with the client. The leftovers of a failed function are
+cancelled as soon as those have finished.
 """
 
 from __future__ import annotations
@@ -23,6 +24,8 @@ from ._users import Users
 
 #: The least seconds between checks of what has outlived its function.
 _SWEEP_INTERVAL_S = 0.02
+#: The same while a restart is postponed, which takes much longer than a grace period.
+_POSTPONED_INTERVAL_S = 1.0
 #: With thousands of tasks, the checks take at most about this share of the loop's time.
 _MAX_LOAD = 0.2
 #: For this long after the first cancellation, new tasks are spared. Clients such as aiormq close their connection in a
@@ -48,6 +51,11 @@ class Sweeper:
             self._next_sweep = self._loop.call_later(max(0.0, self._rests_until - self._loop.time()), self._sweep)
 
     def _sweep(self) -> None:
+        is_idle = all(job.is_postponed for job in self._ending)
+        if is_idle and self._loop.time() < self._rests_until + _POSTPONED_INTERVAL_S:
+            self._next_sweep = self._loop.call_later(_SWEEP_INTERVAL_S, self._sweep)
+            return
+
         started = time.thread_time()
         tasks = defaultdict(set)
         for task in asyncio.all_tasks(self._loop):
@@ -70,6 +78,8 @@ class _Ending:
 
     def __init__(self, job: Job) -> None:
         self._job = job
+        #: The end of the grace period, without any postponement.
+        self._grace_ends_at = job.cancel_at
         #: The tasks that have existed since the function ended. `None` before the first sweep.
         self._lasting: set[asyncio.Task[Any]] | None = None
         #: The tasks that were cancelled last, or the one that closes generators.
@@ -93,10 +103,13 @@ class _Ending:
         if self._lasting:
             self._lasting &= tasks
         self._hold_generators()
-        is_in_grace = time.monotonic() < job.cancel_at
+        is_in_grace = job.is_in_grace
         # The job's tasks hold the release anyway, so the costly search for other tasks can wait for their end.
         others = users.threads(job) + ([] if tasks else users.tasks(job))
         job.lingering = names_of(tasks) + others
+        if job.needs_restart:
+            is_over = time.monotonic() >= self._grace_ends_at
+            job.waits_for_others = is_over or not (others or job.calls or own_tasks(job, tasks) or users.tasks(job))
 
         # One idle sweep proves little: a task's callback or a pool's thread may be about to start the next piece.
         was_busy = self._was_busy
@@ -106,12 +119,14 @@ class _Ending:
                 self._wait_for(tasks)
             elif time.monotonic() >= self._settles_at:
                 self._restart_for(tasks - own_tasks(job, tasks))
-                self._cancel(tasks)
+                # A postponement extends the grace period.
+                if not job.is_in_grace:
+                    self._cancel(tasks)
             return False
         if was_busy or (is_in_grace and (job.lingering or job.calls)):
             return False
 
-        if self._generators and not self._advance_generators(is_in_grace):
+        if self._generators and not self._advance_generators():
             return False
         if not self._may_kill_subprocesses():
             return False
@@ -140,7 +155,7 @@ class _Ending:
         if now < max(self._halfway, self._settles_at):
             return False
         job.restart_process(f"has left the subprocess {shared[0].pid} running", "`work.resource` as an argument")
-        return now >= job.cancel_at
+        return not job.is_in_grace
 
     def _wait_for(self, tasks: set[asyncio.Task[Any]]) -> None:
         job = self._job
@@ -174,7 +189,7 @@ class _Ending:
         self._generators.extend(self._job.generators)
         self._job.generators.clear()
 
-    def _advance_generators(self, is_in_grace: bool) -> bool:
+    def _advance_generators(self) -> bool:
         """Closes the generators that are not shared, and then the others. Returns whether none is left."""
         job = self._job
         self._generators = [it for it in self._generators if _frame(it) is not None]
@@ -193,7 +208,7 @@ class _Ending:
                 return False
             self._has_shared_generators = True
             job.restart_process(f"has left the generator or context manager {name_of(self._generators[0])} open")
-        if not is_in_grace:
+        if not job.is_in_grace:
             self._close_generators(self._generators)
         return False
 

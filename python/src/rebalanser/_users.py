@@ -23,13 +23,15 @@ class Users:
         del self._frames[threading.get_ident()]
         self._by_thread: dict[int, set[Job] | None] = {}
         self._by_job: defaultdict[Job, set[asyncio.Task[Any]]] | None = None
-        self._pool_threads = {it.ident: it.name for it in threading.enumerate() if it in thread_pools._threads_queues}
+        self._pool_threads = {
+            it.ident: it.name for it in threading.enumerate() if it.ident and it in thread_pools._threads_queues
+        }
 
     def threads(self, job: Job) -> list[str]:
         """Names the threads that refer to the work, and the job's tasks in their event loops."""
         # A thread outside a pool may run for as long as the process, so it counts only once it has used the work.
         candidates = {**self._pool_threads, **job.threads.copy()} if job.work() is not None else {}
-        names = [name for thread, name in candidates.items() if thread is not None and self._refers_to(thread, job)]
+        names = [name for thread, name in candidates.items() if self._refers_to(thread, job)]
         # A loop that is no longer run does not call the callback of a finished task.
         tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
         return names + names_of(tasks)
