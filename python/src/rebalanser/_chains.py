@@ -1,40 +1,59 @@
-"""Finds the tasks that are inside a coroutine that refers to a work, whichever job they belong to.
+"""Finds the works that a task's chain of awaits or the stack of a pool's thread refers to.
 
-A scheduler wraps a handler in a coroutine of its own, and a shared reader awaits it inline, so only the chain of awaits
-shows the handler.
+A scheduler wraps a handler in a function of its own, and a shared reader awaits it inline, so only the whole chain
+shows the handler. A long-lived task may also store a work, as in `reader.current = work`. That must not count, because
+it would hold the resource for as long as the task lives.
 """
 
 from __future__ import annotations
 
 import asyncio
 import gc
+import itertools
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from types import AsyncGeneratorType, CoroutineType, FrameType, GeneratorType
+from types import AsyncGeneratorType, CoroutineType, FrameType, FunctionType, GeneratorType
 from typing import Any
 
 from ._job import Job
-from ._references import frame_inputs, referred_jobs, with_bound_inputs
+from ._references import frame_inputs, is_work, referred_jobs, with_bound_inputs
 
 #: The awaitables that show the coroutine that they drive only to the garbage collector, which lists it first.
 _WRAPPERS = {"async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper"}
 
 #: The tasks from `create_shared_task`, which outlive a work that they were given. The loop holds tasks only weakly.
 shared_tasks: set[asyncio.Task[Any]] = set()
-#: The objects that a task had before it could refer to any work, such as the application.
-_earlier_inputs: dict[asyncio.Task[Any], list[object]] = {}
+#: The modules whose frames precede the function that a pool's thread was given.
+_POOL_MODULES = {"threading", "concurrent.futures.thread", "rebalanser._executors"}
 
 
-def record_inputs(task: asyncio.Task[Any], inputs: list[object]) -> None:
-    """Makes the task ignore a work that is later stored in one of these objects."""
-    _earlier_inputs[task] = inputs
-    task.add_done_callback(_earlier_inputs.pop)
+class _Origin:
+    """The objects and functions that a task had before it could refer to any work, such as the application."""
+
+    def __init__(self, inputs: list[object], frames: Iterable[FrameType] = ()) -> None:
+        self.objects = {id(it): it for it in with_bound_inputs(inputs) if not is_work(it)}
+        functions = [it for it in self.objects.values() if type(it) is FunctionType]
+        self._codes = {it.__code__ for it in functions} | {it.f_code for it in frames}
+
+    def later_inputs(self, frame: FrameType) -> list[object]:
+        # The captured variables of these functions belong to the application, which may assign a work to one.
+        inputs = frame_inputs(frame, with_captured=frame.f_code not in self._codes)
+        return [it for it in inputs if id(it) not in self.objects]
+
+
+_origins: dict[asyncio.Task[Any], _Origin] = {}
+
+
+def record_origin(task: asyncio.Task[Any], inputs: list[object], frames: Iterable[FrameType] = ()) -> None:
+    _origins[task] = _Origin(inputs, frames)
+    task.add_done_callback(_origins.pop)
 
 
 def record_existing_tasks() -> None:
     """Must run in a callback, because a running task does not show its chain."""
     for task in asyncio.all_tasks():
-        record_inputs(task, [value for frame in _frames(task) for value in frame_inputs(frame)])
+        frames = list(_frames(task))
+        record_origin(task, [value for frame in frames for value in frame_inputs(frame)], frames)
 
 
 def tasks_by_referred_job(tasks: Iterable[asyncio.Task[Any]]) -> defaultdict[Job, set[asyncio.Task[Any]]]:
@@ -42,33 +61,45 @@ def tasks_by_referred_job(tasks: Iterable[asyncio.Task[Any]]) -> defaultdict[Job
     # Thousands of tasks may have the same client as an input.
     cache: dict[int, list[Job]] = {}
     for task in tasks:
-        chain = [frame_inputs(frame) for frame in _frames(task)]
-        if not any(referred_jobs(inputs, cache) for inputs in chain):
-            continue
-        # An attribute such as `application.leader` or `reader.current` would hold the resource for as long as the task
-        # lives. The attributes of the task's own inputs therefore count only at its start, in `track_tasks`.
-        lasting = [*with_bound_inputs(chain[0]), *with_bound_inputs(_earlier_inputs.get(task, []))]
-        without_attributes: dict[int, list[Job]] = {id(value): [] for value in lasting}
-        for inputs in chain[1:] if task in shared_tasks else chain:
-            for job in referred_jobs(inputs, without_attributes):
+        origin = _origins.get(task)
+        chain = [frame_inputs(it) if origin is None else origin.later_inputs(it) for it in _frames(task)]
+        if any(referred_jobs(inputs, cache) for inputs in chain):
+            counted = chain[1:] if origin is not None or task in shared_tasks else chain
+            for job in _jobs_in(counted, [*chain[0], *(origin.objects.values() if origin else ())]):
                 found[job].add(task)
     return found
 
 
-def _frames(task: asyncio.Task[Any]) -> Iterator[FrameType | None]:
+def pool_call_jobs(frame: FrameType | None) -> set[Job]:
+    """The jobs that the call in a pool's thread refers to. `frame` is the thread's innermost."""
+    stack = []
+    while frame is not None:
+        stack.append(frame)
+        frame = frame.f_back
+    call = itertools.dropwhile(lambda it: it.f_globals.get("__name__") in _POOL_MODULES, reversed(stack))
+    chain = [frame_inputs(it) for it in call]
+    return _jobs_in(chain, chain[0]) if chain else set()
+
+
+def _jobs_in(chain: list[list[object]], first_inputs: list[object]) -> set[Job]:
+    """Ignores the attributes of `first_inputs`, which count only when a task or call starts."""
+    ignored: dict[int, list[Job]] = {id(value): [] for value in with_bound_inputs(first_inputs)}
+    return {job for inputs in chain for job in referred_jobs(inputs, ignored)}
+
+
+def _frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
     """The chain of awaits, from the outside in. It ends at a future, or at an awaitable that has no frame."""
     link: Any = task.get_coro()
     while True:
         if type(link) is CoroutineType:
-            yield link.cr_frame
-            link = link.cr_await
+            frame, link = link.cr_frame, link.cr_await
         elif type(link) is GeneratorType:
-            yield link.gi_frame
-            link = link.gi_yieldfrom
+            frame, link = link.gi_frame, link.gi_yieldfrom
         elif type(link) is AsyncGeneratorType:
-            yield link.ag_frame
-            link = link.ag_await
+            frame, link = link.ag_frame, link.ag_await
         elif type(link).__name__ in _WRAPPERS:
-            link = next(iter(gc.get_referents(link)), None)
+            frame, link = None, next(iter(gc.get_referents(link)), None)
         else:
             return
+        if frame is not None:
+            yield frame

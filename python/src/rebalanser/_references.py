@@ -44,6 +44,10 @@ def referred_jobs(inputs: Iterable[object], cache: dict[int, list[Job]] | None =
     return jobs
 
 
+def is_work(value: object) -> bool:
+    return type(value) is Work or type(value) is AsyncWork
+
+
 def with_bound_inputs(inputs: Iterable[object]) -> list[object]:
     """The inputs, and those of the callbacks and coroutines among them."""
     values = list(inputs)
@@ -94,23 +98,23 @@ def own_tasks(job: Job, tasks: set[asyncio.Task[Any]]) -> set[asyncio.Task[Any]]
     return own & tasks
 
 
-def stack_jobs(frame: FrameType | None) -> set[Job] | None:
-    """The jobs whose work the function of this frame, or one of its callers, was given. `None` if that is unknown."""
-    jobs = set()
+def is_busy_with(frame: FrameType | None, job: Job) -> bool:
+    """Whether the function of this frame, or one of its callers, was given the job's work."""
     while frame is not None:
-        jobs |= referred_jobs(frame_inputs(frame))
+        if job in referred_jobs(frame_inputs(frame)):
+            return True
         # The frame was suspended after the stack was sampled, so its callers are unknown.
         if frame.f_back is None and frame.f_code.co_flags & _RESUMABLE:
-            return None
+            return True
         frame = frame.f_back
-    return jobs
+    return False
 
 
 def coroutine_inputs(coroutine: object) -> list[object]:
     return frame_inputs(coroutine.cr_frame) if type(coroutine) is CoroutineType else []
 
 
-def frame_inputs(frame: FrameType | None) -> list[object]:
+def frame_inputs(frame: FrameType | None, with_captured: bool = True) -> list[object]:
     """The arguments and captured variables.
 
     Other variables do not count, because a shared loop keeps the last item that it took from its queue.
@@ -120,7 +124,7 @@ def frame_inputs(frame: FrameType | None) -> list[object]:
     code = frame.f_code
     variables = frame.f_locals
     named = code.co_argcount + code.co_kwonlyargcount
-    inputs = [variables.get(name) for name in code.co_varnames[:named] + code.co_freevars]
+    inputs = [variables.get(name) for name in code.co_varnames[:named] + (code.co_freevars if with_captured else ())]
 
     # A decorator's wrapper has only `*args` and `**kwargs`.
     packed = bool(code.co_flags & inspect.CO_VARARGS) + bool(code.co_flags & inspect.CO_VARKEYWORDS)

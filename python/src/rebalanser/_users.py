@@ -9,32 +9,30 @@ from collections import defaultdict
 from concurrent.futures import thread as thread_pools
 from typing import Any
 
-from ._chains import tasks_by_referred_job
+from ._chains import pool_call_jobs, tasks_by_referred_job
 from ._job import Job
-from ._references import stack_jobs
+from ._references import is_busy_with
 from ._tasks import names_of
 
 
 class Users:
-    """Serves all jobs of one sweep, and searches each thread and task at most once."""
+    """Serves all jobs of one sweep, so that it searches the tasks and the pools at most once."""
 
     def __init__(self) -> None:
         self._frames = sys._current_frames()
         del self._frames[threading.get_ident()]
-        self._by_thread: dict[int, set[Job] | None] = {}
         self._by_job: defaultdict[Job, set[asyncio.Task[Any]]] | None = None
-        self._pool_threads = {
-            it.ident: it.name for it in threading.enumerate() if it.ident and it in thread_pools._threads_queues
-        }
+        pool_threads = [it for it in threading.enumerate() if it in thread_pools._threads_queues]
+        self._pool_calls = [(it.name, pool_call_jobs(self._frames.get(it.ident or 0))) for it in pool_threads]
 
     def threads(self, job: Job) -> list[str]:
         """Names the threads that refer to the work, and the job's tasks in their event loops."""
         # A thread outside a pool may run for as long as the process, so it counts only once it has used the work.
-        candidates = {**self._pool_threads, **job.threads.copy()} if job.work() is not None else {}
-        names = [name for thread, name in candidates.items() if self._refers_to(thread, job)]
+        names = {name for thread, name in job.threads.copy().items() if is_busy_with(self._frames.get(thread), job)}
+        names |= {name for name, jobs in self._pool_calls if job in jobs}
         # A loop that is no longer run does not call the callback of a finished task.
         tasks = [task for task in job.tasks_elsewhere.copy() if not task.done() and not task.get_loop().is_closed()]
-        return names + names_of(tasks)
+        return sorted(names) + names_of(tasks)
 
     def tasks(self, job: Job) -> list[str]:
         """Names the tasks of the running loop that refer to the work."""
@@ -43,9 +41,3 @@ class Users:
         if self._by_job is None:
             self._by_job = tasks_by_referred_job(asyncio.all_tasks())
         return names_of(job.shared_handlers | self._by_job[job])
-
-    def _refers_to(self, thread: int, job: Job) -> bool:
-        if thread not in self._by_thread:
-            self._by_thread[thread] = stack_jobs(self._frames.get(thread))
-        jobs = self._by_thread[thread]
-        return jobs is None or job in jobs

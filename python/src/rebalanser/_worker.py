@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import thread as thread_pools
 from typing import Any, NoReturn
 
-from ._chains import record_existing_tasks, record_inputs
+from ._chains import record_existing_tasks, record_origin
 from ._channel import Channel, NoMemberError
 from ._dispatcher import Dispatcher
 from ._executors import track_executor_calls
@@ -212,7 +212,7 @@ class _Worker:
 
         task = self._loop.create_task(call(), name=f"rebalanser {job.resource}")
         self._tasks.add(task)
-        record_inputs(task, [self._function])
+        record_origin(task, [self._function])
         job.task = task
         task.add_done_callback(end)
 
