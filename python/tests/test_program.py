@@ -165,10 +165,12 @@ def test_the_workers_in_the_manual_run(group: Group, sandbox: Sandbox) -> None:
     sources = re.findall(r"```python\n(.*?)```", (ROOT / "docs/rebalanser/python.md").read_text(), re.DOTALL)
     assert sources
     for number, source in enumerate(sources):
+        if "TaskGroup" in source and sys.version_info < (3, 11):
+            continue
         (sandbox.folder / "worker.py").write_text(source)
         name = f"member{number}"
         member = group.join(name, [sys.executable, "worker.py"], "--multiplex")
         until(lambda name=name: "processing q1" in sandbox.log(name))
         member.terminate()
         assert member.wait(TIMEOUT_S) == 0
-        assert not re.search("Traceback|command_(killed|failed)", sandbox.log(name))
+        assert not re.search("Traceback|command_(killed|failed)|The work on", sandbox.log(name))
