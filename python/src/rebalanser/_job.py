@@ -76,7 +76,7 @@ class Job:
         self.tasks_elsewhere: set[asyncio.Task[Any]] = set()
         #: Its tasks that have used the work of another job.
         self.tasks_serving_others: WeakSet[asyncio.Task[Any]] = WeakSet()
-        #: The tasks of no job that were given the work. They are awaited, but never cancelled.
+        #: The tasks of no job that referred to the work at their start. They are awaited, but never cancelled.
         self.shared_handlers: set[asyncio.Task[Any]] = set()
         #: The tasks that it has started, also indirectly, but that refer to another work. They outlive neither.
         self.tasks_given_away: set[asyncio.Task[Any]] = set()
