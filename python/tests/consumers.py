@@ -182,13 +182,39 @@ def test_joins_leaves_and_removals(trial: Trial, program: Path, flags: list[str]
 
     trial.expect_no_loss(queues)
     log = trial.sandbox.log("members")
-    assert not re.findall(".*command_killed.*", log)
+    assert not re.findall(".*(?:command_killed|was released, but).*", log)
     if program == EXAMPLE:
         assert not re.findall("Traceback|.*command_failed.*", log)
         if "--multiplex" in flags:
             assert log.count("command_started") == 3, "a member has restarted its process"
         for queue in queues:
             assert trial.handled(queue) == list(range(trial.published))
+
+
+def test_a_queue_that_always_fails_does_not_stop_the_others(
+    trial: Trial, record_property: Callable[[str, object], None]
+) -> None:
+    bad, *healthy = QUEUES
+    trial.call("add", *QUEUES)
+    trial.join("ann", Path(__file__).with_name("programs") / "close_after_loop.py", ["--multiplex"])
+    trial.settle(QUEUES)
+    trial.channel.basic_publish("", bad, "not a number")
+    trial.publish_until("the queue has failed four times", lambda: trial.sandbox.log("members").count("failed:") >= 4)
+
+    # This covers one postponement with its restart. A queue works if it has handled the latest message.
+    samples = []
+    for _ in range(int(100 / INTERVAL_S)):
+        target = trial.published + 1
+        trial.publish_until("a message is published", lambda target=target: trial.published == target)
+        samples += [max(trial.handled(queue)) == target - 1 for queue in healthy]
+    share = sum(samples) / len(samples)
+    record_property("share of the time in which the healthy queues worked", f"{share:.1%}")
+    assert share >= 0.98
+    trial.expect_no_loss(healthy)
+
+    # The shutdown does not wait for the postponed restart.
+    trial.leave("ann")
+    assert not re.findall(".*command_killed.*", trial.sandbox.log("members"))
 
 
 def test_the_example_survives_a_killed_member_and_a_restart_of_the_broker(trial: Trial) -> None:

@@ -23,8 +23,9 @@ const TEST_TOOLS: [&str; 6] = [
     "uvicorn==0.58.0",
 ];
 /// Only the campaign's suite `consumers` needs these.
-const CONSUMER_TOOLS: [&str; 6] = [
+const CONSUMER_TOOLS: [&str; 7] = [
     "aio-pika==10.2.1",
+    "APScheduler==3.11.4",
     "pika==1.5.2",
     "psycopg[binary]==3.3.11",
     "psycopg-pool==3.3.4",
