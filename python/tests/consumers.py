@@ -29,7 +29,7 @@ EXAMPLE = ROOT / "examples/rabbitmq-python/consumer.py"
 PROGRAMS = [EXAMPLE, *sorted(Path(__file__).with_name("programs").glob("*.py"))]
 #: A process per resource must also exit after the grace period, which takes seconds on a busy machine.
 MODES = [pytest.param(["--multiplex"], id="multiplex"), pytest.param(["--stop-timeout=20s"], id="processes")]
-OUTPUT = re.compile(r"(orders-\d) \(token (\d+)\): (began|handled) b'(\d+)'")
+OUTPUT = re.compile(r"(orders-\d) \(token (\d+)\): (?:(began|handled) b'(\d+)'|scheduled)")
 QUEUES = [f"orders-{number}" for number in range(6)]
 #: The seconds between two messages of a queue. Tasks and threads take longer, so every stop finds some in progress.
 INTERVAL_S = 0.4

@@ -23,6 +23,7 @@ async def poll(connection: AbstractConnection, work: rebalanser.AsyncWork) -> No
 
 async def consume(scheduler: AsyncIOScheduler, function: Callable[..., object], work: rebalanser.AsyncWork) -> None:
     job = scheduler.add_job(function, "interval", seconds=2, args=[work])
+    print(f"{work.resource} (token {work.token}): scheduled")
     try:
         await work.wait()
     finally:
