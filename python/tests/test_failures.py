@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import random
 import subprocess
 
@@ -33,6 +34,7 @@ FAILING = """
 """
 TASK = "asyncio.create_task(endless())"
 FAILED = stopped(error="OSError")
+UNSERVED = {"type": "progress", "resource": "a", "token": 7, "failed": True}
 
 
 @pytest.fixture
@@ -72,6 +74,7 @@ def postpone(trial: Trial, other: str = "b", opening: str = TASK) -> Worker:
     fail_three_times(trial)
     worker = fail(trial, other, "a", opening=opening)
     until(lambda: "postponed" in trial.sandbox.log("worker"))
+    assert worker.receive() == UNSERVED
     return worker
 
 
@@ -125,6 +128,7 @@ def test_the_fourth_restart_is_postponed_by_90_seconds(
     else:
         worker = fail(trial, "b", "a", opening=opening)
     until(lambda: "postponed" in sandbox.log("worker"))
+    assert worker.receive() == UNSERVED
     trial.skip_to(due_at - 30)
     for _ in range(3):
         trial.expect_no_release_or_restart()
@@ -251,3 +255,19 @@ def test_a_resource_that_fails_on_one_member_moves_before_a_postponement_ends(gr
     for name in ["ann", "bob"]:
         group.join(name, command, "--multiplex")
     until(lambda: len({event[3] for event in sandbox.events("bad")}) == 2)
+
+
+def test_a_resource_counts_as_unserved_during_the_postponement(group: Group, sandbox: Sandbox) -> None:
+    sandbox.environment["TMPDIR"] = str(sandbox.folder)
+    group.add("bad", "good")
+    group.join("ann", sandbox.script(LEAKING), "--multiplex")
+    until(lambda: "postponed" in sandbox.log("ann"))
+
+    def resources() -> dict[str, dict[str, object]]:
+        status = json.loads(group.call("status", "--json").stdout)
+        return {resource["name"]: resource for resource in status["resources"]}
+
+    # The member withdraws its record of the failures once a run has lasted twice as long as they did.
+    until(lambda: not resources()["bad"]["failing_on"])
+
+    assert [resources()[name]["served"] for name in ["bad", "good"]] == [False, True]

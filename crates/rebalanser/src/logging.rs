@@ -112,7 +112,7 @@ fn why(core: &Member, resource: &str, token: u64) -> String {
         return "this member's lease has expired".to_owned();
     }
     if core.is_hanging(resource) {
-        return "the work has missed its progress deadline".to_owned();
+        return "the work has missed its progress deadline or has given up".to_owned();
     }
     if !view.resources.contains_key(resource) {
         return "the resource was removed".to_owned();

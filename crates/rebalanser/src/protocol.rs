@@ -135,6 +135,8 @@ pub enum Request {
     Started(Name, u64),
     /// The work on this resource with this fencing token has made progress; see [`Options::progress_deadline`].
     Progress(Name, u64),
+    /// The work on this resource with this fencing token does nothing any more, but cannot end yet.
+    Unserved(Name, u64),
     /// Replaces [`Options::resources`].
     Declare(ResourceList),
 }

@@ -129,6 +129,13 @@ impl Work {
         let _ = self.held.succeeded.set(false);
     }
 
+    /// Reports that the work has failed, but must hold the resource for some time yet. The resource does not count
+    /// as served until its next start.
+    pub fn mark_unserved(&self) {
+        let request = Request::Unserved(self.held.resource.clone(), self.token);
+        self.held.lease.notify(request.into());
+    }
+
     /// Records that the work is about to end successfully, as a periodic job does. It is started again on this member.
     pub fn mark_completed(&self) {
         let _ = self.held.succeeded.set(true);

@@ -167,6 +167,7 @@ class Job:
             self.needs_restart = True
             if not self._channel.is_shutting_down and _restarts.is_repeated(self.resource) and self._postpone(message):
                 self._print(f"keeps failing and {reason}; the restart is postponed by up to {_POSTPONE_S:g} s\n")
+                self._send("progress", failed=True)
                 return
         self._begin_restart(message)
 

@@ -232,8 +232,16 @@ impl Supervisor {
 
     fn handle_line(&mut self, child: &mut Child, line: Option<Result<Response, String>>) {
         match line {
-            Some(Ok(Response::Progress { resource, token })) => {
-                self.ledger.record_progress(&(resource, token))
+            Some(Ok(Response::Progress {
+                resource,
+                token,
+                failed,
+            })) => {
+                let key = (resource, token);
+                self.ledger.record_progress(&key);
+                if failed == true {
+                    self.ledger.record_unserved(&key);
+                }
             }
             Some(Ok(Response::Stopped {
                 resource,

@@ -209,6 +209,7 @@ impl Member {
             Request::Replace(session) => self.config.replaces = Some(session),
             Request::Started(name, token) => self.acknowledged(&name, token),
             Request::Progress(name, token) => self.progressed(&name, token),
+            Request::Unserved(name, token) => self.gave_up(&name, token),
             Request::Declare(list) => self.declare(list),
         }
         self.advance();

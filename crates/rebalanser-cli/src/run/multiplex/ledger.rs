@@ -137,6 +137,12 @@ impl Ledger {
         }
     }
 
+    pub(super) fn record_unserved(&self, key: &Key) {
+        if self.sent.contains_key(key) {
+            self.held[key].mark_unserved();
+        }
+    }
+
     /// Keeps the starts that arrive while the child shuts down from counting as failed.
     pub(super) fn record_died(&mut self) {
         self.has_died = true;

@@ -38,6 +38,9 @@ pub(super) enum Response {
     Progress {
         resource: String,
         token: u64,
+        /// Only `true` has an effect. It is not a type of its own, which older releases would log as invalid.
+        #[serde(default)]
+        failed: Value,
     },
     Stopped {
         resource: String,

@@ -138,6 +138,12 @@ impl Member {
         }
     }
 
+    pub(super) fn gave_up(&mut self, name: &Name, token: u64) {
+        if self.serving.run(name, token).is_some() {
+            self.hangs_on(name);
+        }
+    }
+
     /// Advances the member's time to that of the next input.
     pub(super) fn set_time(&mut self, now: Now) {
         let is_late = |due: Duration| now.long > due + PAUSE_MIN;

@@ -76,6 +76,20 @@ fn a_job_whose_next_start_is_never_acknowledged_is_not_served() {
 }
 
 #[test]
+fn work_that_has_given_up_keeps_its_resource_but_does_not_serve_it() {
+    let mut cluster = Cluster::of(1, 1, |config| config);
+    let (name, token) = cluster.members[0].works.clone().pop_first().unwrap();
+
+    cluster.request(0, Request::Unserved(name.as_str().into(), token - 1));
+    cluster.advance(SECOND * 5);
+    assert_eq!(served(&cluster), 1);
+
+    cluster.request(0, Request::Unserved(name.into(), token));
+    cluster.advance(SECOND * 60);
+    assert_eq!((served(&cluster), cluster.starts()), (0, 1));
+}
+
+#[test]
 fn work_that_hangs_while_it_stops_is_not_served() {
     let mut cluster = Cluster::of(2, 1, waits);
     cluster.members[0].stops = false;
