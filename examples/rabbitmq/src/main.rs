@@ -96,7 +96,11 @@ impl Consumer {
     /// Processes one message at a time until the queue moves to another member.
     async fn consume(&self, work: &Work) -> Result<()> {
         // With a connection per queue, a failure returns only this queue's message to the broker.
-        let connection = request(Connection::open(&self.broker)).await;
+        let connection = tokio::select! {
+            opened = request(Connection::open(&self.broker)) => opened,
+            // A silent broker must not delay a handover.
+            () = work.stopped() => return Ok(()),
+        };
         let connection = connection.context("cannot connect to the broker")?;
         let channel = request(connection.open_channel(None)).await?;
         let mut messages = subscribe(&channel, work.resource()).await?;
