@@ -213,6 +213,60 @@ def test_a_lasting_task_that_only_keeps_the_work_does_not_hold_the_resource(
     assert worker.receive() == stopped()
 
 
+@pytest.mark.parametrize("callback", ["Handler([work]).run", "functools.partial(handle, work)"])
+def test_a_callback_that_a_shared_task_was_given_is_awaited(trial: Trial, start: Start, callback: str) -> None:
+    source = f"""
+    async def listen(callback):
+        note("delivered")
+        await callback()
+        await asyncio.Event().wait()
+
+    async def begin(work):
+        rebalanser.create_shared_task(listen({callback}))
+    """
+    worker = serve(trial, start, WRAPPERS + source, "a")
+    until(lambda: trial.sandbox.events("delivered"))
+    trial.stop()
+    trial.skip_to(400)
+    trial.expect_no_release_or_restart()
+    trial.sandbox.open_gate("finish")
+    assert worker.receive() == stopped()
+    assert trial.sandbox.events("handled")
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        "work.resource == 'a' and rebalanser.create_shared_task(retrying(application.keep, work))",
+        "await application.keep(work, until=work.wait)",
+    ],
+    ids=["the helper of a shared task", "the function of another resource"],
+)
+def test_a_reference_that_never_ends_holds_the_resource_only_for_the_grace_period(
+    trial: Trial, start: Start, call: str
+) -> None:
+    source = f"""
+    class Application:
+        async def keep(self, work, until=None):
+            self.newest = work
+            note("kept", work.resource)
+            await (until or asyncio.Event().wait)()
+
+    application = Application()
+
+    async def retrying(function, *args):
+        await function(*args)
+
+    async def begin(work):
+        {call}
+    """
+    worker = serve(trial, start, source, "b", "a")
+    until(lambda: any(event[1] == "a" for event in trial.sandbox.events("kept")))
+    worker.send("stop", "a", timeout_ms=2000)
+    assert worker.receive() == stopped()
+    trial.expect_no_release_or_restart()
+
+
 def test_a_variable_of_the_application_that_keeps_the_work_does_not_hold_the_resource(
     trial: Trial, start: Start
 ) -> None:

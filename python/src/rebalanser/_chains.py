@@ -21,8 +21,8 @@ from ._references import frame_inputs, is_work, referred_jobs, with_bound_inputs
 #: The awaitables that show the coroutine that they drive only to the garbage collector, which lists it first.
 _WRAPPERS = {"async_generator_asend", "async_generator_athrow", "anext_awaitable", "coroutine_wrapper"}
 
-#: The tasks from `create_shared_task`, which outlive a work that they were given. The loop holds tasks only weakly.
-shared_tasks: set[asyncio.Task[Any]] = set()
+#: The tasks from `create_shared_task`, with the jobs whose work they were given. The loop holds tasks only weakly.
+shared_tasks: dict[asyncio.Task[Any], set[Job]] = {}
 #: The modules whose frames precede the function that a pool's thread was given.
 _POOL_MODULES = {"threading", "concurrent.futures.thread", "rebalanser._executors"}
 
@@ -64,10 +64,25 @@ def tasks_by_referred_job(tasks: Iterable[asyncio.Task[Any]]) -> defaultdict[Job
         origin = _origins.get(task)
         chain = [frame_inputs(it) if origin is None else origin.later_inputs(it) for it in _frames(task)]
         if any(referred_jobs(inputs, cache) for inputs in chain):
-            counted = chain[1:] if origin is not None or task in shared_tasks else chain
-            for job in _jobs_in(counted, [*chain[0], *(origin.objects.values() if origin else ())]):
+            for job in _held_jobs(task, chain):
                 found[job].add(task)
     return found
+
+
+def _held_jobs(task: asyncio.Task[Any], chain: list[list[object]]) -> set[Job]:
+    """The jobs whose release must wait for the task now."""
+    origin = _origins.get(task)
+    counted = chain[1:] if origin is not None or task in shared_tasks else chain
+    referred = _jobs_in(counted, [*chain[0], *(origin.objects.values() if origin else ())])
+
+    # These references may last as long as the process, so waiting for their end could only get it killed. A shared task
+    # may pass its work to an endless helper, and a task of one resource may use an object that stores another's work.
+    doubtful = shared_tasks.get(task, set()) & _jobs_in(counted, [])
+    if len(referred) > 1:
+        arguments = [value for inputs in counted for value in with_bound_inputs(inputs)]
+        doubtful |= referred - referred_jobs(filter(is_work, arguments))
+
+    return (referred - doubtful) | {job for job in doubtful if job.is_in_grace}
 
 
 def pool_call_jobs(frame: FrameType | None) -> set[Job]:

@@ -31,8 +31,8 @@ def create_shared_task(coroutine: Coroutine[Any, Any, _T], *, name: str | None =
     task = context_for(None).run(asyncio.create_task, coroutine, name=name)
     for job in jobs:
         job.shared_handlers.discard(task)
-    shared_tasks.add(task)
-    task.add_done_callback(shared_tasks.discard)
+    shared_tasks[task] = jobs
+    task.add_done_callback(shared_tasks.pop)
     return task
 
 
