@@ -156,7 +156,8 @@ def failed_start_gives_the_reason() -> None:
 
 
 def removal_warns_once() -> None:
-    targets = established("forgotten", LONG_RUN_SECONDS)
+    # A container's age counts up to the last check that has seen it, so one must run after the ten minutes.
+    targets = established("forgotten", LONG_RUN_SECONDS + 45)
     run("docker rm --force forgotten")
     wait_for_one_warning(targets)
 
