@@ -19,6 +19,7 @@ mod merge;
 pub mod message;
 mod names;
 mod probe;
+mod refute;
 mod responder;
 mod ring;
 mod rtt;
