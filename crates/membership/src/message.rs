@@ -5,6 +5,7 @@
 //! newer node appends are skipped. A newer version is refused. No allocation is sized by an unchecked length.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::sync::Arc;
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{NodeId, hash64};
@@ -26,6 +27,7 @@ pub const BUCKETS: usize = 64;
 
 /// The highest valid incarnation. Real values are far lower, which leaves room to refute any suspicion.
 pub(crate) const MAX_INCARNATION: u64 = 1 << 62;
+/// The number of bytes before the body of a packet: the version and the checksum.
 const PREFIX: usize = 5;
 
 /// A packet that cannot be decoded.
@@ -170,15 +172,19 @@ impl Claim {
                 w.number(member.state as u64);
                 w.number(member.id.0);
                 w.number(member.incarnation.0);
+                // `born` is written as a difference, which is usually small and therefore short.
                 w.number(member.incarnation.0.saturating_sub(born.0));
                 w.bytes(member.name.as_bytes());
                 write_address(&mut w, member.address);
                 write_meta(&mut w, &member.meta);
+
                 if member.state == State::Suspect {
                     w.number(accusers.len() as u64);
-                    accusers.iter().for_each(|id| w.number(id.0));
+                    for accuser in accusers {
+                        w.number(accuser.0);
+                    }
                 }
-                if member.state > State::Suspect {
+                if matches!(member.state, State::Dead | State::Left) {
                     w.number(*age_s);
                 }
             }
@@ -216,6 +222,8 @@ impl Builder {
         w.number(kind(message));
         w.number(sender.0);
         w.bytes(&head(message));
+
+        // The zeros leave room for the checksum, which `finish` fills in.
         let mut bytes = vec![WIRE_VERSION, 0, 0, 0, 0];
         bytes.extend(w.finish());
         Self { bytes, limit }
@@ -265,39 +273,48 @@ pub fn encode(packet: &Packet) -> Vec<u8> {
 ///
 /// When the bytes are not a packet of this version.
 pub fn decode(bytes: &[u8]) -> Result<Packet, PacketError> {
-    let Some((&version, rest)) = bytes.split_first() else {
-        return Err(DecodeError::Truncated {
-            got: 0,
-            need: PREFIX,
-        }
-        .into());
-    };
-    if version > WIRE_VERSION {
-        return Err(PacketError::TooNew(version));
-    }
-    let Some((sum, body)) = rest.split_first_chunk::<4>() else {
-        return Err(DecodeError::Truncated {
-            got: rest.len(),
-            need: 4,
-        }
-        .into());
-    };
-    if version == 0 || u32::from_le_bytes(*sum) != checksum(body) {
-        return Err(PacketError::Corrupt);
-    }
-    let mut r = Reader::new(body);
+    let mut r = Reader::new(verified_body(bytes)?);
     let kind = r.number()?;
     let sender = NodeId(r.number()?);
     let message = read_message(kind, Reader::new(r.bytes()?))?;
+
     let mut claims = Vec::new();
     while !r.is_empty() {
-        claims.extend(read_claim(Reader::new(r.bytes()?))?);
+        if let Some(claim) = read_claim(Reader::new(r.bytes()?))? {
+            claims.push(claim);
+        }
     }
     Ok(Packet {
         sender,
         message,
         claims,
     })
+}
+
+/// Checks the version and the checksum of a packet, and returns the bytes that follow them.
+fn verified_body(bytes: &[u8]) -> Result<&[u8], PacketError> {
+    let Some((&version, rest)) = bytes.split_first() else {
+        let error = DecodeError::Truncated {
+            got: 0,
+            need: PREFIX,
+        };
+        return Err(error.into());
+    };
+    if version > WIRE_VERSION {
+        return Err(PacketError::TooNew(version));
+    }
+
+    let Some((sum, body)) = rest.split_first_chunk::<4>() else {
+        let error = DecodeError::Truncated {
+            got: rest.len(),
+            need: 4,
+        };
+        return Err(error.into());
+    };
+    if version == 0 || u32::from_le_bytes(*sum) != checksum(body) {
+        return Err(PacketError::Corrupt);
+    }
+    Ok(body)
 }
 
 fn checksum(body: &[u8]) -> u32 {
@@ -316,6 +333,7 @@ const fn kind(message: &Message) -> u64 {
     }
 }
 
+/// Encodes the fields of `message`.
 fn head(message: &Message) -> Vec<u8> {
     let mut w = Writer::new();
     match message {
@@ -347,7 +365,9 @@ fn head(message: &Message) -> Vec<u8> {
         Message::Nack { seq } => w.number((*seq).into()),
         Message::Gossip => {}
         Message::Compare { buckets } => {
-            buckets.iter().for_each(|&hash| w.number(hash.into()));
+            for &hash in buckets.iter() {
+                w.number(hash.into());
+            }
         }
         Message::Sync { mask, reply } => {
             w.number(*mask);
@@ -357,6 +377,7 @@ fn head(message: &Message) -> Vec<u8> {
     w.finish()
 }
 
+/// Decodes the fields of a message. `kind` is the number that the function [`kind`] gives it.
 fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
     Ok(match kind {
         1 => Message::Ping {
@@ -401,25 +422,56 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
 
 /// Decodes a claim. Returns `None` if the claim has an unknown member state, which a newer node may send.
 fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
-    let state = match r.number()? {
-        0 => State::Alive,
-        1 => State::Suspect,
-        2 => State::Dead,
-        3 => State::Left,
-        4 => {
-            let id = NodeId(r.number()?);
-            let incarnation = read_incarnation(&mut r)?;
-            return Ok(Some(Claim::Forgotten {
-                id,
-                incarnation,
-                age_s: r.number()?,
-            }));
-        }
+    let claim = match r.number()? {
+        0 => read_member_claim(&mut r, State::Alive)?,
+        1 => read_member_claim(&mut r, State::Suspect)?,
+        2 => read_member_claim(&mut r, State::Dead)?,
+        3 => read_member_claim(&mut r, State::Left)?,
+        4 => Claim::Forgotten {
+            id: NodeId(r.number()?),
+            incarnation: read_incarnation(&mut r)?,
+            age_s: r.number()?,
+        },
         _ => return Ok(None),
     };
+    Ok(Some(claim))
+}
+
+/// Decodes the rest of a [`Claim::About`], whose `state` has already been read.
+fn read_member_claim(r: &mut Reader<'_>, state: State) -> Result<Claim, DecodeError> {
     let id = NodeId(r.number()?);
-    let incarnation = read_incarnation(&mut r)?;
-    let born = Incarnation(incarnation.0.saturating_sub(r.number()?));
+    let incarnation = read_incarnation(r)?;
+    let raised_since_birth = r.number()?;
+    let born = Incarnation(incarnation.0.saturating_sub(raised_since_birth));
+    let name = read_name(r)?;
+    let address = read_address(r)?;
+    let meta = read_meta(r)?;
+
+    let mut accusers = Vec::new();
+    let mut age_s = 0;
+    match state {
+        State::Alive => {}
+        State::Suspect => accusers = read_accusers(r)?,
+        State::Dead | State::Left => age_s = r.number()?,
+    }
+
+    let member = Member {
+        id,
+        name,
+        address,
+        state,
+        incarnation,
+        meta,
+    };
+    Ok(Claim::About {
+        member,
+        born,
+        accusers,
+        age_s,
+    })
+}
+
+fn read_name(r: &mut Reader<'_>) -> Result<Arc<str>, DecodeError> {
     let name = r.text()?;
     if !(1..=MAX_NAME).contains(&name.len()) {
         return Err(DecodeError::Unknown {
@@ -427,40 +479,18 @@ fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
             value: name.len() as u64,
         });
     }
-    let address = read_address(&mut r)?;
-    let meta = read_meta(&mut r)?;
-    let mut accusers = Vec::new();
-    if state == State::Suspect {
-        let count = r.number()?;
-        if count > MAX_ACCUSERS as u64 {
-            return Err(DecodeError::Unknown {
-                what: "accuser count",
-                value: count,
-            });
-        }
-        for _ in 0..count {
-            accusers.push(NodeId(r.number()?));
-        }
+    Ok(name.into())
+}
+
+fn read_accusers(r: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
+    let count = r.number()?;
+    if count > MAX_ACCUSERS as u64 {
+        return Err(DecodeError::Unknown {
+            what: "accuser count",
+            value: count,
+        });
     }
-    let age_s = if state > State::Suspect {
-        r.number()?
-    } else {
-        0
-    };
-    let member = Member {
-        id,
-        name: name.into(),
-        address,
-        state,
-        incarnation,
-        meta,
-    };
-    Ok(Some(Claim::About {
-        member,
-        born,
-        accusers,
-        age_s,
-    }))
+    (0..count).map(|_| r.number().map(NodeId)).collect()
 }
 
 fn read_incarnation(r: &mut Reader<'_>) -> Result<Incarnation, DecodeError> {
@@ -501,8 +531,9 @@ fn read_address(r: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
 fn write_meta(w: &mut Writer, meta: &Meta) {
     w.bytes(meta.zone.as_bytes());
     w.number(meta.weight.into());
-    w.number(meta.wire.0.into());
-    w.number(meta.wire.1.into());
+    let (oldest_version, newest_version) = meta.wire;
+    w.number(oldest_version.into());
+    w.number(newest_version.into());
     w.number(u64::from(meta.standing == Standing::Draining));
 }
 
@@ -514,6 +545,7 @@ fn read_meta(r: &mut Reader<'_>) -> Result<Meta, DecodeError> {
             value: zone.len() as u64,
         });
     }
+
     Ok(Meta {
         zone: zone.into(),
         weight: r.small::<u16>("weight")?.clamp(1, 1_000),

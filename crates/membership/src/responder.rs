@@ -21,6 +21,10 @@ impl Responder {
         let Message::Ping { seq, to, digest } = decode(bytes).ok()?.message else {
             return None;
         };
+        if to != self.me {
+            return None;
+        }
+
         // Echo the sender's digest of the member table. A different digest would start a table sync, which
         // this member is too busy to serve.
         let message = Message::Ack {
@@ -33,7 +37,7 @@ impl Responder {
             message,
             claims: Vec::new(),
         };
-        (to == self.me).then(|| encode(&ack))
+        Some(encode(&ack))
     }
 }
 
