@@ -93,6 +93,7 @@ impl Config {
         let zone = meta.zone.len();
         check("me.meta.zone", zone, 0..=MAX_ZONE, "at most 64 bytes")?;
         check("me.meta.weight", meta.weight, 1..=1_000, "1 to 1,000")?;
+
         let size = self.packet_size;
         check("packet_size", size, 512..=65_000, "512 to 65,000")?;
         check("max_dead", self.max_dead, 1..=65_536, "1 to 65,536")?;

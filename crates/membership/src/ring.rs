@@ -18,11 +18,14 @@ impl Ring {
         if self.round.is_empty() {
             self.shuffle(table, rng);
         }
+
+        // Skip the members that have died or left since the round began.
         while let Some(id) = self.round.pop() {
-            if table.get(id).is_some_and(crate::table::Record::is_living) {
+            if table.is_living(id) {
                 return Some(id);
             }
         }
+
         self.shuffle(table, rng);
         self.round.pop()
     }

@@ -26,8 +26,9 @@ impl Rtt {
             self.deviation_us = sample / 2;
             return;
         }
-        let off = self.mean_us.abs_diff(sample);
-        self.deviation_us = (3 * self.deviation_us + off) / 4;
+
+        let error = self.mean_us.abs_diff(sample);
+        self.deviation_us = (3 * self.deviation_us + error) / 4;
         self.mean_us = ((7 * self.mean_us + sample) / 8).max(1);
     }
 

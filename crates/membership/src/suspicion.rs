@@ -26,8 +26,9 @@ pub(crate) struct Suspicion {
 }
 
 impl Suspicion {
-    /// Starts a suspicion in a cluster of `n` nodes, without accusers.
-    pub(crate) fn new(now: Time, n: usize, probe_every: Duration, fixed: bool) -> Self {
+    /// Starts a suspicion in a cluster of `n` nodes, without accusers. If `is_fixed` is set, the timeout is
+    /// always its minimum.
+    pub(crate) fn new(now: Time, n: usize, probe_every: Duration, is_fixed: bool) -> Self {
         let min = min_timeout(n, probe_every);
         Self {
             started: now,
@@ -36,7 +37,7 @@ impl Suspicion {
             wanted: WANTED.min(n.saturating_sub(2)),
             confirmers: n,
             min,
-            max: if fixed { min } else { min * MAX_MULTIPLIER },
+            max: if is_fixed { min } else { min * MAX_MULTIPLIER },
         }
     }
 
@@ -62,9 +63,11 @@ impl Suspicion {
     /// When the suspect will be declared dead, given the confirmations so far.
     pub(crate) fn ends(&self) -> Time {
         let wanted = self.wanted.min(self.confirmers);
+        // The first accuser raised the suspicion, and only the others confirm it.
         let confirmed = self.accusers.len().saturating_sub(1).min(wanted);
-        let reduction = reduction(confirmed, wanted);
-        self.started + (self.max - (self.max - self.min) * reduction / 1_024)
+
+        let shortened_by = (self.max - self.min) * reduction(confirmed, wanted) / 1_024;
+        self.started + (self.max - shortened_by)
     }
 }
 

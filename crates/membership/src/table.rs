@@ -29,16 +29,21 @@ pub(crate) struct Record {
 
 impl Record {
     pub(crate) fn new(member: Member, born: Incarnation) -> Self {
-        let rtt = Rtt::default();
-        let index = 0;
         Self {
             member,
             born,
-            rtt,
+            rtt: Rtt::default(),
             suspicion: None,
             forget_at: None,
-            index,
+            index: 0,
         }
+    }
+
+    /// A new record of the same member at the same incarnation, but in `state`.
+    pub(crate) fn with_state(&self, state: State) -> Self {
+        let mut record = Self::new(self.member.clone(), self.born);
+        record.member.state = state;
+        record
     }
 
     pub(crate) fn rank(&self) -> Rank {
@@ -54,7 +59,7 @@ impl Record {
         let accusers = self
             .suspicion
             .as_ref()
-            .map_or(Vec::new(), |s| s.accusers().to_vec());
+            .map_or(Vec::new(), |suspicion| suspicion.accusers().to_vec());
         Claim::About {
             member: self.member.clone(),
             born: self.born,
@@ -101,6 +106,7 @@ impl Table {
             digest: 0,
             buckets: Box::new([0; BUCKETS]),
         };
+
         let born = me.incarnation;
         table.put(Record::new(me, born));
         table
@@ -108,6 +114,15 @@ impl Table {
 
     pub(crate) fn get(&self, id: NodeId) -> Option<&Record> {
         self.records.get(&id)
+    }
+
+    pub(crate) fn state(&self, id: NodeId) -> Option<State> {
+        self.get(id).map(|record| record.member.state)
+    }
+
+    /// Whether `id` is an alive or suspect member.
+    pub(crate) fn is_living(&self, id: NodeId) -> bool {
+        self.get(id).is_some_and(Record::is_living)
     }
 
     pub(crate) fn records(&self) -> impl Iterator<Item = &Record> {
@@ -148,21 +163,24 @@ impl Table {
         self.records.len()
     }
 
+    /// Inserts or replaces the record of a member, and updates the indexes and digests.
     pub(crate) fn put(&mut self, mut record: Record) {
         let id = record.member.id;
         if let Some(old) = self.take(id) {
             // Keep the round-trip estimate, which is measured locally and is not part of any update.
             record.rtt = old.rtt;
         }
+
         self.names.insert((Arc::clone(&record.member.name), id));
-        self.toggle(id, record.rank(), true);
+        self.add_to_digests(id, record.rank());
         if let Some(list) = self.list(id, record.member.state) {
             record.index = list.len();
             list.push(id);
         }
-        if let Some(end) = record.forget_at {
-            self.expiries.insert((end, id));
+        if let Some(forget_at) = record.forget_at {
+            self.expiries.insert((forget_at, id));
         }
+
         self.records.insert(id, record);
     }
 
@@ -176,18 +194,19 @@ impl Table {
 
     /// Moves the expiry of the record or tombstone of `id` to `end`, unless it already expires earlier.
     pub(crate) fn forget_sooner(&mut self, id: NodeId, end: Time) {
-        let held = match self.records.get_mut(&id) {
+        let forget_at = match self.records.get_mut(&id) {
             Some(record) => record.forget_at.as_mut(),
             None => self
                 .tombstones
                 .get_mut(&id)
                 .map(|tombstone| &mut tombstone.forget_at),
         };
-        if let Some(held) = held
-            && end < *held
+
+        if let Some(forget_at) = forget_at
+            && end < *forget_at
         {
-            self.expiries.remove(&(*held, id));
-            *held = end;
+            self.expiries.remove(&(*forget_at, id));
+            *forget_at = end;
             self.expiries.insert((end, id));
         }
     }
@@ -195,20 +214,22 @@ impl Table {
     /// Removes a member without leaving a tombstone.
     pub(crate) fn take(&mut self, id: NodeId) -> Option<Record> {
         let record = self.records.remove(&id)?;
-        self.toggle(id, record.rank(), false);
+
+        self.remove_from_digests(id, record.rank());
         self.names.remove(&(Arc::clone(&record.member.name), id));
-        if let Some(end) = record.forget_at {
-            self.expiries.remove(&(end, id));
+        if let Some(forget_at) = record.forget_at {
+            self.expiries.remove(&(forget_at, id));
         }
-        let index = record.index;
+
         if let Some(list) = self.list(id, record.member.state) {
-            list.swap_remove(index);
-            if let Some(&moved) = list.get(index) {
+            // The last member of the list fills the gap, so its record needs the new index.
+            list.swap_remove(record.index);
+            if let Some(&moved_id) = list.get(record.index) {
                 let moved = self
                     .records
-                    .get_mut(&moved)
+                    .get_mut(&moved_id)
                     .expect("every listed member has a record");
-                moved.index = index;
+                moved.index = record.index;
             }
         }
         Some(record)
@@ -216,14 +237,14 @@ impl Table {
 
     pub(crate) fn put_tombstone(&mut self, id: NodeId, tombstone: Tombstone) {
         self.remove_tombstone(id);
-        self.toggle(id, (tombstone.incarnation, FORGOTTEN), true);
+        self.add_to_digests(id, (tombstone.incarnation, FORGOTTEN));
         self.expiries.insert((tombstone.forget_at, id));
         self.tombstones.insert(id, tombstone);
     }
 
     pub(crate) fn remove_tombstone(&mut self, id: NodeId) {
         if let Some(tombstone) = self.tombstones.remove(&id) {
-            self.toggle(id, (tombstone.incarnation, FORGOTTEN), false);
+            self.remove_from_digests(id, (tombstone.incarnation, FORGOTTEN));
             self.expiries.remove(&(tombstone.forget_at, id));
         }
     }
@@ -256,14 +277,19 @@ impl Table {
             chosen.extend(self.living.iter().filter(|&&id| id != except));
             return chosen;
         }
-        for attempt in 0..count * 8 {
-            let at = rng.below(total as u64);
-            let id = self.living[usize::try_from(at).expect("below a length")];
-            // Skip suspects in the first half of the attempts, so that unsuspected members are preferred.
-            let skips_suspects = attempt < count * 4;
-            if id == except || chosen.contains(&id) || (skips_suspects && self.is_suspect(id)) {
+
+        let max_attempts = count * 8;
+        for attempt in 0..max_attempts {
+            let index = usize::try_from(rng.below(total as u64)).expect("below a length");
+            let id = self.living[index];
+            if id == except || chosen.contains(&id) {
                 continue;
             }
+            // Skip suspects in the first half of the attempts, so that unsuspected members are preferred.
+            if attempt < max_attempts / 2 && self.is_suspect(id) {
+                continue;
+            }
+
             chosen.push(id);
             if chosen.len() == count {
                 break;
@@ -290,6 +316,7 @@ impl Table {
         hashes
     }
 
+    /// The list that holds a peer in `state`. This node and the members that left are in no list.
     fn list(&mut self, id: NodeId, state: State) -> Option<&mut Vec<NodeId>> {
         match state {
             _ if id == self.me => None,
@@ -299,21 +326,29 @@ impl Table {
         }
     }
 
-    fn toggle(&mut self, id: NodeId, rank: Rank, add: bool) {
-        let mut bytes = [0; 17];
-        bytes[..8].copy_from_slice(&id.0.to_le_bytes());
-        bytes[8..16].copy_from_slice(&rank.0.0.to_le_bytes());
-        bytes[16] = rank.1;
-        let hash = hash64(&bytes);
+    fn add_to_digests(&mut self, id: NodeId, rank: Rank) {
+        let hash = entry_hash(id, rank);
         let bucket = &mut self.buckets[bucket(id)];
-        for sum in [bucket, &mut self.digest] {
-            *sum = if add {
-                sum.wrapping_add(hash)
-            } else {
-                sum.wrapping_sub(hash)
-            };
-        }
+        *bucket = bucket.wrapping_add(hash);
+        self.digest = self.digest.wrapping_add(hash);
     }
+
+    fn remove_from_digests(&mut self, id: NodeId, rank: Rank) {
+        let hash = entry_hash(id, rank);
+        let bucket = &mut self.buckets[bucket(id)];
+        *bucket = bucket.wrapping_sub(hash);
+        self.digest = self.digest.wrapping_sub(hash);
+    }
+}
+
+/// The hash that a record or tombstone contributes to the digests.
+fn entry_hash(id: NodeId, rank: Rank) -> u64 {
+    let (Incarnation(incarnation), state) = rank;
+    let mut bytes = [0; 17];
+    bytes[..8].copy_from_slice(&id.0.to_le_bytes());
+    bytes[8..16].copy_from_slice(&incarnation.to_le_bytes());
+    bytes[16] = state;
+    hash64(&bytes)
 }
 
 /// The hash bucket of `id`. The table is split into buckets so that a sync can send only those that differ.

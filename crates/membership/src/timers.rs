@@ -31,26 +31,34 @@ pub(crate) enum Timer {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Timers(BTreeSet<(Time, Timer)>);
+pub(crate) struct Timers {
+    queue: BTreeSet<(Time, Timer)>,
+}
 
 impl Timers {
     pub(crate) fn set(&mut self, at: Time, timer: Timer) {
-        self.0.insert((at, timer));
+        self.queue.insert((at, timer));
     }
 
     pub(crate) fn unset(&mut self, at: Time, timer: Timer) {
-        self.0.remove(&(at, timer));
+        self.queue.remove(&(at, timer));
+    }
+
+    /// Moves `timer` from the time `from` to the time `to`.
+    pub(crate) fn reschedule(&mut self, from: Time, to: Time, timer: Timer) {
+        self.unset(from, timer);
+        self.set(to, timer);
     }
 
     pub(crate) fn first(&self) -> Option<Time> {
-        self.0.first().map(|&(at, _)| at)
+        self.queue.first().map(|&(at, _)| at)
     }
 
     pub(crate) fn pop(&mut self, now: Time) -> Option<Timer> {
         if self.first()? > now {
             return None;
         }
-        self.0.pop_first().map(|(_, timer)| timer)
+        self.queue.pop_first().map(|(_, timer)| timer)
     }
 }
 
@@ -84,6 +92,7 @@ impl StallFreeClock {
         if late < STALL || self.ignores_stalls {
             return (own, None);
         }
+
         self.behind += late + late.min(GRACE);
         (now - self.behind, Some(late))
     }
