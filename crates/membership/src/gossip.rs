@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Time, Way};
 
-use crate::gossip_queue::{self, GossipQueue};
+use crate::gossip_queue::{self, GossipQueue, Offer};
 use crate::message::{Builder, Claim, Message};
 use crate::timers::Timer;
 use crate::{Membership, Output};
@@ -23,21 +23,26 @@ const BULK_TRANSMISSIONS: u32 = 2;
 #[derive(Debug, Default)]
 pub(crate) struct GossipState {
     pub(crate) queue: GossipQueue,
+    /// Whether an update was queued since the last [`Membership::flush_gossip`].
     fresh: bool,
     /// Whether a large table sync is being merged. Its updates are sent only [`BULK_TRANSMISSIONS`] times.
     pub(crate) in_bulk: bool,
+    /// The time of the last round, or zero before the first.
     last: Time,
+    /// The time of the next round, if one is scheduled.
     due: Option<Time>,
 }
 
 impl GossipState {
-    pub(crate) fn add(&mut self, id: NodeId, cluster: usize) {
-        let transmissions = if self.in_bulk {
-            gossip_queue::limit(cluster).saturating_sub(BULK_TRANSMISSIONS)
+    /// Queues an update about `id` for gossip.
+    pub(crate) fn add(&mut self, id: NodeId, cluster_size: usize) {
+        // An update from a large sync starts near its limit, so that only a few transmissions remain.
+        let already_sent = if self.in_bulk {
+            gossip_queue::limit(cluster_size).saturating_sub(BULK_TRANSMISSIONS)
         } else {
             0
         };
-        self.queue.add(id, transmissions);
+        self.queue.add(id, already_sent);
         self.fresh = true;
     }
 }
@@ -54,8 +59,10 @@ impl Membership {
             return;
         }
         self.gossip.fresh = false;
+
+        let is_first_round = self.gossip.last == Time::ZERO;
         let soonest = self.gossip.last + self.gossip_interval() / 5;
-        if now >= soonest || self.gossip.last == Time::ZERO {
+        if now >= soonest || is_first_round {
             self.gossip(now);
         } else if self.gossip.due.is_none_or(|due| due > soonest) {
             self.schedule_gossip(soonest);
@@ -88,6 +95,7 @@ impl Membership {
                 self.send(now, address, Way::Datagram, &Message::Gossip, &[]);
             }
         }
+
         if !self.gossip.queue.is_empty() {
             self.schedule_gossip(now + self.gossip_interval());
         }
@@ -107,28 +115,42 @@ impl Membership {
             // At most two updates are required, and the length limits on names and zones ensure that two fit.
             assert!(packet.add(&claim.encode()), "a required claim does not fit");
         }
+
+        self.piggyback(now, &mut packet, required);
+        self.outputs
+            .push_back(Output::Send(to, way, packet.finish()));
+    }
+
+    /// Fills the rest of `packet`, which already holds the `required` updates, from the gossip queue.
+    fn piggyback(&mut self, now: Time, packet: &mut Builder, required: &[Claim]) {
         let limit = gossip_queue::limit(self.table.size());
+        // The queue is moved out while it is read, because building a claim borrows `self`.
         let mut queue = std::mem::take(&mut self.gossip.queue);
-        let mut gone = Vec::new();
+        let mut expired = Vec::new();
+
         queue.transmit(limit, MAX_CANDIDATES, |id| {
             if packet.is_full() {
-                return None;
+                return Offer::PacketFull;
             }
             if required.iter().any(|claim| claim.id() == id) {
-                return Some(true);
+                return Offer::Sent;
             }
             let Some(claim) = self.claim_on(now, id) else {
-                gone.push(id);
-                return Some(false);
+                expired.push(id);
+                return Offer::Skipped;
             };
-            Some(packet.add(&claim.encode()))
+            if packet.add(&claim.encode()) {
+                Offer::Sent
+            } else {
+                Offer::Skipped
+            }
         });
-        for id in gone {
+
+        // These members were dropped from the table after they were queued, so there is nothing to send.
+        for id in expired {
             queue.remove(id);
         }
         self.gossip.queue = queue;
-        self.outputs
-            .push_back(Output::Send(to, way, packet.finish()));
     }
 
     /// The update that describes this node's current view of member `id`, if it knows the member.

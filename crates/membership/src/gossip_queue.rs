@@ -3,6 +3,7 @@
 //! SWIM's infection-style dissemination. Only member ids are queued, and the update is built when a
 //! packet is sent, so a newer update replaces an older one.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
@@ -13,9 +14,30 @@ const LAMBDA: u32 = 4;
 /// The members about which an update must be gossiped, and how often each update has been sent.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GossipQueue {
-    pending: BTreeMap<NodeId, (u32, u64)>,
-    order: BTreeSet<(u32, u64, NodeId)>,
+    pending: BTreeMap<NodeId, Priority>,
+    /// The entries of `pending`, in the order in which they are sent.
+    order: BTreeSet<(Priority, NodeId)>,
+    /// The number of updates that have ever been queued.
     count: u64,
+}
+
+/// An update's place in the queue. The lowest is sent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Priority {
+    transmissions: u32,
+    /// Among updates with equal transmission counts, the newest is sent first.
+    queued: Reverse<u64>,
+}
+
+/// What became of an update that [`GossipQueue::transmit`] offered for a packet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Offer {
+    /// The update is in the packet.
+    Sent,
+    /// The update is not in the packet, but later ones may fit.
+    Skipped,
+    /// No further update fits.
+    PacketFull,
 }
 
 impl GossipQueue {
@@ -23,15 +45,21 @@ impl GossipQueue {
     pub(crate) fn add(&mut self, id: NodeId, times: u32) {
         self.remove(id);
         self.count += 1;
-        // Among updates with equal transmission counts, the newest is sent first.
-        let newest = u64::MAX - self.count;
-        self.pending.insert(id, (times, newest));
-        self.order.insert((times, newest, id));
+        let priority = Priority {
+            transmissions: times,
+            queued: Reverse(self.count),
+        };
+        self.insert(id, priority);
+    }
+
+    fn insert(&mut self, id: NodeId, priority: Priority) {
+        self.pending.insert(id, priority);
+        self.order.insert((priority, id));
     }
 
     pub(crate) fn remove(&mut self, id: NodeId) {
-        if let Some((times, stamp)) = self.pending.remove(&id) {
-            self.order.remove(&(times, stamp, id));
+        if let Some(priority) = self.pending.remove(&id) {
+            self.order.remove(&(priority, id));
         }
     }
 
@@ -39,29 +67,30 @@ impl GossipQueue {
         self.pending.is_empty()
     }
 
-    /// Calls `transmit` for up to `max` queued ids, the least transmitted first. The callback returns whether
-    /// it sent the update, or `None` to stop. An update leaves the queue after `limit` transmissions.
+    /// Calls `offer` for up to `max` queued ids, the least transmitted first. An update leaves the queue after
+    /// `limit` transmissions.
     pub(crate) fn transmit(
         &mut self,
         limit: u32,
         max: usize,
-        mut transmit: impl FnMut(NodeId) -> Option<bool>,
+        mut offer: impl FnMut(NodeId) -> Offer,
     ) {
-        let mut done = Vec::new();
-        for &(times, stamp, id) in self.order.iter().take(max) {
-            match transmit(id) {
-                Some(true) => done.push((times, stamp, id)),
-                Some(false) => {}
-                None => break,
+        let mut sent = Vec::new();
+        for &(priority, id) in self.order.iter().take(max) {
+            match offer(id) {
+                Offer::Sent => sent.push((priority, id)),
+                Offer::Skipped => {}
+                Offer::PacketFull => break,
             }
         }
-        for (times, stamp, id) in done {
-            self.order.remove(&(times, stamp, id));
-            if times + 1 >= limit {
+
+        for (mut priority, id) in sent {
+            self.order.remove(&(priority, id));
+            priority.transmissions += 1;
+            if priority.transmissions >= limit {
                 self.pending.remove(&id);
             } else {
-                self.pending.insert(id, (times + 1, stamp));
-                self.order.insert((times + 1, stamp, id));
+                self.insert(id, priority);
             }
         }
     }
@@ -89,7 +118,7 @@ mod tests {
         while !queue.is_empty() {
             queue.transmit(4, 9, |_| {
                 times += 1;
-                Some(true)
+                Offer::Sent
             });
         }
         times
@@ -106,12 +135,12 @@ mod tests {
     fn the_least_transmitted_update_is_offered_first() {
         let mut queue = GossipQueue::default();
         queue.add(NodeId(1), 0);
-        queue.transmit(4, 9, |_| Some(true));
+        queue.transmit(4, 9, |_| Offer::Sent);
         queue.add(NodeId(2), 0);
         let mut seen = Vec::new();
         queue.transmit(4, 9, |id| {
             seen.push(id.0);
-            Some(false)
+            Offer::Skipped
         });
         assert_eq!((seen, queue.is_empty()), (vec![2, 1], false));
     }
@@ -121,7 +150,7 @@ mod tests {
         let mut queue = GossipQueue::default();
         queue.add(NodeId(1), 0);
         for _ in 0..3 {
-            queue.transmit(4, 9, |_| Some(true));
+            queue.transmit(4, 9, |_| Offer::Sent);
         }
         queue.add(NodeId(1), 0);
         assert_eq!(drain(&mut queue), 4);
