@@ -4,7 +4,7 @@ use base::Time;
 
 use crate::probe::Purpose;
 use crate::timers::Timer;
-use crate::{Incarnation, Membership, Output, State};
+use crate::{Membership, Output, State};
 
 /// How many members must acknowledge a leave.
 const ACKS_NEEDED: usize = 3;
@@ -39,12 +39,15 @@ impl Phase {
 }
 
 impl Membership {
+    /// Marks this node as left, and starts to announce that to its peers.
     pub(crate) fn leave(&mut self, now: Time) {
         if !self.phase.is_running() {
             return;
         }
+
         self.config.me.state = State::Left;
-        self.announce(Incarnation(0));
+        self.announce_change();
+
         self.probes.clear();
         self.phase = Phase::Leaving {
             missing_acks: self.table.living().len().min(ACKS_NEEDED),
@@ -64,9 +67,10 @@ impl Membership {
             return;
         };
         if *attempt == MAX_ATTEMPTS || *missing_acks == 0 {
-            self.end();
+            self.finish_leaving();
             return;
         }
+
         *attempt += 1;
         let me = self.config.me.id;
         for id in self.table.random(&mut self.rng, FAN_OUT, me) {
@@ -80,12 +84,12 @@ impl Membership {
         if let Phase::Leaving { missing_acks, .. } = &mut self.phase {
             *missing_acks = missing_acks.saturating_sub(1);
             if *missing_acks == 0 {
-                self.end();
+                self.finish_leaving();
             }
         }
     }
 
-    fn end(&mut self) {
+    fn finish_leaving(&mut self) {
         self.phase = Phase::Left;
         self.probes.clear();
         self.outputs.push_back(Output::Left);
@@ -96,7 +100,7 @@ impl Membership {
         if self.phase == Phase::Left {
             self.phase = Phase::Running;
             self.config.me.state = State::Alive;
-            self.announce(Incarnation(self.config.me.incarnation.0 + 1));
+            self.announce_change();
         }
     }
 }

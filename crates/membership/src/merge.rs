@@ -2,11 +2,14 @@
 //!
 //! A higher incarnation wins. At equal incarnations, left overrides dead, dead overrides suspect,
 //! and suspect overrides alive. The order of arrival therefore does not matter, and only the member
-//! itself can refute a claim about it. Does not know how claims are transmitted.
+//! itself can refute a claim about it (see [`crate::refute`]). Does not know how claims are transmitted.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
 
 use base::{NodeId, Time};
 
-use crate::message::Claim;
+use crate::message::{Claim, FORGOTTEN};
 use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::table::{Record, Tombstone};
@@ -33,91 +36,107 @@ impl Membership {
         self.merge(now, sender, claims, Source::Gossip);
     }
 
-    /// Merges membership updates received from `by`.
-    pub(crate) fn merge(&mut self, now: Time, by: NodeId, mut claims: Vec<Claim>, source: Source) {
-        self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
+    /// Merges membership updates received from `sender`.
+    pub(crate) fn merge(
+        &mut self,
+        now: Time,
+        sender: NodeId,
+        mut claims: Vec<Claim>,
+        source: Source,
+    ) {
         // Merge deaths first, so that a new member in the same packet can take a dead member's name.
-        claims.sort_by_key(|claim| std::cmp::Reverse(claim.rank().1));
+        claims.sort_by_key(|claim| {
+            let (_, state) = claim.rank();
+            Reverse(state)
+        });
+
+        self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
         for claim in claims {
             if claim.id() == self.config.me.id {
                 self.refute(&claim);
-                continue;
-            }
-            // A removed member may return only with a higher incarnation than its tombstone.
-            if self.table.tombstone(claim.id()).is_some_and(|tombstone| {
-                claim.rank() < (tombstone.incarnation, crate::message::FORGOTTEN)
-            }) {
-                continue;
-            }
-            match claim {
-                Claim::About {
-                    member,
-                    born,
-                    accusers,
-                    age_s,
-                } => {
-                    let record = Record::new(member, born);
-                    self.merge_record(now, by, record, &accusers, age_s, source);
-                }
-                Claim::Forgotten {
-                    id,
-                    incarnation,
-                    age_s,
-                } => {
-                    self.tombstone_member(now, id, incarnation, age_s);
-                }
+            } else if !self.is_outranked_by_tombstone(&claim) {
+                self.merge_claim(now, sender, claim, source);
             }
         }
         self.gossip.in_bulk = false;
     }
 
+    /// A removed member may return only with a higher incarnation than its tombstone.
+    fn is_outranked_by_tombstone(&self, claim: &Claim) -> bool {
+        self.table
+            .tombstone(claim.id())
+            .is_some_and(|tombstone| claim.rank() < (tombstone.incarnation, FORGOTTEN))
+    }
+
+    /// Merges one claim about another member.
+    fn merge_claim(&mut self, now: Time, sender: NodeId, claim: Claim, source: Source) {
+        match claim {
+            Claim::About {
+                member,
+                born,
+                accusers,
+                age_s,
+            } => {
+                let record = Record::new(member, born);
+                self.merge_record(now, sender, record, &accusers, age_s, source);
+            }
+            Claim::Forgotten {
+                id,
+                incarnation,
+                age_s,
+            } => {
+                self.tombstone_member(now, id, incarnation, age_s);
+            }
+        }
+    }
+
+    /// Replaces the local record of a member with `record`, if `record` has a higher rank and is admitted.
     fn merge_record(
         &mut self,
         now: Time,
-        by: NodeId,
+        sender: NodeId,
         mut record: Record,
         accusers: &[NodeId],
         age_s: u64,
         source: Source,
     ) {
         let id = record.member.id;
-        let known = self
-            .table
-            .get(id)
-            .map(|known| (known.rank(), known.is_living()));
-        let rank = record.rank();
-        if known.is_some_and(|(known, _)| known >= rank) {
+        let known = self.table.get(id);
+        if known.is_some_and(|known| known.rank() >= record.rank()) {
             self.merge_duplicate(now, &record, accusers, age_s);
             return;
         }
-        let is_live = known.is_some_and(|(_, is_live)| is_live);
-        let is_late_leave = known.is_some() && !is_live && record.member.state == State::Left;
+
+        let is_new = known.is_none();
+        let was_live = known.is_some_and(Record::is_living);
+        let is_late_leave = !is_new && !was_live && record.member.state == State::Left;
         if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
             return;
         }
+
         // After a partition, each side's member table lists the other side as dead. If a peer's table lists a
-        // live member as dead, only suspect the member, so that it can refute the claim.
-        if source != Source::Gossip && record.member.state == State::Dead && is_live {
+        // live member as dead, only suspect the member, so that it can refute the claim. The peer counts as
+        // the accuser.
+        let is_from_table = source != Source::Gossip;
+        if is_from_table && was_live && record.member.state == State::Dead {
             record.member.state = State::Suspect;
-            self.merge_record(now, by, record, &[by], 0, Source::Gossip);
+            self.merge_record(now, sender, record, &[sender], 0, Source::Gossip);
             return;
         }
-        let joins = source == Source::Join && by == id;
-        if record.is_living() && !self.admit_name(now, &record, joins) {
+
+        let is_joining = source == Source::Join && sender == id;
+        if record.is_living() && !self.admit_name(now, &record, is_joining) {
             return;
         }
-        if known.is_none() && self.table.size() > self.config.max_members {
+        if is_new && self.table.size() > self.config.max_members {
             self.counters.over_bounds += 1;
             return;
         }
-        let was_dead = self.table.get(id).map(|known| known.member.state) == Some(State::Dead);
-        if was_dead && record.member.state == State::Alive {
-            self.on_member_recovered(now);
-        }
+
         match record.member.state {
-            State::Alive => self.mark_alive(now, record, is_live),
-            State::Suspect => self.mark_suspect(now, record, accusers, is_live),
-            State::Dead | State::Left => self.mark_gone(now, record, age_s, is_live),
+            State::Alive => self.mark_alive(now, record),
+            State::Suspect => self.mark_suspect(now, record, accusers),
+            State::Dead | State::Left => self.mark_gone(now, record, age_s),
         }
     }
 
@@ -128,30 +147,45 @@ impl Membership {
         if self.table.get(id).map(Record::rank) != Some(record.rank()) {
             return;
         }
+
         match record.member.state {
             State::Alive => {}
             State::Suspect => self.accuse(now, id, accusers),
             State::Dead | State::Left => {
-                let end = self.expiry_of(now, age_s).unwrap_or(now);
-                self.table.forget_sooner(id, end);
+                // All nodes must drop the member at the same age, or one would reintroduce it to the others.
+                let forget_at = self.expiry_of(now, age_s).unwrap_or(now);
+                self.table.forget_sooner(id, forget_at);
                 self.arm_expiry();
             }
         }
     }
 
-    fn mark_alive(&mut self, now: Time, record: Record, was_live: bool) {
-        self.table.remove_tombstone(record.member.id);
-        self.update(record, was_live);
+    /// Stores the record of an alive member. If the member was a suspect or dead, this accepts its
+    /// refutation: the old record is replaced, and any suspicion ends with it.
+    fn mark_alive(&mut self, now: Time, record: Record) {
+        let id = record.member.id;
+        if self.table.state(id) == Some(State::Dead) {
+            self.on_member_recovered(now);
+        }
+
+        self.store_living(record);
         self.pull_soon(now);
     }
 
-    /// Stores a changed record, reports it and queues it for gossip.
-    pub(crate) fn update(&mut self, record: Record, was_live: bool) {
+    /// Stores the record of an alive or suspect peer, and starts to probe the peer if it was not live before.
+    fn store_living(&mut self, record: Record) {
         let id = record.member.id;
-        if record.is_living() && !was_live {
+        self.table.remove_tombstone(id);
+        if !self.table.is_living(id) {
             self.probe_order.insert(id, &mut self.rng);
             self.pull_order.insert(id, &mut self.rng);
         }
+        self.store_and_gossip(record);
+    }
+
+    /// Stores a changed record, reports it and queues it for gossip.
+    pub(crate) fn store_and_gossip(&mut self, record: Record) {
+        let id = record.member.id;
         self.outputs
             .push_back(Output::Changed(record.member.clone()));
         self.table.put(record);
@@ -162,39 +196,58 @@ impl Membership {
     /// Limits the confirmations that each suspicion waits for to the number of peers that are not suspects.
     fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
-        let unsuspected = self.table.size() - suspects.len();
+        // The size of the table includes this node, which is not a peer.
+        let unsuspected_peers = self.table.size() - suspects.len() - 1;
+
         for id in suspects {
             let suspicion = self.table.suspicion(id).expect("it is a suspect");
-            let before = suspicion.ends();
-            suspicion.set_confirmers(unsuspected - 1);
-            let after = suspicion.ends();
-            if before != after {
-                self.timers.unset(before, Timer::SuspicionTimeout(id));
-                self.timers.set(after, Timer::SuspicionTimeout(id));
+            let old_end = suspicion.ends();
+            suspicion.set_confirmers(unsuspected_peers);
+            let new_end = suspicion.ends();
+            if new_end != old_end {
+                self.timers
+                    .reschedule(old_end, new_end, Timer::SuspicionTimeout(id));
             }
         }
     }
 
-    fn mark_suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId], was_live: bool) {
+    /// Stores the record of a suspect, and starts the timeout within which it must refute the suspicion.
+    fn mark_suspect(&mut self, now: Time, mut record: Record, accusers: &[NodeId]) {
         let id = record.member.id;
-        let n = self.table.size() + usize::from(!was_live);
-        let fixed = Defect::FixedSuspicion.is_in(self.config.defect);
-        let every = self.config.probe_every;
-        let rtt = self.table.get(id).map(|known| known.rtt);
-        let rtt = rtt.filter(Rtt::is_measured).unwrap_or(self.rtt);
-        let suspicion = Suspicion::new(now + rtt.reconnection(every), n, every, fixed);
-        record.suspicion = Some(suspicion);
+        record.suspicion = Some(self.new_suspicion(now, id));
         self.counters.suspicions += 1;
-        self.table.remove_tombstone(id);
-        self.update(record, was_live);
+        self.store_living(record);
+
+        // Accusers shorten the timeout, so add them before the timer is set.
         self.accuse(now, id, accusers);
         if let Some(suspicion) = self.table.suspicion(id) {
             let ends = suspicion.ends();
             self.timers.set(ends, Timer::SuspicionTimeout(id));
         }
+
+        // If this node is an accuser, its own probe has already failed.
         if !accusers.contains(&self.config.me.id) {
             self.confirm(now, id);
         }
+    }
+
+    /// Creates a suspicion of `id`, without accusers.
+    fn new_suspicion(&self, now: Time, id: NodeId) -> Suspicion {
+        // The suspect counts toward the size of the cluster, even if it is not stored as live yet.
+        let cluster_size = self.table.size() + usize::from(!self.table.is_living(id));
+
+        // A distant suspect may have to reconnect before it can refute, so its timeout starts later.
+        let probe_every = self.config.probe_every;
+        let rtt = self
+            .table
+            .get(id)
+            .map(|known| known.rtt)
+            .filter(Rtt::is_measured)
+            .unwrap_or(self.rtt);
+        let start = now + rtt.reconnection(probe_every);
+
+        let is_fixed = Defect::FixedSuspicion.is_in(self.config.defect);
+        Suspicion::new(start, cluster_size, probe_every, is_fixed)
     }
 
     /// Records that `accusers` suspect the live member `id`. The first accusation makes the member a suspect.
@@ -202,32 +255,43 @@ impl Membership {
         let Some(known) = self.table.get(id) else {
             return;
         };
-        let incarnation = known.member.incarnation;
+
         if known.member.state == State::Alive {
-            let mut record = Record::new(known.member.clone(), known.born);
-            record.member.state = State::Suspect;
-            self.mark_suspect(now, record, accusers, true);
-            return;
+            // The incarnation stays the same, because only the member itself may raise it.
+            let record = known.with_state(State::Suspect);
+            self.mark_suspect(now, record, accusers);
+        } else {
+            let incarnation = known.member.incarnation;
+            self.add_accusers(id, incarnation, accusers);
         }
+    }
+
+    /// Adds `accusers` to the suspicion of `id`, if there is one. New accusers may shorten its timeout.
+    fn add_accusers(&mut self, id: NodeId, incarnation: Incarnation, accusers: &[NodeId]) {
         let Some(suspicion) = self.table.suspicion(id) else {
             return;
         };
-        let before = suspicion.ends();
-        let new: Vec<NodeId> = accusers
-            .iter()
-            .copied()
-            .filter(|&by| by != id && suspicion.accuse(by))
-            .collect();
-        let ends = suspicion.ends();
-        if new.is_empty() {
+
+        let old_end = suspicion.ends();
+        let mut new_accusers = Vec::new();
+        for &accuser in accusers {
+            if accuser != id && suspicion.accuse(accuser) {
+                new_accusers.push(accuser);
+            }
+        }
+        if new_accusers.is_empty() {
             return;
         }
-        if ends < before {
-            self.timers.unset(before, Timer::SuspicionTimeout(id));
-            self.timers.set(ends, Timer::SuspicionTimeout(id));
+
+        let new_end = suspicion.ends();
+        if new_end < old_end {
+            self.timers
+                .reschedule(old_end, new_end, Timer::SuspicionTimeout(id));
         }
+
+        // Gossip the suspicion again, so that the other members shorten their timeouts too.
         self.gossip.add(id, self.table.size());
-        for by in new {
+        for by in new_accusers {
             self.outputs.push_back(Output::Accused {
                 member: id,
                 by,
@@ -241,36 +305,40 @@ impl Membership {
         let Some(record) = self.table.get(id) else {
             return;
         };
-        if !self.phase.is_running()
-            || record
-                .suspicion
-                .as_ref()
-                .is_none_or(|suspicion| suspicion.ends() > now)
-        {
-            return;
-        }
-        self.counters.deaths += 1;
-        let mut record = Record::new(record.member.clone(), record.born);
-        record.member.state = State::Dead;
-        self.mark_gone(now, record, 0, true);
-    }
-
-    fn mark_gone(&mut self, now: Time, mut record: Record, age_s: u64, was_live: bool) {
-        let id = record.member.id;
-        let Some(end) = self.expiry_of(now, age_s) else {
+        // A refutation does not cancel the timer. It replaces the record with one that has no suspicion.
+        let Some(suspicion) = &record.suspicion else {
             return;
         };
+        if !self.phase.is_running() || suspicion.ends() > now {
+            return;
+        }
+
+        self.counters.deaths += 1;
+        let dead = record.with_state(State::Dead);
+        self.mark_gone(now, dead, 0);
+    }
+
+    /// Stores the record of a member that died or left `age_s` seconds ago, unless it has already expired.
+    fn mark_gone(&mut self, now: Time, mut record: Record, age_s: u64) {
+        let id = record.member.id;
+        let Some(forget_at) = self.expiry_of(now, age_s) else {
+            return;
+        };
+
         // A live member has taken this name. Remove the dead or departed member, so the name is listed once.
         if self.living_named(&record.member.name, id).is_some() {
             self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
         }
-        record.forget_at = Some(end);
-        if was_live && record.member.state == State::Dead {
+
+        let has_just_died = record.member.state == State::Dead && self.table.is_living(id);
+        if has_just_died {
             self.count_loss(now);
         }
+
+        record.forget_at = Some(forget_at);
         self.table.remove_tombstone(id);
-        self.update(record, was_live);
+        self.store_and_gossip(record);
         self.enforce_max_dead();
         self.arm_expiry();
     }
@@ -286,33 +354,35 @@ impl Membership {
         let Some(forget_at) = self.expiry_of(now, age_s) else {
             return;
         };
-        if self
+
+        let has_returned = self
             .table
             .get(id)
-            .is_some_and(|known| known.member.incarnation > incarnation)
-        {
+            .is_some_and(|known| known.member.incarnation > incarnation);
+        if has_returned {
             return;
         }
-        if self
+
+        let is_already_removed = self
             .table
             .tombstone(id)
-            .is_some_and(|tombstone| tombstone.incarnation >= incarnation)
-        {
+            .is_some_and(|tombstone| tombstone.incarnation >= incarnation);
+        if is_already_removed {
             self.table.forget_sooner(id, forget_at);
             self.arm_expiry();
             return;
         }
+
         if self.table.take(id).is_some() {
             self.outputs.push_back(Output::Forgotten(id));
         }
-        self.table.put_tombstone(
-            id,
-            Tombstone {
-                incarnation,
-                forget_at,
-            },
-        );
+        let tombstone = Tombstone {
+            incarnation,
+            forget_at,
+        };
+        self.table.put_tombstone(id, tombstone);
         self.gossip.add(id, self.table.size());
+
         self.enforce_max_dead();
         self.arm_expiry();
     }
@@ -324,6 +394,7 @@ impl Membership {
         }
     }
 
+    /// Drops the record or tombstone that expires first.
     fn evict_oldest(&mut self) {
         if let Some((_, id)) = self.table.first_expiry() {
             self.table.remove_tombstone(id);
@@ -333,6 +404,7 @@ impl Membership {
         }
     }
 
+    /// Drops the dead members, departed members and tombstones that have expired.
     pub(crate) fn expire_dead(&mut self, now: Time) {
         while self.table.first_expiry().is_some_and(|(end, _)| end <= now) {
             self.evict_oldest();
@@ -340,6 +412,7 @@ impl Membership {
         self.arm_expiry();
     }
 
+    /// Sets a timer for the record or tombstone that expires first.
     fn arm_expiry(&mut self) {
         if let Some((end, _)) = self.table.first_expiry() {
             self.timers.set(end, Timer::Expiry);
@@ -348,24 +421,35 @@ impl Membership {
 
     /// Counts a death. Emits one `MassLoss` if over a third of the members die within a suspicion timeout.
     fn count_loss(&mut self, now: Time) {
-        let window = Suspicion::new(now, self.table.size(), self.config.probe_every, false);
-        let span = window.ends().since(now);
+        // Keep the deaths within the timeout of a suspicion that no member confirms.
+        let is_fixed = false;
+        let unconfirmed = Suspicion::new(now, self.table.size(), self.config.probe_every, is_fixed);
+        let window = unconfirmed.ends().since(now);
         self.losses.push_back(now);
-        while self.losses.front().is_some_and(|&at| now.since(at) > span) {
+        while self
+            .losses
+            .front()
+            .is_some_and(|&died_at| now.since(died_at) > window)
+        {
             self.losses.pop_front();
-            self.is_mass_loss &= !self.losses.is_empty();
         }
-        if self.losses.len() == 1 {
+
+        // A death with no other in the window starts a new episode.
+        let lost = self.losses.len();
+        if lost == 1 {
             self.is_mass_loss = false;
         }
-        let lost = self.losses.len();
-        // `of` is the cluster size before the deaths. The member that just died is counted both in `lost` and
-        // in the table's live members, so subtract one.
-        let of = self.table.size() + lost - 1;
-        if lost >= 2 && lost * 3 > of && !self.is_mass_loss {
+
+        // The member that just died is counted both in `lost` and in the table's live members, so subtract one.
+        let size_before = self.table.size() + lost - 1;
+        let is_over_a_third = lost >= 2 && lost * 3 > size_before;
+        if is_over_a_third && !self.is_mass_loss {
             self.is_mass_loss = true;
             self.counters.mass_losses += 1;
-            self.outputs.push_back(Output::MassLoss { lost, of });
+            self.outputs.push_back(Output::MassLoss {
+                lost,
+                of: size_before,
+            });
         }
     }
 
@@ -381,26 +465,22 @@ impl Membership {
     }
 
     /// The live member named `name`, other than `except`.
-    pub(crate) fn living_named(
-        &self,
-        name: &std::sync::Arc<str>,
-        except: NodeId,
-    ) -> Option<&Record> {
-        let mut holders = self.table.named(name).into_iter();
-        let id = holders
-            .find(|&id| id != except && self.table.get(id).is_some_and(Record::is_living))?;
-        self.table.get(id)
+    pub(crate) fn living_named(&self, name: &Arc<str>, except: NodeId) -> Option<&Record> {
+        self.table
+            .named(name)
+            .into_iter()
+            .filter(|&id| id != except)
+            .filter_map(|id| self.table.get(id))
+            .find(|known| known.is_living())
     }
 
     /// Other members with the same name that are dead or have left.
     pub(crate) fn gone_named(&self, member: &Member) -> Vec<(NodeId, Incarnation)> {
-        let others = self
-            .table
+        self.table
             .named(&member.name)
             .into_iter()
-            .filter(|&id| id != member.id);
-        let known = others.filter_map(|id| self.table.get(id));
-        known
+            .filter(|&id| id != member.id)
+            .filter_map(|id| self.table.get(id))
             .filter(|known| !known.is_living())
             .map(|known| (known.member.id, known.member.incarnation))
             .collect()

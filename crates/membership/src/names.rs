@@ -15,12 +15,13 @@ use crate::{Defect, Incarnation, Membership, Output, State};
 
 impl Membership {
     /// Returns whether the live member `newcomer` may use its name, and if so removes other members with that
-    /// name. `joins` means that the update came in the newcomer's own join request.
-    pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, joins: bool) -> bool {
+    /// name. `is_joining` means that the update came in the newcomer's own join request.
+    pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, is_joining: bool) -> bool {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
             return true;
         }
+
         if let Some(holder) = self.living_named(&member.name, member.id) {
             let holder_id = holder.member.id;
             let incarnation = holder.member.incarnation;
@@ -29,13 +30,15 @@ impl Membership {
                 self.on_name_conflict(now, newcomer, is_senior);
                 return false;
             }
+
             // A joining node never takes a live member's name, even if it seems to have started earlier.
-            if !is_senior || joins {
+            if !is_senior || is_joining {
                 self.counters.names_refused += 1;
                 return false;
             }
             self.tombstone_member(now, holder_id, incarnation, 0);
         }
+
         for (id, incarnation) in self.gone_named(member) {
             self.tombstone_member(now, id, incarnation, 0);
         }
@@ -45,52 +48,61 @@ impl Membership {
     /// Handles another member that has this node's name. `is_senior` means that the other one started first.
     fn on_name_conflict(&mut self, now: Time, other: &Record, is_senior: bool) {
         let member = &other.member;
-        let id = member.id;
-        let address = member.address;
-        let incarnation = member.incarnation;
-        if address == self.config.me.address {
+        if member.address == self.config.me.address {
             // The other member's address now belongs to this node, so that member cannot be running.
-            self.name_is_free(now, id, incarnation);
+            self.name_is_free(now, member.id, member.incarnation);
             return;
         }
-        if is_senior || !self.is_settled {
+
+        let may_lose_name = is_senior || !self.is_settled;
+        if may_lose_name {
             self.probe_name_holder(now, other);
-        } else {
-            self.counters.names_refused += 1;
-            let mine = self.claim_on(now, self.config.me.id);
-            self.send(
-                now,
-                address,
-                Way::Datagram,
-                &Message::Gossip,
-                mine.as_slice(),
-            );
+            return;
         }
+
+        // Send this node's record to the other one, so that it notices the conflict and probes this node.
+        self.counters.names_refused += 1;
+        let own_claim = self.claim_on(now, self.config.me.id);
+        self.send(
+            now,
+            member.address,
+            Way::Datagram,
+            &Message::Gossip,
+            own_claim.as_slice(),
+        );
     }
 
     /// Decides which of two nodes with the same name exits, after the other one has answered a probe.
     ///
-    /// A node that has verified that its name is unique (`settled`) wins against one that has not. In a tie,
+    /// A node that has verified that its name is unique (is *settled*) wins against one that has not. In a tie,
     /// the node that started first wins. The loser stops answering, so at most one of the two exits.
-    pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, settled: bool) {
+    pub(crate) fn resolve_name_conflict(
+        &mut self,
+        now: Time,
+        probe: &Probe,
+        is_other_settled: bool,
+    ) {
         let me = &self.config.me;
-
-        let stays = if self.is_settled == settled {
+        let keeps_name = if self.is_settled == is_other_settled {
             (self.born(), me.id) < (probe.born, probe.target)
         } else {
             self.is_settled
         };
-        if stays || !self.phase.is_running() {
+        if keeps_name || !self.phase.is_running() {
             return;
         }
-        let name = me.name.clone();
+
+        // Gossip the leave before the phase changes, because a refused node no longer flushes its gossip.
         self.config.me.state = State::Left;
-        self.announce(Incarnation(0));
+        self.announce_change();
         self.flush_gossip(now);
+
         self.phase = Phase::Refused;
-        let holder = probe.target;
-        let at = probe.address;
-        self.outputs.push_back(Output::Refused { name, holder, at });
+        self.outputs.push_back(Output::Refused {
+            name: self.config.me.name.clone(),
+            holder: probe.target,
+            at: probe.address,
+        });
     }
 
     /// Takes over the name after its other holder failed to respond.
@@ -102,6 +114,8 @@ impl Membership {
 
     /// Records that this node's name is unique, unless another node with that name is still being probed.
     pub(crate) fn settle(&mut self) {
-        self.is_settled |= !self.is_resolving_name_conflict();
+        if !self.is_resolving_name_conflict() {
+            self.is_settled = true;
+        }
     }
 }

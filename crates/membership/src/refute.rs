@@ -1,38 +1,62 @@
 //! Refutes wrong claims about this node, and announces changes of its own state.
+//!
+//! A member that is wrongly suspected or declared dead recovers in four steps:
+//!
+//! 1. It receives the claim about itself. Besides gossip and table syncs, every ping to it and every ack to
+//!    one of its pings carries the claim ([`Membership::claim_to_refute`]). Dead members are still pinged
+//!    ([`Membership::recontact`]), so the claim also reaches them.
+//! 2. It raises its incarnation above that of the claim ([`Membership::refute`]). No other node may do that.
+//! 3. It gossips that it is alive at the new incarnation ([`Membership::announce`]). If the claim came in a
+//!    ping, the ack carries this refutation too ([`Membership::on_ping`]).
+//! 4. Each peer replaces its record, because a higher incarnation outranks any state, and gossips the new
+//!    record in turn ([`Membership::merge`]). The new record has no suspicion, so the pending timeout does
+//!    nothing ([`Membership::suspicion_timed_out`]).
+//!
+//! An ack alone does not end a suspicion. At the same incarnation, "suspect" and "dead" outrank "alive".
 
-use crate::message::{Claim, Rank};
+use crate::message::{Claim, MAX_INCARNATION, MAX_ZONE};
 use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Meta, State};
 
 impl Membership {
-    /// Refutes a wrong update about this node by announcing a higher incarnation than the update's.
+    /// Handles a claim about this node. Refutes a wrong claim by announcing a higher incarnation than the
+    /// claim's.
     pub(crate) fn refute(&mut self, claim: &Claim) {
         if Defect::NoRefutation.is_in(self.config.defect) || !self.phase.is_running() {
             return;
         }
+
         let me = &self.config.me;
-        let claimed: Rank = claim.rank();
-        let same = matches!(claim, Claim::About { member, .. } if member == me);
-        if same || claimed < (me.incarnation, State::Alive as u8) {
-            // The claim is correct or outdated. An outdated accusation shows that the sender has missed this
-            // node's refutation, so gossip this node's state again.
-            if !same && claimed.1 != State::Alive as u8 {
+        let is_correct = matches!(claim, Claim::About { member, .. } if member == me);
+        if is_correct {
+            return;
+        }
+
+        let (Incarnation(claimed_incarnation), claimed_state) = claim.rank();
+        let is_accusation = claimed_state != State::Alive as u8;
+        let is_outdated = Incarnation(claimed_incarnation) < me.incarnation;
+        if is_outdated {
+            // The current incarnation already outranks the claim. An outdated accusation shows that the
+            // sender has missed this node's refutation, so gossip this node's state again.
+            if is_accusation {
                 self.gossip.add(me.id, self.table.size());
             }
             return;
         }
+
         // Refuting this claim would need an incarnation above the maximum, which peers reject. Ignore it.
-        if claimed.0.0 >= crate::message::MAX_INCARNATION {
+        if claimed_incarnation >= MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
         }
-        if claimed.1 != State::Alive as u8 {
+
+        if is_accusation {
             self.counters.refutations += 1;
             // Being suspected suggests that this node is slow, so worsen its health score, as in Lifeguard.
             self.awareness.worse(1);
         }
-        let higher = Incarnation(claimed.0.0 + 1);
-        self.announce(higher);
+        // A claim that this node is alive, but with other details such as its address, is overridden too.
+        self.announce(Incarnation(claimed_incarnation + 1));
     }
 
     /// This node's first incarnation since it started.
@@ -41,40 +65,50 @@ impl Membership {
         self.table.get(me.id).map_or(me.incarnation, |own| own.born)
     }
 
-    /// Sets this node's incarnation to `incarnation` or the current one plus 1, whichever is higher, and
-    /// gossips it.
-    pub(crate) fn announce(&mut self, incarnation: Incarnation) {
+    /// Raises this node's incarnation by 1, or to `at_least` if that is higher, and gossips this node's state.
+    pub(crate) fn announce(&mut self, at_least: Incarnation) {
         let me = &mut self.config.me;
-        me.incarnation = incarnation.max(Incarnation(me.incarnation.0 + 1));
+        let next = Incarnation(me.incarnation.0 + 1);
+        me.incarnation = next.max(at_least);
         let record = Record::new(me.clone(), self.born());
+
         // Gossip a refutation the full number of times, even while a large table sync is being merged.
         let in_bulk = std::mem::take(&mut self.gossip.in_bulk);
-        self.update(record, true);
+        self.store_and_gossip(record);
         self.gossip.in_bulk = in_bulk;
     }
 
+    /// Raises this node's incarnation by 1, so that its changed state outranks what its peers have stored,
+    /// and gossips that state.
+    pub(crate) fn announce_change(&mut self) {
+        self.announce(self.config.me.incarnation);
+    }
+
+    /// Changes this node's metadata, unless the zone is too long.
     pub(crate) fn describe(&mut self, mut meta: Meta) {
-        if meta.zone.len() > crate::message::MAX_ZONE {
+        if meta.zone.len() > MAX_ZONE {
             self.counters.wishes_refused += 1;
             return;
         }
+
         meta.weight = meta.weight.clamp(1, 1_000);
         if self.config.me.meta != meta {
             self.config.me.meta = meta;
-            self.announce_next();
+            self.announce_change_if_running();
         }
     }
 
+    /// Changes this node's address.
     pub(crate) fn move_to(&mut self, address: std::net::SocketAddr) {
         if self.config.me.address != address {
             self.config.me.address = address;
-            self.announce_next();
+            self.announce_change_if_running();
         }
     }
 
-    fn announce_next(&mut self) {
+    fn announce_change_if_running(&mut self) {
         if self.phase.is_running() {
-            self.announce(self.config.me.incarnation);
+            self.announce_change();
         }
     }
 }
