@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
-use base::{NodeId, Time, Way};
+use base::{Duration, NodeId, Time, Way};
 
-use crate::Membership;
 use crate::merge::Source;
-use crate::message::{BUCKETS, Builder, Claim, Message};
+use crate::message::{BUCKETS, Builder, Claim, Message, Rank};
+use crate::probe::Probe;
 use crate::table::bucket;
 use crate::timers::Timer;
+use crate::{Membership, Origin, Output};
 
 /// The maximum number of seed addresses, and how many are tried per attempt.
 const MAX_SEEDS: usize = 256;
@@ -17,6 +18,11 @@ const SEEDS_PER_ATTEMPT: usize = 3;
 const ATTEMPTS_UNTIL_ALONE: u32 = 3;
 /// The delay between join attempts stops growing after this many attempts.
 const MAX_BACKOFF_EXPONENT: u32 = 5;
+/// The mask that selects the whole member table. It marks a sync as a join request or its response.
+const ALL_BUCKETS: u64 = u64::MAX;
+/// The bytes to allow for a sync's header and for each claim's length prefix, when estimating its size.
+const HEADER_BYTES: usize = 64;
+const LENGTH_PREFIX_BYTES: usize = 2;
 
 /// The seed addresses to join through.
 #[derive(Debug, Default)]
@@ -43,9 +49,36 @@ impl Seeds {
     }
 }
 
+/// The rank of each claim that a peer sent in a sync.
+struct PeerRanks {
+    sorted: Vec<(NodeId, Rank)>,
+}
+
+impl PeerRanks {
+    fn of(claims: &[Claim]) -> Self {
+        let mut sorted: Vec<_> = claims
+            .iter()
+            .map(|claim| (claim.id(), claim.rank()))
+            .collect();
+        sorted.sort_unstable();
+        Self { sorted }
+    }
+
+    /// Whether the peer does not know the member of `claim`, or knows it only with a lower rank.
+    fn lacks(&self, claim: &Claim) -> bool {
+        let index = self.sorted.partition_point(|&(id, _)| id < claim.id());
+        match self.sorted.get(index) {
+            Some(&(id, rank)) if id == claim.id() => rank < claim.rank(),
+            _ => true,
+        }
+    }
+}
+
 impl Membership {
+    /// Adds `addresses` to the seeds, and starts the attempts to join anew.
     pub(crate) fn join(&mut self, now: Time, addresses: Vec<SocketAddr>) {
         self.rejoin();
+
         for address in addresses {
             let known = self.seeds.unanswered.contains(&address);
             if known || address == self.config.me.address {
@@ -58,7 +91,9 @@ impl Membership {
             }
             self.seeds.unanswered.push(address);
         }
-        (self.seeds.attempts, self.seeds.one_answered) = (0, false);
+
+        self.seeds.attempts = 0;
+        self.seeds.one_answered = false;
         self.try_to_join(now);
     }
 
@@ -68,50 +103,73 @@ impl Membership {
         }
     }
 
-    /// Requests the member table from the next few seeds that have not responded. Until a seed responds, the
-    /// delay between attempts doubles from 1/4 to 8 probe intervals. After that, the silent seeds are retried
-    /// every 30 intervals, forever, because a node that knows no peers may start at such an address later.
+    /// Requests the member table from the next few seeds that have not responded, and schedules the next
+    /// attempt.
     fn try_to_join(&mut self, now: Time) {
         self.seeds.due = None;
         if !self.phase.is_running() {
             return;
         }
+
         if self.seeds.attempts > 0 {
-            let members = self.table.records().map(|record| record.member.address);
-            let known: Vec<SocketAddr> = members.collect();
-            self.seeds
-                .unanswered
-                .retain(|address| !known.contains(address));
+            self.drop_seeds_of_known_members();
         }
-        let unanswered = self.seeds.unanswered.len();
-        if unanswered == 0 {
+        if self.seeds.unanswered.is_empty() {
             return;
         }
-        let random_start =
-            usize::try_from(self.rng.below(unanswered as u64)).expect("below a length");
-        let first = self.seeds.next.unwrap_or(random_start);
-        // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
-        let share = if self.seeds.attempts > 0 {
-            unanswered / 16
-        } else {
-            0
-        };
-        let tried = unanswered.min(SEEDS_PER_ATTEMPT.max(share));
-        self.seeds.next = Some((first + tried) % unanswered);
-        for i in 0..tried {
-            let address = self.seeds.unanswered[(first + i) % unanswered];
-            self.send_table(now, address, u64::MAX, true, &|_| true);
+
+        for address in self.next_seeds() {
+            self.request_sync(now, address, ALL_BUCKETS);
         }
-        let every = self.config.probe_every;
-        let wait = if self.seeds.one_answered {
-            every * 30
-        } else {
-            every * 2_u32.pow(self.seeds.attempts.min(MAX_BACKOFF_EXPONENT)) / 4
-        };
+
+        let wait = self.join_backoff();
         self.seeds.attempts = self.seeds.attempts.saturating_add(1);
         let due = now + wait + self.jitter(wait / 2);
         self.seeds.due = Some(due);
         self.timers.set(due, Timer::Join);
+    }
+
+    fn drop_seeds_of_known_members(&mut self) {
+        let known: Vec<SocketAddr> = self
+            .table
+            .records()
+            .map(|record| record.member.address)
+            .collect();
+        self.seeds
+            .unanswered
+            .retain(|address| !known.contains(address));
+    }
+
+    /// Picks the seeds for one attempt, continuing where the last attempt stopped. There must be a seed.
+    fn next_seeds(&mut self) -> Vec<SocketAddr> {
+        let total = self.seeds.unanswered.len();
+        let random_start = usize::try_from(self.rng.below(total as u64)).expect("below a length");
+        let first = self.seeds.next.unwrap_or(random_start);
+
+        // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
+        let wanted = if self.seeds.attempts > 0 {
+            SEEDS_PER_ATTEMPT.max(total / 16)
+        } else {
+            SEEDS_PER_ATTEMPT
+        };
+        let end = first + wanted.min(total);
+
+        self.seeds.next = Some(end % total);
+        (first..end)
+            .map(|index| self.seeds.unanswered[index % total])
+            .collect()
+    }
+
+    /// The delay until the next join attempt. Until a seed responds, it doubles from 1/4 to 8 probe intervals.
+    /// After that, the silent seeds are retried every 30 intervals, forever, because a node that knows no peers
+    /// may start at such an address later.
+    fn join_backoff(&self) -> Duration {
+        let probe_every = self.config.probe_every;
+        if self.seeds.one_answered {
+            return probe_every * 30;
+        }
+        let exponent = self.seeds.attempts.min(MAX_BACKOFF_EXPONENT);
+        probe_every * 2_u32.pow(exponent) / 4
     }
 
     /// Handles a ping meant for a node that used to have this address. If this node has failed to join, its
@@ -120,8 +178,9 @@ impl Membership {
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
         let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
-        if is_unknown && is_alone && self.phase.is_running() && !self.seeds.unanswered.is_empty() {
-            self.send_table(now, from, u64::MAX, true, &|_| true);
+        let is_joining = self.phase.is_running() && !self.seeds.unanswered.is_empty();
+        if is_unknown && is_alone && is_joining {
+            self.request_sync(now, from, ALL_BUCKETS);
         }
     }
 
@@ -129,98 +188,95 @@ impl Membership {
     /// differ.
     pub(crate) fn on_compare(&mut self, now: Time, from: SocketAddr, theirs: &[u32; BUCKETS]) {
         let ours = self.table.buckets();
-        let mut mask = 0;
+        let mut mask: u64 = 0;
         for bucket in 0..BUCKETS {
-            mask |= u64::from(ours[bucket] != theirs[bucket]) << bucket;
+            if ours[bucket] != theirs[bucket] {
+                mask |= 1 << bucket;
+            }
         }
+
         if mask != 0 {
-            self.send_table(now, from, mask, true, &|_| true);
+            self.request_sync(now, from, mask);
             self.pull_soon(now);
         }
     }
 
-    /// Merges the part of a peer's member table that `mask` selects, one bit per hash bucket. If
-    /// `reply` is set, sends back the updates that the peer lacks.
+    /// Merges the part of a peer's member table that `mask` selects, one bit per hash bucket. If the sync is
+    /// a request, sends back the updates that the peer lacks.
     pub(crate) fn on_sync(
         &mut self,
         now: Time,
-        from: SocketAddr,
-        sender: NodeId,
-        (mask, reply): (u64, bool),
+        origin: Origin,
+        mask: u64,
+        is_request: bool,
         claims: Vec<Claim>,
     ) {
-        let mut theirs: Vec<(NodeId, (crate::Incarnation, u8))> = claims
-            .iter()
-            .map(|claim| (claim.id(), claim.rank()))
-            .collect();
-        theirs.sort_unstable();
-        let joins = reply && mask == u64::MAX;
-        self.merge(
-            now,
-            sender,
-            claims,
-            if joins { Source::Join } else { Source::Sync },
-        );
-        if !reply {
-            if mask == u64::MAX {
+        let is_join = mask == ALL_BUCKETS;
+        if !is_request {
+            self.merge(now, origin.sender, claims, Source::Sync);
+            if is_join {
                 // This is the response to a join request. It would have revealed any other member with this
                 // node's name, so the name can now be marked as unique.
                 self.settle();
             }
             return;
         }
-        let lacks = |claim: &Claim| {
-            let at = theirs.partition_point(|&(id, _)| id < claim.id());
-            theirs
-                .get(at)
-                .is_none_or(|&(id, rank)| id != claim.id() || rank < claim.rank())
-        };
-        self.send_table(now, from, mask, false, &lacks);
+
+        let theirs = PeerRanks::of(&claims);
+        let source = if is_join { Source::Join } else { Source::Sync };
+        self.merge(now, origin.sender, claims, source);
+
+        // The peer waits for the response to a join request, so that one is sent even if it is empty.
+        let missing: Vec<Claim> = self
+            .claims_in(now, mask)
+            .filter(|claim| theirs.lacks(claim))
+            .collect();
+        if is_join || !missing.is_empty() {
+            let response = Message::Sync { mask, reply: false };
+            self.send_sync(origin.address, &response, &missing);
+        }
     }
 
-    /// Sends the `wanted` entries of the member table from the hash buckets in `mask`, by datagram
-    /// if they fit.
-    ///
-    /// A join request and its response select all buckets. They always go by stream, even without entries.
-    fn send_table(
-        &mut self,
-        now: Time,
-        to: SocketAddr,
-        mask: u64,
-        reply: bool,
-        wanted: &dyn Fn(&Claim) -> bool,
-    ) {
-        let ids = self.table.records().map(|record| record.member.id);
-        let ids = ids.chain(self.table.tombstones().map(|(id, _)| id));
-        let claims: Vec<Vec<u8>> = ids
-            .filter(|&id| mask >> bucket(id) & 1 == 1)
-            .filter_map(|id| self.claim_on(now, id))
-            .filter(wanted)
-            .map(|claim| claim.encode())
-            .collect();
-        let joins = mask == u64::MAX;
-        if claims.is_empty() && !reply && !joins {
-            return;
+    /// Sends the entries of the hash buckets in `mask`, and asks for the updates that this node lacks.
+    fn request_sync(&mut self, now: Time, to: SocketAddr, mask: u64) {
+        let claims: Vec<Claim> = self.claims_in(now, mask).collect();
+        let request = Message::Sync { mask, reply: true };
+        self.send_sync(to, &request, &claims);
+    }
+
+    /// The records and tombstones of the hash buckets in `mask`, as claims.
+    fn claims_in(&self, now: Time, mask: u64) -> impl Iterator<Item = Claim> {
+        let members = self.table.records().map(|record| record.member.id);
+        let removed = self.table.tombstones().map(|(id, _)| id);
+        members
+            .chain(removed)
+            .filter(move |&id| mask & (1 << bucket(id)) != 0)
+            .filter_map(move |id| self.claim_on(now, id))
+    }
+
+    /// Sends a sync with all of `claims`, by datagram if they fit. A join request and its response always go
+    /// by stream.
+    fn send_sync(&mut self, to: SocketAddr, sync: &Message, claims: &[Claim]) {
+        let mut packet = Builder::new(self.config.me.id, sync, usize::MAX);
+        let mut estimated_size = HEADER_BYTES;
+        for claim in claims {
+            let encoded = claim.encode();
+            estimated_size += LENGTH_PREFIX_BYTES + encoded.len();
+            packet.add(&encoded);
         }
-        let message = Message::Sync { mask, reply };
-        let bytes: usize = claims.iter().map(|claim| claim.len() + 2).sum();
-        let way = if joins || bytes + 64 > self.config.packet_size {
+
+        let is_join = matches!(sync, Message::Sync { mask, .. } if *mask == ALL_BUCKETS);
+        let way = if is_join || estimated_size > self.config.packet_size {
             Way::Stream
         } else {
             Way::Datagram
         };
-        let mut packet = Builder::new(self.config.me.id, &message, usize::MAX);
-        for claim in claims {
-            packet.add(&claim);
-        }
         self.outputs
-            .push_back(crate::Output::Send(to, way, packet.finish()));
+            .push_back(Output::Send(to, way, packet.finish()));
     }
 
     /// Whether this node is probing another node that has the same name.
     pub(crate) fn is_resolving_name_conflict(&self) -> bool {
-        self.probes
-            .values()
-            .any(crate::probe::Probe::is_for_name_conflict)
+        self.probes.values().any(Probe::is_for_name_conflict)
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! SWIM with suspicion (Das, Gupta, Motivala 2002) and Lifeguard (Dadgar, Phillips, Currey 2017);
 //! `docs/internals/membership.md` explains the extensions. Pure: no sockets, clocks or threads.
-//! Start reading at [`Membership::handle`]. Does not know about checks or the store.
+//! Start reading at [`Membership::handle`]. Then `probe.rs` shows how a member becomes a suspect,
+//! `merge.rs` how it is declared dead, and `refute.rs` how it refutes either. Does not know about
+//! checks or the store.
 
 mod awareness;
 #[cfg(test)]
@@ -54,6 +56,14 @@ use crate::rtt::Rtt;
 use crate::table::Table;
 use crate::timers::{StallFreeClock, Timer, Timers};
 
+/// Where a packet came from.
+#[derive(Clone, Copy, Debug)]
+struct Origin {
+    sender: NodeId,
+    address: SocketAddr,
+    way: Way,
+}
+
 /// One node's view of the cluster's members.
 #[derive(Debug)]
 pub struct Membership {
@@ -78,6 +88,7 @@ pub struct Membership {
     /// The times of the last and the next periodic probe.
     last_probe_at: Time,
     next_probe_at: Time,
+    /// The position in the list of dead members of the one that was pinged last.
     next_dead: usize,
     next_seq: u32,
     probes: BTreeMap<u32, Probe>,
@@ -85,9 +96,13 @@ pub struct Membership {
     /// Members that ignored a request for an indirect probe, and when each was last probed because of that.
     silent_helpers: BTreeMap<NodeId, Time>,
     seeds: Seeds,
+    /// Whether this node has verified that its name is unique.
     is_settled: bool,
+    /// When this node assumes that its name is unique, even if no seed has responded.
     settle_by: Time,
+    /// The times of recent deaths, oldest first.
     losses: VecDeque<Time>,
+    /// Whether [`Output::MassLoss`] has been emitted for the current episode of deaths.
     is_mass_loss: bool,
     outputs: VecDeque<Output>,
     counters: Counters,
@@ -104,6 +119,7 @@ impl Membership {
         let defect = config.defect;
         let mut rng = Rng::new(config.seed);
         let next_seq = u32::try_from(rng.below(1 << 32)).expect("32 bits");
+
         Ok(Self {
             rng,
             table: Table::new(config.me.clone()),
@@ -147,6 +163,7 @@ impl Membership {
         if let Some(span) = stalled {
             self.on_stall(now, span);
         }
+
         match input {
             Input::Tick => {}
             Input::Received(from, way, bytes) => self.receive(now, from, way, &bytes),
@@ -156,6 +173,7 @@ impl Membership {
             Input::Moved(address) => self.move_to(address),
             Input::Forget(id) => self.forget(now, id),
         }
+
         // Timers fire after the input, so that an ack arriving at its deadline still counts.
         while let Some(timer) = self.timers.pop(now) {
             self.fire(now, timer);
@@ -239,17 +257,19 @@ impl Membership {
         self.counters
     }
 
+    /// Starts the periodic timers, each at a random offset, and reports this node as the first member.
     fn start(&mut self, now: Time) {
+        let probe_every = self.config.probe_every;
         self.phase = Phase::Running;
-        let every = self.config.probe_every;
-        self.settle_by = now + every * 3;
-        let delay = self.jitter(every);
-        self.next_probe_at = now + delay;
+        self.settle_by = now + probe_every * 3;
+
+        self.next_probe_at = now + self.jitter(probe_every);
         self.timers.set(self.next_probe_at, Timer::Probe);
-        self.pull_at = now + self.jitter(every);
+        self.pull_at = now + self.jitter(probe_every);
         self.timers.set(self.pull_at, Timer::Pull);
-        let recontact = self.jitter(every);
-        self.timers.set(now + recontact, Timer::Recontact);
+        let recontact_at = now + self.jitter(probe_every);
+        self.timers.set(recontact_at, Timer::Recontact);
+
         self.outputs
             .push_back(Output::Changed(self.config.me.clone()));
     }
@@ -279,14 +299,15 @@ impl Membership {
         let packet = match decode(bytes) {
             Ok(packet) => packet,
             Err(error) => {
-                *match error {
-                    PacketError::Corrupt => &mut self.counters.corrupt,
-                    PacketError::TooNew(_) => &mut self.counters.too_new,
-                    PacketError::Malformed(_) => &mut self.counters.malformed,
-                } += 1;
+                match error {
+                    PacketError::Corrupt => self.counters.corrupt += 1,
+                    PacketError::TooNew(_) => self.counters.too_new += 1,
+                    PacketError::Malformed(_) => self.counters.malformed += 1,
+                }
                 return;
             }
         };
+
         if packet.sender == self.config.me.id {
             self.counters.from_myself += 1;
             return;
@@ -294,27 +315,34 @@ impl Membership {
         if self.phase.is_over() {
             return;
         }
+
         self.seeds.answered(from);
         self.dispatch(now, from, way, packet);
     }
 
+    /// Merges the claims of a packet and handles its message. The handlers of pings and syncs merge the claims
+    /// themselves, because their responses depend on them.
     fn dispatch(&mut self, now: Time, from: SocketAddr, way: Way, packet: Packet) {
         let Packet {
             sender,
             message,
             claims,
         } = packet;
+        let origin = Origin {
+            sender,
+            address: from,
+            way,
+        };
+
         match message {
-            Message::Ping { seq, to, .. } => {
-                self.on_ping(now, (from, way), sender, (seq, to), claims)
-            }
+            Message::Ping { seq, to, .. } => self.on_ping(now, origin, seq, to, claims),
             Message::Ack {
                 seq,
                 digest,
                 settled,
             } => {
                 self.merge_gossip(now, sender, claims);
-                self.on_ack(now, (from, way), sender, seq, digest, settled);
+                self.on_ack(now, origin, seq, digest, settled);
             }
             Message::Ask {
                 seq,
@@ -324,7 +352,7 @@ impl Membership {
             } => {
                 self.merge_gossip(now, sender, claims);
                 let timeout = Duration::from_millis(timeout_ms.into());
-                self.on_ping_req(now, from, seq, (target, address), timeout);
+                self.on_ping_req(now, from, seq, target, address, timeout);
             }
             Message::Nack { seq } => {
                 self.merge_gossip(now, sender, claims);
@@ -336,7 +364,7 @@ impl Membership {
                 self.on_compare(now, from, &buckets);
             }
             Message::Sync { mask, reply } => {
-                self.on_sync(now, from, sender, (mask, reply), claims);
+                self.on_sync(now, origin, mask, reply, claims);
             }
         }
     }

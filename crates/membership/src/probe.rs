@@ -10,7 +10,7 @@ use base::{Duration, NodeId, Time, Way};
 use crate::message::{Claim, Message};
 use crate::table::Record;
 use crate::timers::Timer;
-use crate::{Defect, Incarnation, Membership, State};
+use crate::{Defect, Incarnation, Membership, Origin, State};
 
 /// The number of helpers: members asked to ping a target that missed a direct ping (SWIM's k).
 const HELPERS: usize = 3;
@@ -54,6 +54,7 @@ pub(crate) struct Probe {
     pub(crate) target: NodeId,
     pub(crate) address: SocketAddr,
     purpose: Purpose,
+    /// The target's incarnation when the probe began.
     incarnation: Incarnation,
     /// The target's incarnation when its process started, which breaks ties in name conflicts.
     pub(crate) born: Incarnation,
@@ -90,19 +91,24 @@ impl Probe {
 pub(crate) struct IndirectProbe {
     target: NodeId,
     requester: SocketAddr,
+    /// The sequence number of the requester's probe.
     seq: u32,
 }
 
 impl Membership {
+    /// Starts SWIM's periodic probe of the next member, and schedules the one after it.
     pub(crate) fn next_probe(&mut self, now: Time) {
         if now < self.next_probe_at {
             return;
         }
+
         // A node that may be slow itself uses longer timeouts. Lengthen the probe interval by the same
         // factor, so that probes never overlap.
-        (self.last_probe_at, self.next_probe_at) =
-            (now, now + self.config.probe_every * self.awareness.scale());
+        let interval = self.config.probe_every * self.awareness.scale();
+        self.last_probe_at = now;
+        self.next_probe_at = now + interval;
         self.timers.set(self.next_probe_at, Timer::Probe);
+
         if self.phase.is_running()
             && let Some(id) = self.probe_order.next(&self.table, &mut self.rng)
         {
@@ -110,15 +116,20 @@ impl Membership {
         }
     }
 
+    /// Pings the next member to compare member tables with it, and schedules the next comparison.
     pub(crate) fn next_pull(&mut self, now: Time) {
         if now < self.pull_at {
             return;
         }
+
         self.pull_at = now + self.config.probe_every;
         self.timers.set(self.pull_at, Timer::Pull);
+
+        // A node that no seed responds to, such as the first of a cluster, must settle its name too.
         if now >= self.settle_by {
             self.settle();
         }
+
         if self.phase.is_running()
             && let Some(id) = self.pull_order.next(&self.table, &mut self.rng)
         {
@@ -132,12 +143,13 @@ impl Membership {
         for _ in 0..by {
             self.awareness.better();
         }
+
         let every = self.config.probe_every * self.awareness.scale();
         let due = (self.last_probe_at + every).max(now);
         if due < self.next_probe_at {
-            self.timers.unset(self.next_probe_at, Timer::Probe);
+            self.timers
+                .reschedule(self.next_probe_at, due, Timer::Probe);
             self.next_probe_at = due;
-            self.timers.set(due, Timer::Probe);
         }
     }
 
@@ -151,9 +163,8 @@ impl Membership {
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
         if soon < self.pull_at {
-            self.timers.unset(self.pull_at, Timer::Pull);
+            self.timers.reschedule(self.pull_at, soon, Timer::Pull);
             self.pull_at = soon;
-            self.timers.set(soon, Timer::Pull);
         }
     }
 
@@ -162,12 +173,17 @@ impl Membership {
     pub(crate) fn recontact(&mut self, now: Time) {
         self.timers
             .set(now + self.config.probe_every, Timer::Recontact);
-        let dead = self.table.dead().len();
-        let size = self.table.size() as u64;
-        if dead == 0 || !self.phase.is_running() || self.rng.below(size) >= dead as u64 {
+
+        let dead_count = self.table.dead().len();
+        if dead_count == 0 || !self.phase.is_running() {
             return;
         }
-        self.next_dead = (self.next_dead + 1) % dead;
+        let is_chosen = self.rng.below(self.table.size() as u64) < dead_count as u64;
+        if !is_chosen {
+            return;
+        }
+
+        self.next_dead = (self.next_dead + 1) % dead_count;
         let id = self.table.dead()[self.next_dead];
         self.probe(now, id, Purpose::Recontact);
     }
@@ -206,15 +222,17 @@ impl Membership {
         self.begin(Probe::new(other, Purpose::Name, now, timeout));
     }
 
+    /// Sends the direct ping of `probe`, unless the same probe or too many others are in flight.
     fn begin(&mut self, probe: Probe) {
         let is_running = self
             .probes
             .values()
-            .any(|p| p.target == probe.target && p.purpose == probe.purpose);
+            .any(|other| other.target == probe.target && other.purpose == probe.purpose);
         if is_running || self.probes.len() >= MAX_PROBES {
             self.counters.probes_skipped += 1;
             return;
         }
+
         self.counters.probes += 1;
         let seq = self.seq();
         self.probes.insert(seq, probe);
@@ -231,98 +249,99 @@ impl Membership {
     /// Sends a ping. A ping to a suspect carries the suspicion, so that it can refute at once
     /// (Lifeguard's buddy system).
     fn ping(&mut self, now: Time, seq: u32, to: NodeId, address: SocketAddr, way: Way) {
+        let mut required = Vec::new();
+        required.extend(self.claim_to_refute(now, to));
+        // A leaving node announces its leave in its pings, so that an ack confirms the announcement.
+        if !self.phase.is_running() {
+            required.extend(self.claim_on(now, self.config.me.id));
+        }
+
         let message = Message::Ping {
             seq,
             to,
             digest: self.table.digest(),
         };
-        let mut required = Vec::new();
-        required.extend(self.claim_to_refute(now, to));
-        if !self.phase.is_running() {
-            required.extend(self.claim_on(now, self.config.me.id));
-        }
         self.send(now, address, way, &message, &required);
     }
 
     /// If this node considers `id` suspect, dead or gone, returns that claim, so that `id` can refute it.
     fn claim_to_refute(&self, now: Time, id: NodeId) -> Option<Claim> {
-        let record = self.table.get(id);
-        let is_alive = record.is_some_and(|record| record.member.state == State::Alive);
+        let is_alive = self.table.state(id) == Some(State::Alive);
         if is_alive || Defect::NoBuddy.is_in(self.config.defect) {
             return None;
         }
         self.claim_on(now, id)
     }
 
+    /// Merges the claims of a ping for the member `to`, and acknowledges it if that member is this node.
     pub(crate) fn on_ping(
         &mut self,
         now: Time,
-        (from, way): (SocketAddr, Way),
-        sender: NodeId,
-        (seq, to): (u32, NodeId),
+        origin: Origin,
+        seq: u32,
+        to: NodeId,
         claims: Vec<Claim>,
     ) {
         let me = self.config.me.id;
         if to != me {
             // The ping is for a node that used to have this address. An ack would make that node seem alive.
-            self.on_misdirected_ping(now, from, sender);
+            self.on_misdirected_ping(now, origin.address, origin.sender);
             return;
         }
-        // If the ping carries an update about this node, the ack must carry the refutation.
-        let mentioned = claims.iter().any(|claim| claim.id() == me);
-        self.merge_gossip(now, sender, claims);
+
+        // Merging refutes any wrong claim about this node, so it must happen before the ack is built.
+        let has_claim_about_me = claims.iter().any(|claim| claim.id() == me);
+        self.merge_gossip(now, origin.sender, claims);
+
+        // The sender may not know that it is considered suspect or dead, so the ack tells it.
         let mut required = Vec::new();
-        required.extend(self.claim_to_refute(now, sender));
-        if mentioned {
+        required.extend(self.claim_to_refute(now, origin.sender));
+        // If the ping carries an update about this node, the ack must carry the refutation.
+        if has_claim_about_me {
             required.extend(self.claim_on(now, me));
         }
-        let digest = self.table.digest();
-        let settled = self.is_settled;
-        let message = Message::Ack {
+
+        let ack = Message::Ack {
             seq,
-            digest,
-            settled,
+            digest: self.table.digest(),
+            settled: self.is_settled,
         };
-        self.send(now, from, way, &message, &required);
+        self.send(now, origin.address, origin.way, &ack, &required);
     }
 
+    /// Ends the probe `seq` successfully, or forwards the ack if the ping was sent for another node.
     pub(crate) fn on_ack(
         &mut self,
         now: Time,
-        (from, way): (SocketAddr, Way),
-        sender: NodeId,
+        origin: Origin,
         seq: u32,
         digest: u64,
         settled: bool,
     ) {
         if let Some(indirect) = self.indirect_probes.remove(&seq) {
-            if sender == indirect.target {
-                let message = Message::Ack {
+            if origin.sender == indirect.target {
+                let ack = Message::Ack {
                     seq: indirect.seq,
                     digest,
                     settled,
                 };
-                self.send(now, indirect.requester, Way::Datagram, &message, &[]);
+                self.send(now, indirect.requester, Way::Datagram, &ack, &[]);
             }
             return;
         }
         let Some(probe) = self.probes.remove(&seq) else {
             return;
         };
-        let is_direct = sender == probe.target;
-        // Measure the round trip only for a direct UDP ping. Include late acks, because a distant peer's acks
-        // may all be late. Cap the sample at the timeout, because the peer may have stalled.
-        if is_direct
-            && way == Way::Datagram
-            && let Some(rtt) = self.table.rtt(sender)
-        {
-            let sample = now.since(probe.sent).min(probe.timeout);
-            rtt.add_sample(sample);
-            self.rtt.add_sample(sample);
+
+        // An ack that does not come from the target was forwarded by a helper.
+        let is_direct = origin.sender == probe.target;
+        if is_direct && origin.way == Way::Datagram {
+            self.measure_round_trip(now, &probe);
         }
         if !is_direct || probe.helpers.is_some() {
             self.counters.probes_rescued += 1;
         }
+
         match probe.purpose {
             Purpose::Periodic | Purpose::Confirm => self.awareness.better(),
             Purpose::Pull if is_direct => self.pull_answered(now),
@@ -330,14 +349,34 @@ impl Membership {
             Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
         }
-        if is_direct && digest != self.table.digest() && self.phase.is_running() {
-            self.counters.differences += 1;
-            let message = Message::Compare {
-                buckets: self.table.buckets(),
-            };
-            self.send(now, from, Way::Datagram, &message, &[]);
-            self.pull_soon(now);
+
+        let tables_differ = digest != self.table.digest();
+        if is_direct && tables_differ && self.phase.is_running() {
+            self.start_comparison(now, origin.address);
         }
+    }
+
+    /// Measures the round trip of a direct UDP ping whose ack has just arrived.
+    fn measure_round_trip(&mut self, now: Time, probe: &Probe) {
+        let Some(rtt) = self.table.rtt(probe.target) else {
+            return;
+        };
+        // Include late acks, because a distant peer's acks may all be late. Cap the sample at the timeout,
+        // because the peer may have stalled.
+        let sample = now.since(probe.sent).min(probe.timeout);
+        rtt.add_sample(sample);
+        self.rtt.add_sample(sample);
+    }
+
+    /// Sends the hashes of the table's buckets to a peer whose member table differs. The peer responds by
+    /// syncing the buckets that differ.
+    fn start_comparison(&mut self, now: Time, peer: SocketAddr) {
+        self.counters.differences += 1;
+        let message = Message::Compare {
+            buckets: self.table.buckets(),
+        };
+        self.send(now, peer, Way::Datagram, &message, &[]);
+        self.pull_soon(now);
     }
 
     /// Handles a timeout: first tries indirect probes and a stream, then suspects the member.
@@ -345,11 +384,14 @@ impl Membership {
         let Some(mut probe) = self.probes.remove(&seq) else {
             return;
         };
-        if probe.helpers.is_some() {
+        let has_tried_indirectly = probe.helpers.is_some();
+        if has_tried_indirectly {
             self.failed(now, probe);
             return;
         }
+
         match probe.purpose {
+            // These pings do not detect failures, and their own timers repeat them.
             Purpose::Recontact | Purpose::Leave => return,
             // This node was recently slow or cut off and may have caused the timeout, so suspect no one.
             Purpose::Pull if self.awareness.score() > 0 => {
@@ -359,22 +401,37 @@ impl Membership {
             Purpose::Pull => probe.purpose = Purpose::Periodic,
             Purpose::Periodic | Purpose::Confirm | Purpose::Name => {}
         }
-        let scale = self.awareness.scale();
-        let every = self.config.probe_every;
-        // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
-        let rest = (every * scale).saturating_sub(probe.timeout);
-        let wait = (probe.timeout * 4).max(every * scale * 2 / 5).min(rest);
+        self.probe_indirectly(now, seq, probe);
+    }
+
+    /// Tries other routes to a target that missed a direct ping, because only one route may be broken.
+    fn probe_indirectly(&mut self, now: Time, seq: u32, mut probe: Probe) {
+        let wait = self.indirect_timeout(probe.timeout);
         let helpers = self.send_ping_reqs(now, seq, &probe, wait);
+
+        // Each helper counts as silent until its nack arrives.
         probe.helpers = Some(helpers.len());
         for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
             *silent = Some(helper);
         }
+
         // Also ping over TCP, in case only UDP is being lost.
         self.ping(now, seq, probe.target, probe.address, Way::Stream);
+
         self.probes.insert(seq, probe);
         self.timers.set(now + wait, Timer::AckTimeout(seq));
     }
 
+    /// How long to wait for an ack by another route, after a direct ping has timed out.
+    fn indirect_timeout(&self, direct_timeout: Duration) -> Duration {
+        let interval = self.config.probe_every * self.awareness.scale();
+        let wanted = (direct_timeout * 4).max(interval * 2 / 5);
+        // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
+        let available = interval.saturating_sub(direct_timeout);
+        wanted.min(available)
+    }
+
+    /// Asks a few random members to ping the target of `probe`, and returns these helpers.
     fn send_ping_reqs(
         &mut self,
         now: Time,
@@ -383,17 +440,17 @@ impl Membership {
         wait: Duration,
     ) -> Vec<NodeId> {
         let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
+
         // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
         // reports (nacks) then arrive before `wait` ends.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
-        let target = probe.target;
-        let address = probe.address;
         let message = Message::Ask {
             seq,
-            target,
-            address,
+            target: probe.target,
+            address: probe.address,
             patience_ms,
         };
+
         for id in &helpers {
             if let Some(helper) = self.table.get(*id) {
                 self.send(now, helper.member.address, Way::Datagram, &message, &[]);
@@ -402,62 +459,69 @@ impl Membership {
         helpers
     }
 
+    /// Handles a probe that got no ack by any route, and accuses its target.
     fn failed(&mut self, now: Time, probe: Probe) {
         self.counters.probes_failed += 1;
         if probe.purpose == Purpose::Name {
             self.name_is_free(now, probe.target, probe.incarnation);
             return;
         }
+
         // A member that was asked to ping the target (a helper) responds with a nack even if the target is
         // dead. Silence suggests that this node is at fault, so each silent helper worsens its health score.
-        let helpers = probe.helpers.unwrap_or(0);
-        self.awareness.worse(if helpers == 0 {
-            1
-        } else {
-            probe.silent.iter().flatten().count()
-        });
+        // Without helpers, nothing shows whose fault it is, so the failure itself counts once.
+        let had_helpers = probe.helpers.is_some_and(|count| count > 0);
+        let silent_count = probe.silent.iter().flatten().count();
+        let penalty = if had_helpers { silent_count } else { 1 };
+        self.awareness.worse(penalty);
+
         // The helpers that did not respond may be dead too. Probe them now, because this node's worse health
         // score has just delayed its regular probes.
         for helper in probe.silent.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
+
         // A target that has raised its incarnation was alive during the probe, so do not accuse it.
-        let unchanged = self.table.get(probe.target).is_some_and(|record| {
+        let is_unchanged = self.table.get(probe.target).is_some_and(|record| {
             record.is_living() && record.member.incarnation == probe.incarnation
         });
-        if unchanged {
+        if is_unchanged {
             self.counters.accusations += 1;
             self.accuse(now, probe.target, &[self.config.me.id]);
         }
     }
 
+    /// Pings `target` on behalf of `requester`, whose own ping `seq` has timed out.
     pub(crate) fn on_ping_req(
         &mut self,
         now: Time,
         requester: SocketAddr,
         seq: u32,
-        (target, address): (NodeId, SocketAddr),
+        target: NodeId,
+        address: SocketAddr,
         timeout: Duration,
     ) {
         if self.indirect_probes.len() >= MAX_PROBES {
             self.counters.indirect_probes_refused += 1;
             return;
         }
-        let own = self.seq();
-        self.indirect_probes.insert(
-            own,
-            IndirectProbe {
-                target,
-                requester,
-                seq,
-            },
-        );
-        let max = self.config.probe_every * 10;
-        self.timers
-            .set(now + timeout.min(max), Timer::IndirectProbe(own));
-        self.ping(now, own, target, address, Way::Datagram);
+
+        // The requester's sequence number may collide with one of this node's, so the ping gets its own.
+        let own_seq = self.seq();
+        let indirect = IndirectProbe {
+            target,
+            requester,
+            seq,
+        };
+        self.indirect_probes.insert(own_seq, indirect);
+
+        let max_timeout = self.config.probe_every * 10;
+        let deadline = now + timeout.min(max_timeout);
+        self.timers.set(deadline, Timer::IndirectProbe(own_seq));
+        self.ping(now, own_seq, target, address, Way::Datagram);
     }
 
+    /// Sends a nack for a ping on behalf of another node, which shows that node that its own network works.
     pub(crate) fn indirect_probe_failed(&mut self, now: Time, seq: u32) {
         if let Some(indirect) = self.indirect_probes.remove(&seq)
             && !Defect::NoNacks.is_in(self.config.defect)
@@ -467,32 +531,32 @@ impl Membership {
         }
     }
 
+    /// Records that `helper` has responded, although it could not reach the target of the probe `seq`.
     pub(crate) fn on_nack(&mut self, helper: NodeId, seq: u32) {
-        if let Some(probe) = self.probes.get_mut(&seq) {
-            let silent = probe.silent.iter_mut();
-            silent.for_each(|silent| *silent = silent.filter(|id| *id != helper));
+        let Some(probe) = self.probes.get_mut(&seq) else {
+            return;
+        };
+        for silent in &mut probe.silent {
+            if *silent == Some(helper) {
+                *silent = None;
+            }
         }
     }
 
     /// Probes a member that ignored a request for an indirect probe. Rate-limited, so that a member
     /// which is unreachable only from this node is not suspected repeatedly.
     fn probe_silent_helper(&mut self, now: Time, id: NodeId) {
-        let is_alive = self
-            .table
-            .get(id)
-            .is_some_and(|record| record.member.state == State::Alive);
-        let is_probed = self.probes.values().any(|probe| probe.target == id);
-        let has_capacity = self.probes.len() < MAX_PROBES_FOR_SILENT_HELPERS;
-        let every = self.config.probe_every;
+        let min_gap = self.config.probe_every * SILENT_HELPER_INTERVALS;
         self.silent_helpers
-            .retain(|_, probed| now.since(*probed) < every * SILENT_HELPER_INTERVALS);
-        let is_due = !self.silent_helpers.contains_key(&id);
-        if is_alive
-            && !is_probed
-            && has_capacity
-            && is_due
-            && !Defect::NoNacks.is_in(self.config.defect)
-        {
+            .retain(|_, probed_at| now.since(*probed_at) < min_gap);
+        if self.silent_helpers.contains_key(&id) || Defect::NoNacks.is_in(self.config.defect) {
+            return;
+        }
+
+        let is_alive = self.table.state(id) == Some(State::Alive);
+        let is_being_probed = self.probes.values().any(|probe| probe.target == id);
+        let has_capacity = self.probes.len() < MAX_PROBES_FOR_SILENT_HELPERS;
+        if is_alive && !is_being_probed && has_capacity {
             self.silent_helpers.insert(id, now);
             self.probe(now, id, Purpose::Confirm);
         }
@@ -513,16 +577,20 @@ impl Membership {
         self.probes
             .retain(|_, probe| matches!(probe.purpose, Purpose::Name | Purpose::Leave));
         self.indirect_probes.clear();
-        if span < self.config.probe_every / 2 || !self.phase.is_running() {
+
+        let is_short = span < self.config.probe_every / 2;
+        if is_short || !self.phase.is_running() {
             return;
         }
+
+        // A long stall shows that this node is slow. It must earn its health score back with timely acks.
         self.awareness.worse(1);
         self.next_health_gain_at = now + self.config.probe_every;
         self.pulls_answered = 0;
-        for id in self
-            .table
-            .random(&mut self.rng, PULLS_AFTER_STALL, self.config.me.id)
-        {
+
+        // Peers may have suspected this node meanwhile. Their acks say so, and it can refute at once.
+        let me = self.config.me.id;
+        for id in self.table.random(&mut self.rng, PULLS_AFTER_STALL, me) {
             self.probe(now, id, Purpose::Pull);
         }
     }
