@@ -12,29 +12,33 @@ use crate::{Member, Standing};
 #[must_use]
 pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
     let key = KeyHash::of(target);
-    let mut by_cost: Vec<(Standing, u64, &Member)> = members
+    let mut by_cost: Vec<(u64, &Member)> = members
         .iter()
-        .map(|m| (m.standing, Scorer::new(&m.name, m.weight).cost(key), m))
+        .map(|member| (Scorer::new(&member.name, member.weight).cost(key), member))
         .collect();
-    by_cost.sort_unstable_by(|a, b| (a.0, a.1, &a.2.name).cmp(&(b.0, b.1, &b.2.name)));
-    let usable = by_cost.partition_point(|one| one.0 == Standing::Usable);
-    let (usable, draining) = by_cost.split_at(usable);
+    // Names break ties, so that the order of `members` does not matter.
+    by_cost.sort_unstable_by_key(|&(cost, member)| (member.standing, cost, &member.name));
+
+    let (usable, draining) = by_cost
+        .into_iter()
+        .map(|(_, member)| member)
+        .partition(|member| member.standing == Standing::Usable);
+
     let mut ordered = Vec::with_capacity(members.len());
-    for part in [usable, draining] {
-        spread(part.iter().map(|one| one.2).collect(), &mut ordered);
-    }
+    spread(usable, &mut ordered);
+    spread(draining, &mut ordered);
     ordered
 }
 
-/// Appends `part` to `ordered`: first the best member of each zone, then the rest.
+/// Appends `part`, which is sorted by cost, to `ordered`: first the best member of each zone, then the rest.
 fn spread<'a>(part: Vec<&'a Member>, ordered: &mut Vec<&'a Member>) {
-    let mut zones: Vec<&str> = Vec::new();
+    let mut seen_zones: Vec<&str> = Vec::new();
     let mut rest = Vec::with_capacity(part.len());
     for member in part {
-        if zones.contains(&&*member.zone) {
+        if seen_zones.contains(&&*member.zone) {
             rest.push(member);
         } else {
-            zones.push(&member.zone);
+            seen_zones.push(&member.zone);
             ordered.push(member);
         }
     }

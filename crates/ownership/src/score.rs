@@ -50,9 +50,11 @@ impl Scorer {
 
     /// The cost, if it does not exceed `max`.
     pub(crate) fn cost_below(self, key: KeyHash, max: u64) -> Option<u64> {
-        let is_out = self.is_surely_above(key, max);
-        let cost = (!is_out).then(|| self.cost(key));
-        cost.filter(|cost| *cost <= max)
+        if self.is_surely_above(key, max) {
+            return None;
+        }
+        let cost = self.cost(key);
+        (cost <= max).then_some(cost)
     }
 
     /// Cheaply tests whether the cost exceeds `max`. A result of `true` is certain, but `false` is not. The
@@ -60,7 +62,9 @@ impl Scorer {
     /// logarithm. Testing 1 − u therefore rejects most members without computing a logarithm.
     pub(crate) const fn is_surely_above(&self, key: KeyHash, max: u64) -> bool {
         let bits = mix(key.0, self.hash, self.scrambled);
-        bits.wrapping_neg() >> 8 > max.saturating_mul(self.weight)
+        // The hash has 64 fractional bits and a cost has 56.
+        let one_minus_u = bits.wrapping_neg() >> 8;
+        one_minus_u > max.saturating_mul(self.weight)
     }
 
     fn cost_of(self, bits: u64) -> u64 {
@@ -92,43 +96,58 @@ const LOG2: [u64; STEPS + 1] = table();
 
 /// Returns −log2(u) for u = (bits | 1)/2⁶⁴: a value from 0 to 64, with [`FRACTION`] fractional bits.
 fn minus_log2(bits: u64) -> u64 {
+    // The position of the highest set bit is the whole part of log2(n).
     let n = bits | 1;
     let whole = 63 - n.leading_zeros();
-    // Drop the highest set bit of `n`, and move the bits below it to the top of the word.
+
+    // Drop the highest set bit of `n`, and move the bits below it to the top of the word. The first 10 of them
+    // select a step of the table, and the next 32 give the position within that step.
     let rest = (n << (63 - whole)) << 1;
     let step = usize::try_from(rest >> 54).expect("ten bits");
     let within = (rest >> 22) & 0xffff_ffff;
+
     let low = LOG2[step];
     let high = LOG2[step + 1];
-    let log = (u64::from(whole) << FRACTION) + low + (((high - low) * within) >> 32);
+    let fraction = low + (((high - low) * within) >> 32);
+
+    // −log2(n / 2⁶⁴) = 64 − log2(n).
+    let log = (u64::from(whole) << FRACTION) + fraction;
     (64 << FRACTION) - log
 }
 
-/// Computes each logarithm bit by bit: square x; if x reaches 2, the next bit is 1 and x is halved.
+/// Computes [`LOG2`].
 const fn table() -> [u64; STEPS + 1] {
     let mut logs = [0_u64; STEPS + 1];
-    let mut i = 0;
-    while i <= STEPS {
-        // `x` is a fixed-point number from 1 to 2, with 62 fractional bits.
-        let mut x: u128 = ((STEPS + i) as u128) << 52;
-        let mut log = 0_u64;
-        if i == STEPS {
-            log = 1 << FRACTION;
-        } else {
-            let mut bit = FRACTION;
-            while bit > 0 {
-                bit -= 1;
-                x = (x * x) >> 62;
-                if x >= 2 << 62 {
-                    x >>= 1;
-                    log |= 1 << bit;
-                }
-            }
-        }
-        logs[i] = log;
-        i += 1;
+    let mut step = 0;
+    while step < STEPS {
+        // This is 1 + step/1024, with 62 fractional bits.
+        let x = ((STEPS + step) as u128) << 52;
+        logs[step] = fractional_log2(x);
+        step += 1;
     }
+    // The last entry is log2(2) = 1.
+    logs[STEPS] = 1 << FRACTION;
     logs
+}
+
+/// Returns log2(`x`) with [`FRACTION`] fractional bits. `x` is at least 1 and below 2, with 62 fractional bits.
+///
+/// Squaring x doubles its logarithm, which moves the next bit of the result before the binary point. If x
+/// then reaches 2, that bit is 1, and halving x removes it again.
+const fn fractional_log2(mut x: u128) -> u64 {
+    const TWO: u128 = 2 << 62;
+
+    let mut log = 0_u64;
+    let mut bit = FRACTION;
+    while bit > 0 {
+        bit -= 1;
+        x = (x * x) >> 62;
+        if x >= TWO {
+            x >>= 1;
+            log |= 1 << bit;
+        }
+    }
+    log
 }
 
 #[cfg(test)]
