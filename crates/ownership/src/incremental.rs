@@ -4,19 +4,20 @@
 
 mod ranking;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base::{Slot, Time};
 
 use crate::score::{KeyHash, Scorer};
 use crate::{Member, Standing, Zones};
-use ranking::Pass;
+use ranking::{Pass, Score};
 
 /// How many owners are kept per target: the owner and its two standbys.
 pub const TOP: usize = 3;
 /// The maximum number of members; further joins are rejected and counted.
 pub const MEMBERS_MAX: usize = u16::MAX as usize;
+/// The member index that marks an empty place in a [`TopThree`].
 const NO_MEMBER: u16 = u16::MAX;
 
 /// An event for [`Ownership::handle`].
@@ -63,11 +64,49 @@ pub struct Change {
     pub is_fallback: bool,
 }
 
+/// The indexes of a target's owner and standbys, best first.
 type TopThree = [u16; TOP];
+
+/// The result of ranking the members for one target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Assignment {
+    three: TopThree,
+    /// See [`Change::is_fallback`].
+    is_fallback: bool,
+}
+
+impl Assignment {
+    const NOBODY: Self = Self::regular([NO_MEMBER; TOP]);
+
+    /// An assignment to members that can probe the target.
+    const fn regular(three: TopThree) -> Self {
+        Self {
+            three,
+            is_fallback: false,
+        }
+    }
+}
+
+/// A [`Change`] whose members are still indexes instead of names.
+#[derive(Clone, Copy, Debug)]
+struct PendingChange {
+    slot: Slot,
+    before: TopThree,
+    after: Assignment,
+}
+
+/// What ranking needs to know about a member.
+#[derive(Clone, Copy, Debug)]
+struct Contender {
+    /// `None` if the member has left.
+    standing: Option<Standing>,
+    scorer: Scorer,
+}
 
 #[derive(Clone, Debug)]
 struct Entry {
     member: Member,
+    /// The number of targets whose first owner is this member.
     owned: u32,
     /// Whether the member is still present. After it leaves, the entry is kept, because changes that have not
     /// been polled yet need the member's name.
@@ -78,8 +117,18 @@ struct Entry {
 struct Target {
     key: KeyHash,
     three: TopThree,
+    /// Whether the slot holds a target.
     is_live: bool,
     is_fallback: bool,
+}
+
+impl Target {
+    const fn assignment(&self) -> Assignment {
+        Assignment {
+            three: self.three,
+            is_fallback: self.is_fallback,
+        }
+    }
 }
 
 /// All members and the top three owners of every target. Uses 16 bytes per target.
@@ -87,8 +136,8 @@ struct Target {
 pub struct Ownership {
     /// All members. Other fields refer to them by index.
     members: Vec<Entry>,
-    /// A compact copy of the scoring inputs, indexed like `members`. A member that left has no `Standing`.
-    scorers: Vec<(Option<Standing>, Scorer)>,
+    /// A compact copy of the scoring inputs, indexed like `members`.
+    contenders: Vec<Contender>,
     by_name: BTreeMap<Arc<str>, u16>,
     /// The indexes of members that have left. An index is reused only after all changes have been polled.
     departed: Vec<u16>,
@@ -96,21 +145,20 @@ pub struct Ownership {
     refused: u64,
     targets: Vec<Target>,
     /// The pairs of a target and the index of a member that cannot probe that target.
-    unable: BTreeMap<(Slot, u16), ()>,
+    unable: BTreeSet<(Slot, u16)>,
     restricted: BTreeMap<Slot, Zones>,
-    /// The changes of owners that have not been polled yet, except those caused by a join or leave. Each is
-    /// (slot, old owners, new owners, `is_fallback`).
-    changed: VecDeque<(Slot, TopThree, TopThree, bool)>,
+    /// The changes of owners that have not been polled yet, except those caused by a join or leave.
+    changed: VecDeque<PendingChange>,
     /// The targets whose owners changed because of a join or leave, and whose change has not been polled yet.
-    /// The value holds the owners and the `is_fallback` flag that were last reported.
-    moved: BTreeMap<Slot, (TopThree, bool)>,
+    /// The value is the assignment that was last reported.
+    moved: BTreeMap<Slot, Assignment>,
     pass: Pass,
     /// Set while targets are re-ranked after a change of members, so that their changes go to `moved`.
     is_moving: bool,
     /// The number of members in each zone.
     zones: BTreeMap<Arc<str>, usize>,
     /// A scoring buffer, kept to reuse its allocation.
-    scratch: Vec<(Standing, u64, u16)>,
+    scratch: Vec<Score>,
 }
 
 fn slot_at(index: usize) -> Slot {
@@ -132,7 +180,7 @@ impl Ownership {
             Input::Left(name) => self.leave(&name),
             Input::Defined(slot, key) => self.define(slot, key),
             Input::Undefined(slot) => self.undefine(slot),
-            Input::Unable(slot, name, is_unable) => self.unable(slot, &name, is_unable),
+            Input::Unable(slot, name, is_unable) => self.set_unable(slot, &name, is_unable),
             Input::Restricted(slot, zones) => self.restrict(slot, zones),
         }
     }
@@ -141,14 +189,22 @@ impl Ownership {
     /// after `None`. Several membership changes are merged into at most one change per target. Any other
     /// input causes at most one change.
     pub fn poll(&mut self) -> Option<Output> {
-        self.poll_targets().or_else(|| {
-            if self.moved.is_empty() {
-                self.rank_slice();
-            }
-            let (slot, (before, _)) = self.moved.pop_first()?;
-            let target = self.targets[slot.index()];
-            Some(self.change((slot, before, target.three, target.is_fallback)))
-        })
+        self.poll_targets().or_else(|| self.poll_moves())
+    }
+
+    /// Returns the next change caused by a join or leave. If none is waiting, re-ranks more targets first.
+    fn poll_moves(&mut self) -> Option<Output> {
+        if self.moved.is_empty() {
+            self.rank_slice();
+        }
+
+        let (slot, reported) = self.moved.pop_first()?;
+        let change = PendingChange {
+            slot,
+            before: reported.three,
+            after: self.targets[slot.index()].assignment(),
+        };
+        Some(self.output_of(change))
     }
 
     /// Like [`Self::poll`], but skips the changes caused by membership, which may be many.
@@ -158,7 +214,7 @@ impl Ownership {
             self.changed.shrink_to(64);
             return None;
         };
-        Some(self.change(change))
+        Some(self.output_of(change))
     }
 
     /// Whether [`Self::poll`] may have more changes from joins or leaves. Until those are polled, a target
@@ -174,15 +230,12 @@ impl Ownership {
         self.moved.is_empty() && self.pass.is_running()
     }
 
-    fn change(
-        &self,
-        (slot, before, after, is_fallback): (Slot, TopThree, TopThree, bool),
-    ) -> Output {
+    fn output_of(&self, change: PendingChange) -> Output {
         Output::Changed(Change {
-            slot,
-            before: self.names(before),
-            after: self.names(after),
-            is_fallback,
+            slot: change.slot,
+            before: self.names(change.before),
+            after: self.names(change.after.three),
+            is_fallback: change.after.is_fallback,
         })
     }
 
@@ -194,8 +247,7 @@ impl Ownership {
 
     /// The top three owners of a target, best first.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Member> {
-        let target = self.targets.get(slot.index()).filter(|t| t.is_live);
-        target
+        self.live_target(slot)
             .map_or([NO_MEMBER; TOP], |target| target.three)
             .into_iter()
             .filter_map(|at| Some(&self.entry(at)?.member))
@@ -220,14 +272,15 @@ impl Ownership {
     /// Whether the member of this name is a target's owner.
     #[must_use]
     pub fn is_owner(&self, slot: Slot, name: &str) -> bool {
-        self.owners(slot).next().is_some_and(|m| &*m.name == name)
+        self.owners(slot)
+            .next()
+            .is_some_and(|owner| &*owner.name == name)
     }
 
     /// How many targets a member owns.
     #[must_use]
     pub fn owned(&self, name: &str) -> u32 {
-        let at = self.by_name.get(name).copied().unwrap_or(NO_MEMBER);
-        self.entry(at).map_or(0, |entry| entry.owned)
+        self.entry_named(name).map_or(0, |entry| entry.owned)
     }
 
     /// Which targets a member owns, in the order of their slots. O(n) in all targets.
@@ -236,14 +289,15 @@ impl Ownership {
         (0..)
             .map(Slot)
             .zip(&self.targets)
-            .filter(move |(_, t)| t.is_live && Some(t.three[0]) == at)
+            .filter(move |(_, target)| target.is_live && Some(target.three[0]) == at)
             .map(|(slot, _)| slot)
     }
 
     /// All members, in the order of their names.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
-        let at = self.by_name.values();
-        at.filter_map(|&at| Some(&self.entry(at)?.member))
+        self.by_name
+            .values()
+            .filter_map(|&at| Some(&self.entry(at)?.member))
     }
 
     /// The number of joins rejected because there were already [`MEMBERS_MAX`] members.
@@ -252,25 +306,45 @@ impl Ownership {
         self.refused
     }
 
+    /// The member with the index `at`, unless it has left.
     fn entry(&self, at: u16) -> Option<&Entry> {
-        self.members.get(usize::from(at)).filter(|e| e.is_present)
+        self.members
+            .get(usize::from(at))
+            .filter(|entry| entry.is_present)
+    }
+
+    fn entry_named(&self, name: &str) -> Option<&Entry> {
+        self.entry(*self.by_name.get(name)?)
+    }
+
+    fn live_target(&self, slot: Slot) -> Option<&Target> {
+        self.targets
+            .get(slot.index())
+            .filter(|target| target.is_live)
+    }
+
+    /// The name of the member with the index `at`, even if it has left.
+    fn name(&self, at: u16) -> Option<&Arc<str>> {
+        let entry = self.members.get(usize::from(at))?;
+        Some(&entry.member.name)
     }
 
     fn names(&self, three: TopThree) -> Vec<Arc<str>> {
-        let entries = three
+        three
             .iter()
-            .filter_map(|&at| self.members.get(usize::from(at)));
-        entries
-            .map(|entry| Arc::clone(&entry.member.name))
+            .filter_map(|&at| self.name(at))
+            .cloned()
             .collect()
     }
 
+    /// Adds or updates `members`, and starts to re-rank the targets if any member has changed.
     fn join(&mut self, members: Vec<Member>) {
         let mut has_changed = false;
         for member in members {
             if self.is_unchanged(&member) {
                 continue;
             }
+
             let is_worse = self.is_worse_than_before(&member);
             let Some(at) = self.insert_member(member) else {
                 self.refused += 1;
@@ -279,6 +353,7 @@ impl Ownership {
             self.pass.add(at, is_worse);
             has_changed = true;
         }
+
         if has_changed {
             self.pass.restart(self.targets.len());
             self.rank_slice();
@@ -287,83 +362,100 @@ impl Ownership {
 
     /// Whether an update may lower an existing member's rank. Always false for a new member.
     fn is_worse_than_before(&self, member: &Member) -> bool {
-        let at = self.by_name.get(&member.name);
-        let before = at.and_then(|&at| self.entry(at)).map(|e| &e.member);
-        before.is_some_and(|before| {
-            let is_same = before.weight == member.weight && before.zone == member.zone;
-            !is_same || before.standing < member.standing
-        })
+        let Some(entry) = self.entry_named(&member.name) else {
+            return false;
+        };
+        let before = &entry.member;
+        let has_begun_draining = before.standing < member.standing;
+        has_begun_draining || before.weight != member.weight || before.zone != member.zone
     }
 
     fn is_unchanged(&self, member: &Member) -> bool {
-        let at = self.by_name.get(&member.name);
-        at.and_then(|&at| self.entry(at))
+        self.entry_named(&member.name)
             .is_some_and(|entry| entry.member == *member)
     }
 
-    /// Stores a member and returns its index. A new member reuses a free index if there is one.
+    /// Stores a member and returns its index, or `None` if there is no room for another member.
     fn insert_member(&mut self, member: Member) -> Option<u16> {
-        let scorer = Scorer::new(&member.name, member.weight);
-        let scorer = (Some(member.standing), scorer);
-        let mut entry = Entry {
+        let contender = Contender {
+            standing: Some(member.standing),
+            scorer: Scorer::new(&member.name, member.weight),
+        };
+
+        if let Some(&at) = self.by_name.get(&member.name) {
+            self.replace_member(at, member, contender);
+            Some(at)
+        } else {
+            self.add_member(member, contender)
+        }
+    }
+
+    /// Updates the present member with the index `at`. It keeps its targets until they are re-ranked.
+    fn replace_member(&mut self, at: u16, member: Member, contender: Contender) {
+        let index = usize::from(at);
+        self.enter_zone(&member.zone);
+        let old = std::mem::replace(&mut self.members[index].member, member);
+        self.leave_zone(&old.zone);
+        self.contenders[index] = contender;
+    }
+
+    /// Stores a new member at a free index, if there is one.
+    fn add_member(&mut self, member: Member, contender: Contender) -> Option<u16> {
+        let at = self.take_free_index()?;
+        self.by_name.insert(Arc::clone(&member.name), at);
+        self.enter_zone(&member.zone);
+
+        let entry = Entry {
             member,
             owned: 0,
             is_present: true,
         };
-        if let Some(&at) = self.by_name.get(&entry.member.name) {
-            let old = &mut self.members[usize::from(at)];
-            entry.owned = old.owned;
-            let zone = Arc::clone(&entry.member.zone);
-            let left = std::mem::replace(old, entry).member.zone;
-            self.count_zone(zone, left);
-            self.scorers[usize::from(at)] = scorer;
-            return Some(at);
-        }
-        // Reuse a departed member's index only after all changes are polled, because they may refer to it.
-        let is_drained = self.changed.is_empty() && !self.has_moves();
-        let free = self.departed.pop_if(|_| is_drained);
-        if free.is_none() && self.members.len() == MEMBERS_MAX {
-            return None;
-        }
-        let at = free
-            .unwrap_or_else(|| u16::try_from(self.members.len()).expect("fewer than MEMBERS_MAX"));
-        self.by_name.insert(Arc::clone(&entry.member.name), at);
-        *self
-            .zones
-            .entry(Arc::clone(&entry.member.zone))
-            .or_default() += 1;
-        match free {
-            Some(at) => {
-                self.members[usize::from(at)] = entry;
-                self.scorers[usize::from(at)] = scorer;
-            }
-            None => {
-                self.members.push(entry);
-                self.scorers.push(scorer);
-            }
+        let index = usize::from(at);
+        if index < self.members.len() {
+            self.members[index] = entry;
+            self.contenders[index] = contender;
+        } else {
+            self.members.push(entry);
+            self.contenders.push(contender);
         }
         Some(at)
     }
 
+    /// Returns the index of a departed member, or else the next unused one.
+    fn take_free_index(&mut self) -> Option<u16> {
+        // Reuse a departed member's index only after all changes are polled, because they may refer to it.
+        let is_drained = self.changed.is_empty() && !self.has_moves();
+        if is_drained && let Some(at) = self.departed.pop() {
+            return Some(at);
+        }
+
+        if self.members.len() == MEMBERS_MAX {
+            return None;
+        }
+        Some(u16::try_from(self.members.len()).expect("fewer than MEMBERS_MAX"))
+    }
+
+    /// Removes a member, and starts to re-rank the targets.
     fn leave(&mut self, name: &str) {
         let Some(at) = self.by_name.remove(name) else {
             return;
         };
-        let departed = &mut self.members[usize::from(at)];
-        departed.is_present = false;
-        self.scorers[usize::from(at)].0 = None;
-        let zone = Arc::clone(&departed.member.zone);
+
+        let index = usize::from(at);
+        self.members[index].is_present = false;
+        self.contenders[index].standing = None;
+        let zone = Arc::clone(&self.members[index].member.zone);
         self.leave_zone(&zone);
         self.departed.push(at);
-        self.unable.retain(|(_, member), ()| *member != at);
+        self.unable.retain(|&(_, member)| member != at);
+
         self.pass.remove(at);
         self.pass.restart(self.targets.len());
         self.rank_slice();
     }
 
-    fn count_zone(&mut self, entered: Arc<str>, left: Arc<str>) {
-        *self.zones.entry(entered).or_default() += 1;
-        self.leave_zone(&left);
+    fn enter_zone(&mut self, zone: &Arc<str>) {
+        *self.zones.entry(Arc::clone(zone)).or_default() += 1;
     }
 
     fn leave_zone(&mut self, zone: &Arc<str>) {
@@ -374,36 +466,48 @@ impl Ownership {
         }
     }
 
+    /// Adds or replaces the target in `slot`, and ranks the members for it.
     fn define(&mut self, slot: Slot, key: KeyHash) {
+        if self.targets.len() <= slot.index() {
+            self.grow_to_hold(slot, key);
+        }
+
+        let target = &mut self.targets[slot.index()];
+        let is_another_target = target.key != key;
+        target.key = key;
+        target.is_live = true;
+        if is_another_target {
+            self.forget_unable(slot);
+        }
+
+        self.score(slot.index());
+    }
+
+    /// Appends vacant slots up to and including `slot`.
+    fn grow_to_hold(&mut self, slot: Slot, key: KeyHash) {
+        let new_len = slot.index() + 1;
+        if self.targets.capacity() < new_len {
+            // Grow by an eighth instead of doubling, because there may be a million targets.
+            let missing = new_len - self.targets.len();
+            self.targets.reserve_exact(missing + slot.index() / 8);
+        }
+
         let vacant = Target {
             key,
             three: [NO_MEMBER; TOP],
             is_live: false,
             is_fallback: false,
         };
-        if self.targets.len() <= slot.index() {
-            if self.targets.capacity() <= slot.index() {
-                // Grow by an eighth instead of doubling, because there may be a million targets.
-                let missing = slot.index() + 1 - self.targets.len();
-                self.targets.reserve_exact(missing + slot.index() / 8);
-            }
-            self.targets.resize(slot.index() + 1, vacant);
-        }
-        let target = &mut self.targets[slot.index()];
-        let is_another = target.key != key;
-        (target.key, target.is_live) = (key, true);
-        if is_another {
-            self.forget_unable(slot);
-        }
-        self.score(slot.index());
+        self.targets.resize(new_len, vacant);
     }
 
     fn undefine(&mut self, slot: Slot) {
-        let Some(target) = self.targets.get_mut(slot.index()).filter(|t| t.is_live) else {
+        if self.live_target(slot).is_none() {
             return;
-        };
-        target.is_live = false;
-        self.set(slot.index(), [NO_MEMBER; TOP], false);
+        }
+
+        self.targets[slot.index()].is_live = false;
+        self.assign(slot.index(), Assignment::NOBODY);
         self.forget_unable(slot);
         self.restricted.remove(&slot);
     }
@@ -413,62 +517,80 @@ impl Ownership {
             Some(zones) => self.restricted.insert(slot, zones),
             None => self.restricted.remove(&slot),
         };
-        if self.targets.get(slot.index()).is_some_and(|t| t.is_live) {
+        if self.live_target(slot).is_some() {
             self.score(slot.index());
         }
     }
 
+    /// The entries of `unable` for one target.
+    fn unable_for(&self, slot: Slot) -> impl Iterator<Item = (Slot, u16)> {
+        self.unable.range((slot, 0)..=(slot, u16::MAX)).copied()
+    }
+
     fn forget_unable(&mut self, slot: Slot) {
-        let of_slot: Vec<(Slot, u16)> = self
-            .unable
-            .range((slot, 0)..=(slot, u16::MAX))
-            .map(|(key, ())| *key)
-            .collect();
-        for key in of_slot {
-            self.unable.remove(&key);
+        let entries: Vec<(Slot, u16)> = self.unable_for(slot).collect();
+        for entry in entries {
+            self.unable.remove(&entry);
         }
     }
 
-    fn unable(&mut self, slot: Slot, name: &str, is_unable: bool) {
+    fn set_unable(&mut self, slot: Slot, name: &str, is_unable: bool) {
         let Some(&at) = self.by_name.get(name) else {
             return;
         };
-        if !self.targets.get(slot.index()).is_some_and(|t| t.is_live) {
+        if self.live_target(slot).is_none() {
             return;
         }
+
         if is_unable {
-            self.unable.insert((slot, at), ());
+            self.unable.insert((slot, at));
         } else {
             self.unable.remove(&(slot, at));
         }
         self.score(slot.index());
     }
 
-    fn set(&mut self, index: usize, after: TopThree, is_fallback: bool) {
+    /// Stores the owners of the target at `index`, and queues the change for [`Self::poll`].
+    fn assign(&mut self, index: usize, after: Assignment) {
         let target = &mut self.targets[index];
-        let before = std::mem::replace(&mut target.three, after);
-        let was_fallback = std::mem::replace(&mut target.is_fallback, is_fallback);
-        if (before, was_fallback) == (after, is_fallback) {
+        let before = target.assignment();
+        if before == after {
             return;
         }
-        for (at, by) in [(before[0], -1), (after[0], 1)] {
-            let entry = self.members.get_mut(usize::from(at));
-            if let Some(entry) = entry {
-                entry.owned = entry.owned.saturating_add_signed(by);
-            }
+        target.three = after.three;
+        target.is_fallback = after.is_fallback;
+
+        if let Some(old_owner) = self.members.get_mut(usize::from(before.three[0])) {
+            old_owner.owned = old_owner.owned.saturating_sub(1);
         }
-        let slot = slot_at(index);
-        let reported = self.moved.remove(&slot).unwrap_or((before, was_fallback));
+        if let Some(new_owner) = self.members.get_mut(usize::from(after.three[0])) {
+            new_owner.owned = new_owner.owned.saturating_add(1);
+        }
+
+        self.queue_change(slot_at(index), before, after);
+    }
+
+    /// Queues a change of owners, merged with any move of the same target that has not been polled yet.
+    fn queue_change(&mut self, slot: Slot, before: Assignment, after: Assignment) {
+        let reported = self.moved.remove(&slot).unwrap_or(before);
+
         // If the new owners equal the last reported owners, there is no change to report. Compare names
         // instead of indexes, because a member that left and rejoined has a different index.
-        let name = |at: u16| self.members.get(usize::from(at)).map(|it| &it.member.name);
-        let is_undone = reported.1 == is_fallback && reported.0.map(name) == after.map(name);
-        match self.is_moving {
-            _ if is_undone => {}
-            true => drop(self.moved.insert(slot, reported)),
-            false => self
-                .changed
-                .push_back((slot, reported.0, after, is_fallback)),
+        let names_of = |three: TopThree| three.map(|at| self.name(at));
+        let is_undone = reported.is_fallback == after.is_fallback
+            && names_of(reported.three) == names_of(after.three);
+        if is_undone {
+            return;
+        }
+
+        if self.is_moving {
+            self.moved.insert(slot, reported);
+        } else {
+            self.changed.push_back(PendingChange {
+                slot,
+                before: reported.three,
+                after,
+            });
         }
     }
 }

@@ -5,7 +5,7 @@
 //! merged into the top three. With several zones, or with members that cannot probe some target, merging is
 //! not valid, so the target is re-scored from scratch instead.
 
-use super::{NO_MEMBER, Ownership, TOP, Target, TopThree, slot_at};
+use super::{Assignment, Contender, NO_MEMBER, Ownership, TOP, Target, TopThree, slot_at};
 use crate::Standing;
 use crate::score::KeyHash;
 
@@ -20,10 +20,12 @@ pub(super) struct Pass {
     newcomers: Vec<u16>,
     /// The members that have left or may have dropped in rank, sorted.
     worse: Vec<u16>,
+    /// The slot that the pass visits next.
     next: usize,
     /// The number of slots when the members last changed. The pass skips slots added since then, because each
     /// target is ranked when it is added.
     len: usize,
+    /// The number of slots that the pass has yet to visit.
     remaining: usize,
 }
 
@@ -40,7 +42,8 @@ impl Pass {
 
     /// Extends the pass so that it visits all `len` slots once more, starting at the current position.
     pub(super) const fn restart(&mut self, len: usize) {
-        (self.len, self.remaining) = (len, len);
+        self.len = len;
+        self.remaining = len;
     }
 
     pub(super) fn add(&mut self, at: u16, is_worse: bool) {
@@ -51,31 +54,75 @@ impl Pass {
     }
 
     pub(super) fn remove(&mut self, at: u16) {
-        self.newcomers.retain(|it| *it != at);
+        self.newcomers.retain(|&newcomer| newcomer != at);
         insert_sorted(&mut self.worse, at);
     }
 }
 
-/// The three best candidates found so far to own one target, best first. Each is (standing, cost, name,
-/// index), and a smaller tuple is better.
+/// A member's cost for one target.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Score {
+    standing: Standing,
+    cost: u64,
+    at: u16,
+}
+
+/// A member that may own one target. The fields are compared in order, and the smaller candidate is better.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate<'a> {
+    standing: Standing,
+    cost: u64,
+    name: &'a str,
+    at: u16,
+}
+
+/// A [`Candidate`] in a cluster with several zones. A member of another zone than the owners chosen so far
+/// is better, whatever its cost.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ZonedCandidate<'a> {
+    standing: Standing,
+    is_zone_taken: bool,
+    cost: u64,
+    name: &'a str,
+    at: u16,
+}
+
+/// Which of the eligible members compete for a target.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pool {
+    All,
+    /// Only the members that can probe the target.
+    Able,
+}
+
+/// The three best candidates found so far to own one target, best first.
 #[derive(Default)]
-struct Best<'a>([Option<(Standing, u64, &'a str, u16)>; TOP]);
+struct Best<'a> {
+    places: [Option<Candidate<'a>>; TOP],
+}
 
 impl<'a> Best<'a> {
-    fn put(&mut self, one: (Standing, u64, &'a str, u16)) {
-        let mut next = Some(one);
-        for place in &mut self.0 {
-            if place.is_none() || next < *place {
-                std::mem::swap(place, &mut next);
+    /// Inserts `candidate` at its place. Each worse candidate moves down by one, and the last drops out.
+    fn put(&mut self, candidate: Candidate<'a>) {
+        let mut unplaced = Some(candidate);
+        for place in &mut self.places {
+            if place.is_none() || unplaced < *place {
+                std::mem::swap(place, &mut unplaced);
             }
-            if next.is_none() {
+            if unplaced.is_none() {
                 return;
             }
         }
     }
 
+    /// The candidate to beat, once all places are taken.
+    const fn third(&self) -> Option<Candidate<'a>> {
+        self.places[TOP - 1]
+    }
+
     fn three(&self) -> TopThree {
-        self.0.map(|place| place.map_or(NO_MEMBER, |place| place.3))
+        self.places
+            .map(|place| place.map_or(NO_MEMBER, |candidate| candidate.at))
     }
 }
 
@@ -84,31 +131,49 @@ impl Ownership {
     pub(super) fn rank_slice(&mut self) {
         let mut pass = std::mem::take(&mut self.pass);
         let count = pass.remaining.min(SLICE);
+
         self.is_moving = true;
         for _ in 0..count {
-            self.update(pass.next, &pass);
+            self.rerank(pass.next, &pass);
             pass.next = (pass.next + 1) % pass.len;
         }
         self.is_moving = false;
+
+        // A finished pass is dropped, which clears its lists of members.
         pass.remaining -= count;
         if pass.is_running() {
             self.pass = pass;
         }
     }
 
-    fn update(&mut self, index: usize, pass: &Pass) {
+    /// Applies the changes of members in `pass` to one target, with as little scoring as possible.
+    fn rerank(&mut self, index: usize, pass: &Pass) {
         let target = self.targets[index];
         let newcomers = &pass.newcomers[..];
-        let has_any = |of: &[u16]| target.three.iter().any(|at| of.binary_search(at).is_ok());
-        let has_worse = has_any(&pass.worse);
-        if !target.is_live || newcomers.is_empty() && !has_worse {
+        let lists_any_of = |members: &[u16]| {
+            target
+                .three
+                .iter()
+                .any(|at| members.binary_search(at).is_ok())
+        };
+
+        let has_worse_owner = lists_any_of(&pass.worse);
+        let is_affected = has_worse_owner || !newcomers.is_empty();
+        if !target.is_live || !is_affected {
             return;
         }
-        if has_worse || target.is_fallback || self.restricted.contains_key(&slot_at(index)) {
+
+        // Any member may replace an owner that has left or dropped in rank. For a fallback or a restricted
+        // target, the scores alone do not decide. The shortcuts below cover none of these cases.
+        if has_worse_owner || target.is_fallback || self.restricted.contains_key(&slot_at(index)) {
             self.score(index);
-        } else if self.zones.len() <= 1 && self.unable.is_empty() {
+            return;
+        }
+
+        let is_ranked_by_score_alone = self.zones.len() <= 1 && self.unable.is_empty();
+        if is_ranked_by_score_alone {
             self.merge_newcomers(index, newcomers);
-        } else if has_any(newcomers) || self.any_may_qualify(index, newcomers) {
+        } else if lists_any_of(newcomers) || self.any_may_qualify(index, newcomers) {
             self.score(index);
         }
     }
@@ -117,44 +182,55 @@ impl Ownership {
     /// every member can probe the target, and none of the three has dropped in rank.
     fn merge_newcomers(&mut self, index: usize, newcomers: &[u16]) {
         let Target { key, three, .. } = self.targets[index];
-        let mut best = Best::default();
-        let held = three.iter().filter(|&&at| at != NO_MEMBER);
-        if let Some(&last) = three.last().filter(|&&at| at != NO_MEMBER) {
-            // A newcomer rarely beats the third owner, so test that first and return early if none does.
-            let (standing, scorer) = self.scorers[usize::from(last)];
-            let standing = standing.expect("a member that left owns no target");
-            let max_cost = scorer.cost(key);
-            let qualifies = |at: &u16| {
-                let (theirs, scorer) = self.scorers[usize::from(*at)];
-                let theirs = theirs.expect("it has just joined");
-                theirs < standing
-                    || theirs == standing && scorer.cost_below(key, max_cost).is_some()
-            };
-            if !newcomers.iter().any(qualifies) {
-                return;
-            }
+
+        // A newcomer rarely beats the third owner, so test that first and return early if none does.
+        let third = three[TOP - 1];
+        if third != NO_MEMBER && !self.any_may_beat(key, newcomers, third) {
+            return;
         }
-        for &at in held.chain(newcomers.iter().filter(|at| !three.contains(at))) {
+
+        let owners = three.iter().filter(|&&at| at != NO_MEMBER);
+        let challengers = newcomers.iter().filter(|at| !three.contains(at));
+        let mut best = Best::default();
+        for &at in owners.chain(challengers) {
             self.rank_member(key, at, &mut best);
         }
-        self.set(index, best.three(), false);
+        self.assign(index, Assignment::regular(best.three()));
     }
 
-    /// Scores all members for a target and returns the top three.
-    fn rank_all(&self, key: KeyHash, is_able: impl Fn(u16) -> bool) -> TopThree {
+    /// Whether any of `newcomers` is at least as good as `owner` for a target, by standing and then by cost.
+    fn any_may_beat(&self, key: KeyHash, newcomers: &[u16], owner: u16) -> bool {
+        let owner = &self.contenders[usize::from(owner)];
+        let owner_standing = owner.standing.expect("a member that left owns no target");
+        let owner_cost = owner.scorer.cost(key);
+
+        newcomers.iter().any(|&at| {
+            let newcomer = &self.contenders[usize::from(at)];
+            let standing = newcomer.standing.expect("it has just joined");
+            if standing == owner_standing {
+                newcomer.scorer.cost_below(key, owner_cost).is_some()
+            } else {
+                standing < owner_standing
+            }
+        })
+    }
+
+    /// Returns the top three of the members for which `competes` is true, ignoring their zones.
+    fn rank_in_one_zone(&self, key: KeyHash, competes: impl Fn(u16) -> bool) -> TopThree {
         let mut best = Best::default();
-        let mut last = None;
-        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
+        let mut to_beat = None;
+        for (at, contender) in (0_u16..).zip(&self.contenders) {
             // Fast path: almost every member can be ruled out without computing its exact cost.
-            if let Some((worst, max_cost)) = last
-                && *standing == Some(worst)
-                && scorer.is_surely_above(key, max_cost)
+            if let Some((third_standing, third_cost)) = to_beat
+                && contender.standing == Some(third_standing)
+                && contender.scorer.is_surely_above(key, third_cost)
             {
                 continue;
             }
-            if is_able(at) {
+
+            if competes(at) {
                 self.rank_member(key, at, &mut best);
-                last = best.0[TOP - 1].map(|(standing, cost, ..)| (standing, cost));
+                to_beat = best.third().map(|third| (third.standing, third.cost));
             }
         }
         best.three()
@@ -162,86 +238,121 @@ impl Ownership {
 
     /// Scores one member for a target and adds it to `best` if it ranks high enough.
     fn rank_member<'a>(&'a self, key: KeyHash, at: u16, best: &mut Best<'a>) {
-        let (standing, scorer) = &self.scorers[usize::from(at)];
+        let Contender { standing, scorer } = &self.contenders[usize::from(at)];
         let Some(standing) = *standing else {
             return;
         };
-        let max_cost = match best.0[TOP - 1] {
+
+        // The cost matters only between equal standings. A usable member always beats a draining one.
+        let max_cost = match best.third() {
             None => u64::MAX,
-            Some((worst, ..)) if standing < worst => u64::MAX,
-            Some((worst, ..)) if standing > worst => return,
-            Some((_, cost, ..)) => cost,
+            Some(third) if standing < third.standing => u64::MAX,
+            Some(third) if standing > third.standing => return,
+            Some(third) => third.cost,
         };
+
         if let Some(cost) = scorer.cost_below(key, max_cost) {
             let name = &*self.members[usize::from(at)].member.name;
-            best.put((standing, cost, name, at));
+            best.put(Candidate {
+                standing,
+                cost,
+                name,
+                at,
+            });
         }
     }
 
     /// Whether any of `newcomers` may enter a target's top three. May return false positives.
     fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
         let Target { key, three, .. } = self.targets[index];
-        let Some(third) = self.entry(three[TOP - 1]) else {
-            return true;
-        };
-        if third.member.standing == Standing::Draining {
+        let has_three_usable_owners = self
+            .entry(three[TOP - 1])
+            .is_some_and(|third| third.member.standing == Standing::Usable);
+        if !has_three_usable_owners {
             return true;
         }
-        let zones = three.map(|place| self.entry(place).map(|e| &e.member.zone));
-        let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
-        let cost = |at: &u16| Some(self.scorers.get(usize::from(*at))?.1.cost(key));
-        let worst = three.iter().filter_map(cost).max();
+
         // Owners are chosen from distinct zones if possible. If two of the top three share a zone, a newcomer
-        // from another zone therefore qualifies with any score. Any other newcomer must beat the worst of the
-        // three scores, which is not always the third owner's score.
-        let may_bring_a_zone = !is_spread && self.zones.len() > 1;
+        // from another zone therefore qualifies with any score.
+        let zones = three.map(|at| self.entry(at).map(|entry| &entry.member.zone));
+        let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
+        let wants_another_zone = !is_spread && self.zones.len() > 1;
+        let is_from_another_zone = |at: u16| {
+            let zone = &self.members[usize::from(at)].member.zone;
+            !zones.contains(&Some(zone))
+        };
+
+        // Any other newcomer must beat the worst of the three scores, which is not always the third owner's.
+        let worst_cost = self.highest_cost(key, three);
+
         newcomers.iter().any(|&at| {
-            let (standing, scorer) = self.scorers[usize::from(at)];
+            let Contender { standing, scorer } = self.contenders[usize::from(at)];
             if standing != Some(Standing::Usable) {
                 return false;
             }
-            let zone = || Some(&self.members[usize::from(at)].member.zone);
-            (may_bring_a_zone && !zones.contains(&zone()))
-                || worst.is_none_or(|worst| scorer.cost_below(key, worst).is_some())
+            if wants_another_zone && is_from_another_zone(at) {
+                return true;
+            }
+            worst_cost.is_none_or(|worst_cost| scorer.cost_below(key, worst_cost).is_some())
         })
+    }
+
+    /// The highest cost that any of `three` has for a target.
+    fn highest_cost(&self, key: KeyHash, three: TopThree) -> Option<u64> {
+        three
+            .iter()
+            .filter_map(|&at| self.contenders.get(usize::from(at)))
+            .map(|owner| owner.scorer.cost(key))
+            .max()
     }
 
     /// Computes a target's top three owners from scratch. Members that cannot probe it are chosen
     /// only if no other member is eligible.
     pub(super) fn score(&mut self, index: usize) {
-        let slot = slot_at(index);
-        let mut unable = self.unable.range((slot, 0)..=(slot, u16::MAX));
-        let is_any_unable = unable.next().is_some();
-        let able = self.best_three(index, is_any_unable);
-        if is_any_unable && able[0] == NO_MEMBER {
-            let unable = self.best_three(index, false);
-            self.set(index, unable, unable[0] != NO_MEMBER);
+        // Usually every member can probe the target, and then no member needs to be looked up in `unable`.
+        let is_any_unable = self.unable_for(slot_at(index)).next().is_some();
+        let pool = if is_any_unable { Pool::Able } else { Pool::All };
+        let able = self.best_three(index, pool);
+
+        let assignment = if is_any_unable && able[0] == NO_MEMBER {
+            let three = self.best_three(index, Pool::All);
+            let is_fallback = three[0] != NO_MEMBER;
+            Assignment { three, is_fallback }
         } else {
-            self.set(index, able, false);
-        }
+            Assignment::regular(able)
+        };
+        self.assign(index, assignment);
     }
 
-    fn best_three(&mut self, index: usize, skips_unable: bool) -> TopThree {
+    /// Returns a target's top three among the members in `pool`.
+    fn best_three(&mut self, index: usize, pool: Pool) -> TopThree {
         let key = self.targets[index].key;
         let slot = slot_at(index);
         let zones = self.restricted.get(&slot);
-        let is_able = |at: u16| {
-            self.members[usize::from(at)].member.is_eligible(zones)
-                && (!skips_unable || !self.unable.contains_key(&(slot, at)))
+        let competes = |at: u16| {
+            let member = &self.members[usize::from(at)].member;
+            member.is_eligible(zones) && (pool == Pool::All || !self.unable.contains(&(slot, at)))
         };
         if self.zones.len() <= 1 {
-            return self.rank_all(key, is_able);
+            return self.rank_in_one_zone(key, competes);
         }
+
+        // With several zones, a member with a high cost may still be a standby, so score every member.
         let mut scores = std::mem::take(&mut self.scratch);
         scores.clear();
-        for (at, (standing, scorer)) in (0_u16..).zip(&self.scorers) {
-            if let Some(standing) = standing.filter(|_| is_able(at)) {
-                scores.push((standing, scorer.cost(key), at));
+        for (at, contender) in (0_u16..).zip(&self.contenders) {
+            if let Some(standing) = contender.standing
+                && competes(at)
+            {
+                let cost = contender.scorer.cost(key);
+                scores.push(Score { standing, cost, at });
             }
         }
+
+        // Each place depends on the zones of the places before it.
         let mut three = [NO_MEMBER; TOP];
         for place in 0..TOP {
-            three[place] = self.next(&scores, &three[..place]);
+            three[place] = self.next_owner(&scores, &three[..place]);
         }
         self.scratch = scores;
         three
@@ -249,23 +360,31 @@ impl Ownership {
 
     /// Returns the best member that is not in `taken`. Members are ranked first by whether they are draining,
     /// then by whether `taken` already has a member of their zone, and then by cost.
-    fn next(&self, scores: &[(Standing, u64, u16)], taken: &[u16]) -> u16 {
-        let standing_of = |at: u16| self.entry(at).map(|e| e.member.standing);
-        let mut best: Option<(Standing, bool, u64, &str, u16)> = None;
-        for &(standing, cost, at) in scores {
+    fn next_owner(&self, scores: &[Score], taken: &[u16]) -> u16 {
+        let mut best: Option<ZonedCandidate<'_>> = None;
+        for &Score { standing, cost, at } in scores {
             if taken.contains(&at) {
                 continue;
             }
+
+            // Usable and draining members are spread over the zones separately.
             let member = &self.entry(at).expect("it was just scored").member;
-            let is_zone_taken = taken.iter().any(|&t| {
-                standing_of(t) == Some(standing)
-                    && self.entry(t).is_some_and(|e| e.member.zone == member.zone)
-            });
-            let rank = (standing, is_zone_taken, cost, &*member.name, at);
-            if best.is_none_or(|best| rank < best) {
-                best = Some(rank);
+            let is_zone_taken = taken
+                .iter()
+                .filter_map(|&owner| self.entry(owner))
+                .any(|owner| owner.member.standing == standing && owner.member.zone == member.zone);
+
+            let candidate = ZonedCandidate {
+                standing,
+                is_zone_taken,
+                cost,
+                name: &member.name,
+                at,
+            };
+            if best.is_none_or(|best| candidate < best) {
+                best = Some(candidate);
             }
         }
-        best.map_or(NO_MEMBER, |best| best.4)
+        best.map_or(NO_MEMBER, |best| best.at)
     }
 }
