@@ -22,7 +22,8 @@ use crate::claims::Claims;
 use crate::message::{DecodeError, Message, Sent, Vector, put_seen};
 use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
-use receiver::Requests;
+pub(crate) use receiver::{Direction, Parts};
+use receiver::{Part, Requests};
 use sender::Transfer;
 
 /// The receiver of a sync sends one confirmation per this many messages. Older releases depend on the value.
@@ -58,6 +59,15 @@ pub(crate) struct Peer {
     requests: Requests,
 }
 
+/// The encoded final part of an outgoing sync, which is sent once transaction `flush` is on disk.
+#[derive(Clone, Debug)]
+pub(crate) struct DeferredMarker {
+    pub(crate) flush: FlushId,
+    pub(crate) to: NodeId,
+    pub(crate) way: Way,
+    pub(crate) bytes: Vec<u8>,
+}
+
 /// The progress of this node's garbage collection. Each push includes it, so that the receiver can tell
 /// whether it must sync before it can merge the pushed entries.
 #[derive(Debug)]
@@ -80,35 +90,57 @@ impl PeerVector {
     fn reach(&self, slot: Slot) -> u64 {
         let is_closed = self.closed.contains(&slot);
         let seen = self.seen.get(&slot);
-        seen.map_or(0, |s| if is_closed { s.last() } else { s.prefix() })
+        seen.map_or(0, |seen| {
+            if is_closed {
+                seen.last()
+            } else {
+                seen.prefix()
+            }
+        })
     }
+}
+
+/// How a peer's version vector differs from the local one. Both fields may be true.
+#[derive(Clone, Copy, Debug, Default)]
+struct Difference {
+    /// The peer lacks something that this node has.
+    is_peer_behind: bool,
+    /// The peer has something that this node lacks.
+    is_peer_ahead: bool,
 }
 
 impl Store {
     /// Updates the live peers and the set of peers that garbage collection waits for.
     pub(crate) fn set_peers(&mut self, live: Vec<NodeId>, frontier: Vec<NodeId>) {
-        let is_first = self.live.is_empty();
+        let was_alone = self.live.is_empty();
         let me = self.config.me;
-        let fresh: Vec<NodeId> = live
+        let newly_live: Vec<NodeId> = live
             .iter()
             .filter(|&&id| id != me && !self.is_live(id))
             .copied()
             .collect();
+
         self.live = live.into_iter().filter(|id| *id != me).collect();
         self.alive = self.live.iter().copied().collect();
         self.frontier = frontier.into_iter().filter(|id| *id != me).collect();
         self.maybe_without_claims = self.frontier.first().copied();
-        let known = |id: &NodeId| self.alive.contains(id) || self.frontier.contains(id);
-        self.peers.retain(|id, _| known(id));
+
+        // Forget the peers that are in neither list. A peer that is no longer live may make writes
+        // that do not arrive here, so it stops counting as synced.
+        self.peers
+            .retain(|id, _| self.alive.contains(id) || self.frontier.contains(id));
         for (id, peer) in &mut self.peers {
             peer.is_synced &= self.alive.contains(id);
         }
-        // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer was
-        // live before, sync with up to three.
+
+        // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer
+        // was live before, sync with up to three.
         let hash = self.hash();
-        for id in fresh.into_iter().take(if is_first { 3 } else { 1 }) {
+        let pulls = if was_alone { 3 } else { 1 };
+        for id in newly_live.into_iter().take(pulls) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
+
         if self.live.is_empty() {
             // With no live peer to wait for, the local disk is enough to confirm the pending writes.
             for seq in std::mem::take(&mut self.unconfirmed) {
@@ -120,33 +152,37 @@ impl Store {
     /// Starts anti-entropy with the next peer. Peers take turns in a shuffled order, so the time between two
     /// syncs with the same peer is bounded.
     pub(crate) fn pull_one(&mut self) {
-        let mut next = None;
-        while let Some(peer) = self.pull_order.pop() {
-            if self.is_live(peer) {
-                next = Some(peer);
-                break;
-            }
-        }
-        let peer = next.unwrap_or_else(|| {
-            self.pull_order.clone_from(&self.live);
-            for i in (1..self.pull_order.len()).rev() {
-                let j = self.rng.below(i as u64 + 1);
-                self.pull_order
-                    .swap(i, usize::try_from(j).expect("an index"));
-            }
-            self.pull_order.pop().expect("there is a live peer")
-        });
+        let peer = self.next_peer_to_pull();
         let hash = self.hash();
         self.send(peer, Way::Datagram, &Message::Pull(hash));
+    }
+
+    /// Takes the next live peer from the current round of anti-entropy, or starts a new round.
+    fn next_peer_to_pull(&mut self) -> NodeId {
+        while let Some(peer) = self.pull_order.pop() {
+            if self.is_live(peer) {
+                return peer;
+            }
+        }
+
+        // The round is over. Order the next one with a Fisher-Yates shuffle.
+        self.pull_order.clone_from(&self.live);
+        for index in (1..self.pull_order.len()).rev() {
+            let other = usize::try_from(self.rng.below(index as u64 + 1)).expect("an index");
+            self.pull_order.swap(index, other);
+        }
+        self.pull_order.pop().expect("there is a live peer")
     }
 
     /// Reports stalled exchanges to their senders, and frees abandoned ones.
     pub(crate) fn check_exchanges(&mut self) {
         for (id, peer) in &mut self.peers {
-            peer.transfer.take_if(|it| it.is_expired(self.now));
-            let stalled = peer.requests.check(self.now);
-            if let Some(more) = stalled.filter(|_| self.alive.contains(id)) {
-                let send = Output::Send(*id, Way::Stream, more.encode());
+            peer.transfer
+                .take_if(|transfer| transfer.is_expired(self.now));
+            if let Some(stall_report) = peer.requests.check(self.now)
+                && self.alive.contains(id)
+            {
+                let send = Output::Send(*id, Way::Stream, stall_report.encode());
                 self.outputs.push_back(send);
             }
         }
@@ -165,6 +201,8 @@ impl Store {
                 self.claim_changed(Slot::try_from(slot).expect("a slot is an index"));
             }
         }
+
+        // The result is the sum of one hash per origin, so an outdated term can be replaced alone.
         while let Some(slot) = self.unhashed.pop() {
             let known = &self.known[usize::from(slot)];
             let hash = self.hash_of(known);
@@ -180,24 +218,28 @@ impl Store {
     /// added, or when more of its dots reach the disk.
     pub(crate) fn claim_changed(&mut self, slot: Slot) {
         let known = &mut self.known[usize::from(slot)];
-        if !std::mem::replace(&mut known.is_unhashed, true) {
+        if !known.is_unhashed {
+            known.is_unhashed = true;
             self.unhashed.push(slot);
         }
     }
 
+    /// Hashes the dots of one origin that are on disk. An open origin without dots hashes to 0, so
+    /// that it makes no difference whether a node has heard of it.
     pub(crate) fn hash_of(&self, known: &OriginState) -> u64 {
         let claim = self.claim(known);
-        let mut w = Writer::new();
-        w.raw(&known.origin.0.to_le_bytes());
+        let mut writer = Writer::new();
+        writer.raw(&known.origin.0.to_le_bytes());
         match &known.closed {
             Some(all) if all.covers(claim) => {
-                w.raw(&[u8::MAX]);
-                put_seen(&mut w, all);
+                // The extra byte distinguishes a closed origin from an open one with the same dots.
+                writer.raw(&[u8::MAX]);
+                put_seen(&mut writer, all);
             }
             _ if claim.last() == 0 => return 0,
-            _ => put_seen(&mut w, claim),
+            _ => put_seen(&mut writer, claim),
         }
-        hash64(&w.finish())
+        hash64(&writer.finish())
     }
 
     /// The progress of garbage collection, cached until it changes.
@@ -213,14 +255,17 @@ impl Store {
         gc_state
     }
 
+    /// A hash of the closed origins and their dots, or 0 if there are none.
     pub(crate) fn closings(&self) -> u64 {
         let mut sum = 0_u64;
         for known in &self.known {
-            if let Some(all) = known.retired.as_ref().filter(|_| known.is_closed()) {
-                let mut w = Writer::new();
-                w.raw(&known.origin.0.to_le_bytes());
-                put_seen(&mut w, all);
-                sum = sum.wrapping_add(hash64(&w.finish()));
+            if let Some(all) = &known.retired
+                && known.is_closed()
+            {
+                let mut writer = Writer::new();
+                writer.raw(&known.origin.0.to_le_bytes());
+                put_seen(&mut writer, all);
+                sum = sum.wrapping_add(hash64(&writer.finish()));
             }
         }
         sum
@@ -239,6 +284,7 @@ impl Store {
                 return;
             }
         };
+
         if from == self.config.me {
             return;
         }
@@ -246,7 +292,16 @@ impl Store {
             self.counters.crowded += 1;
             return;
         }
+
         self.peers.entry(from).or_default();
+        self.dispatch(from, message);
+        if !self.is_live(from) && !self.frontier.contains(&from) {
+            // The sender is not a known peer, so drop the state that was created to handle its message.
+            self.peers.remove(&from);
+        }
+    }
+
+    fn dispatch(&mut self, from: NodeId, message: Message) {
         match message {
             Message::Pull(hash) => self.on_pull(from, hash),
             Message::Same(hash) => self.on_same(from, hash),
@@ -261,7 +316,16 @@ impl Store {
                 whole,
                 entries,
                 marker,
-            } => self.receive_part(from, exchange, number, whole, entries, marker.map(|m| *m)),
+            } => {
+                let part = Part {
+                    exchange,
+                    number,
+                    is_reset: whole,
+                    entries,
+                    marker: marker.map(|boxed| *boxed),
+                };
+                self.receive_part(from, part);
+            }
             Message::More(exchange, next) => self.receive_confirmation(from, exchange, next),
             Message::News {
                 ack,
@@ -271,18 +335,16 @@ impl Store {
             } => self.on_push(from, ack, closings, floors, &entries),
             Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
-        if !self.is_live(from) && !self.frontier.contains(&from) {
-            // The sender is not a known peer, so drop the state that was created to handle its message.
-            self.peers.remove(&from);
-        }
     }
 
+    /// Compares a peer's hash with the local one. A hash does not show who lacks what, so a
+    /// mismatch starts a sync in both directions.
     fn on_pull(&mut self, from: NodeId, hash: u64) {
         if hash == self.hash() {
             self.on_same(from, hash);
             self.send(from, Way::Datagram, &Message::Same(hash));
         } else {
-            self.request_exchange(from, true);
+            self.request_exchange(from, Direction::Both);
         }
     }
 
@@ -306,11 +368,18 @@ impl Store {
         self.mark_synced(from);
     }
 
+    /// Records that this node has caught up with a peer, and in which disk transaction.
     pub(crate) fn mark_synced(&mut self, from: NodeId) {
-        if let Some(peer) = self.peers.get_mut(&from).filter(|peer| !peer.is_synced) {
-            let is_open = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
+        if let Some(peer) = self.peers.get_mut(&from)
+            && !peer.is_synced
+        {
             peer.is_synced = true;
-            peer.synced_in = FlushId(self.flush + u64::from(is_open));
+            // Changes that have not been submitted yet will be in the next transaction.
+            peer.synced_in = if self.batch.has_changes() {
+                FlushId(self.flush + 1)
+            } else {
+                FlushId(self.flush)
+            };
         }
     }
 
@@ -344,15 +413,19 @@ impl Store {
     fn claims_now(&mut self, hash: u64) -> Claims {
         // Adding an origin without dots does not change `hash`, so also key the cache by the origin count.
         let key = (hash, self.slots.len());
-        if let Some((_, claims)) = self.cached_claims.as_ref().filter(|(of, _)| *of == key) {
+        if let Some((cached_key, claims)) = &self.cached_claims
+            && *cached_key == key
+        {
             return claims.clone();
         }
-        let open = self
+
+        let claim_of = |slot: Slot| self.claim(&self.known[usize::from(slot)]).clone();
+        let on_disk = self
             .slots
             .values()
-            .map(|&slot| (slot, &self.known[usize::from(slot)]));
-        let claims = open.map(|(slot, known)| (slot, self.claim(known).clone()));
-        let claims = Claims::of(&claims.collect(), &mut self.baseline);
+            .map(|&slot| (slot, claim_of(slot)))
+            .collect();
+        let claims = Claims::of(&on_disk, &mut self.baseline);
         self.cached_claims = Some((key, claims.clone()));
         claims
     }
@@ -368,51 +441,68 @@ impl Store {
     /// Compares a peer's version vector with the local one, then sends or requests the missing entries.
     fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
         let has = self.by_slot(vector);
-        let empty = Seen::default();
-        let mut lacks = false;
-        let mut knows_more = false;
-        let mut all = has.seen.iter().peekable();
-        for (slot, known) in (0..).zip(&self.known) {
-            let theirs = all.next_if(|(of, _)| **of == slot);
-            let theirs = theirs.map_or(&empty, |(_, theirs)| theirs);
-            let covers = known.seen.covers(theirs);
-            let is_covered = theirs.covers(&known.seen);
-            let here = known.is_closed();
-            let there = has.closed.contains(&slot);
-            // Even with equal dots, one node may have closed the origin (marked it as finished) while the
-            // other has not. Count that as a difference, so that a sync informs the other node.
-            lacks |= !is_covered || (covers && here && !there);
-            knows_more |= !covers || (is_covered && there && !here);
-        }
+        let difference = self.difference_from(&has);
+
         let claims = Claims::of(&has.seen, &mut self.baseline);
         self.peer_claims(from, claims);
-        if !knows_more {
+
+        if !difference.is_peer_ahead {
             self.on_caught_up(from);
         }
-        if lacks {
+        if difference.is_peer_behind {
             self.start_transfer(from, exchange, has);
         }
-        if answer && knows_more {
-            // Pass `answer = false`. If every version vector asked for one in return, the swap would not end.
-            self.request_exchange(from, false);
+        if answer && difference.is_peer_ahead {
+            // If every version vector asked for one in return, the swap would not end.
+            self.request_exchange(from, Direction::ReceiveOnly);
         }
     }
 
+    fn difference_from(&self, peer: &PeerVector) -> Difference {
+        let mut difference = Difference::default();
+        let no_dots = Seen::default();
+
+        // Both lists are sorted by slot, so one pass pairs them up.
+        let mut peer_origins = peer.seen.iter().peekable();
+        for (slot, known) in (0..).zip(&self.known) {
+            let listed = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot);
+            let peer_seen = listed.map_or(&no_dots, |(_, seen)| seen);
+            let has_all_here = known.seen.covers(peer_seen);
+            let has_all_there = peer_seen.covers(&known.seen);
+
+            // Even with equal dots, one node may have closed the origin (marked it as finished) while
+            // the other has not. Count that as a difference, so that a sync informs the other node.
+            let is_closed_here = known.is_closed();
+            let is_closed_there = peer.closed.contains(&slot);
+            let is_closed_only_here = is_closed_here && !is_closed_there;
+            let is_closed_only_there = is_closed_there && !is_closed_here;
+
+            difference.is_peer_behind |= !has_all_there || (has_all_here && is_closed_only_here);
+            difference.is_peer_ahead |= !has_all_here || (has_all_there && is_closed_only_there);
+        }
+        difference
+    }
+
+    /// Replaces the origins in a peer's version vector by their local indexes, and allocates
+    /// indexes for the origins that are new.
     pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
         // Look up each origin's local index. `slots` and `vector.seen` are sorted, so one pass suffices.
-        let mut held = self.slots.iter().peekable();
+        let mut slots = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
         let mut not_found = Vec::new();
-        for (origin, theirs) in &vector.seen {
-            while held.next_if(|(held, _)| *held < origin).is_some() {}
-            match held.peek() {
-                Some(&(held, &slot)) if held == origin => seen.push((slot, theirs.clone())),
-                _ => not_found.push((origin, theirs)),
+        for (origin, dots) in &vector.seen {
+            // Skip the local origins that the peer does not list.
+            while slots.next_if(|&(local, _)| local < origin).is_some() {}
+            match slots.peek() {
+                Some(&(local, &slot)) if local == origin => seen.push((slot, dots.clone())),
+                _ => not_found.push((origin, dots)),
             }
         }
-        for (origin, theirs) in not_found {
-            seen.push((self.slot(*origin), theirs.clone()));
+
+        for (origin, dots) in not_found {
+            seen.push((self.slot(*origin), dots.clone()));
         }
+
         let mut has = PeerVector {
             seen: seen.into_iter().collect(),
             closed: BTreeSet::new(),
@@ -425,9 +515,16 @@ impl Store {
         has
     }
 
-    pub(crate) fn floors_of(&self, counts: impl Fn(&OriginState) -> bool) -> Vec<(Origin, u64)> {
-        let some = self.known.iter().filter(|k| k.floor > 0 && counts(k));
-        some.map(|known| (known.origin, known.floor)).collect()
+    /// The floors above 0 of the origins that `is_included` selects.
+    pub(crate) fn floors_of(
+        &self,
+        is_included: impl Fn(&OriginState) -> bool,
+    ) -> Vec<(Origin, u64)> {
+        self.known
+            .iter()
+            .filter(|known| known.floor > 0 && is_included(known))
+            .map(|known| (known.origin, known.floor))
+            .collect()
     }
 
     /// Records which dots a peer has on disk, and confirms this node's own writes among those dots.
@@ -440,6 +537,7 @@ impl Store {
         }
     }
 
+    /// Confirms the unconfirmed local writes among `seen`, which a peer has on disk.
     pub(crate) fn confirm_seen(&mut self, seen: &Seen) {
         for (first, last) in seen.ranges() {
             while let Some(&seq) = self.unconfirmed.range(first..=last).next() {

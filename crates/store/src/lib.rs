@@ -45,10 +45,10 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{NodeId, Origin, Rng, Time, Version, Way};
+use base::{NodeId, Origin, Rng, Time, Version};
 
 use claims::{Baseline, Claims};
-use exchange::{GcState, Peer};
+use exchange::{DeferredMarker, GcState, Peer};
 use merge::{Batch, Context};
 use push::PushQueue;
 use reset::Reset;
@@ -189,7 +189,8 @@ pub struct Store {
     /// When the next slice of a full resync is due to be applied, or to be reported as changed keys.
     next_slice: Time,
     /// The final messages of outgoing syncs, each waiting for a disk transaction. At most two per peer.
-    deferred_markers: VecDeque<(FlushId, NodeId, Way, Vec<u8>)>,
+    deferred_markers: VecDeque<DeferredMarker>,
+    /// The sequence numbers of local writes that are on disk here, but not yet known to be on a peer's.
     unconfirmed: BTreeSet<u64>,
     peers: BTreeMap<NodeId, Peer>,
     /// The dots on this node's disk. Peers with the same dots share this value as their [`Claims`].

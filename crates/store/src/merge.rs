@@ -4,12 +4,15 @@
 //! older writes of its own origin, and the writes in its causal context. A *copy* is an entry that was moved
 //! to another origin. Any write that supersedes the original also supersedes the copy. Local writes stay
 //! invisible until they are on disk.
+//!
+//! A delete is a write without a value, called a *tombstone*. `stability.rs` explains when
+//! tombstones and causal contexts are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{NodeId, Origin, Version, hash64};
 
-use crate::message::{CopyOf, Sent};
+use crate::message::{self, CopyOf, Sent};
 use crate::reset::{PAUSE, SLICE};
 use crate::table::EntryId;
 use crate::{Defect, FlushId, KEY_MAX, Output, Record, Seen, Slot, Store, VALUE_MAX, record};
@@ -21,6 +24,13 @@ pub(crate) struct Context {
     pub(crate) over: Vec<(Slot, u64)>,
     /// The original write, if the entry was moved from another origin. Garbage collection clears only `over`.
     pub(crate) copy_of: Option<Copied>,
+}
+
+/// The dot and the causal context of a write, which together decide what it supersedes.
+#[derive(Clone, Copy)]
+struct Causality<'a> {
+    dot: (Slot, u64),
+    context: &'a Context,
 }
 
 /// The original write of an entry that was moved to another origin, and the number of moves.
@@ -47,14 +57,16 @@ pub(crate) struct Staged {
 /// A disk transaction, and the changes that take effect once it is durable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
+    /// The records to write, by key. `None` deletes the record.
     pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Newly seen ranges of dots, as (origin index, first, last).
     pub(crate) learned: Vec<(Slot, u64, u64)>,
+    /// The keys to report as [`Output::Changed`].
     pub(crate) changed: BTreeSet<Vec<u8>>,
     /// The origins whose disk records of seen dots must be updated.
     pub(crate) touched: BTreeSet<Slot>,
-    /// The new entries to push to peers, as (origin index, sequence number, peer that sent the entry).
-    pub(crate) fresh: Vec<(Slot, u64, Option<NodeId>)>,
+    /// The new entries to push to peers.
+    pub(crate) fresh: Vec<FreshEntry>,
     /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// The acks to send once the transaction is durable, as (peer, origin index).
@@ -63,7 +75,21 @@ pub(crate) struct Batch {
     pub(crate) is_bulk: bool,
 }
 
+/// An entry that is new to this node, and that its peers may therefore lack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FreshEntry {
+    pub(crate) slot: Slot,
+    pub(crate) seq: u64,
+    /// The peer that sent the entry, or `None` for a local write.
+    pub(crate) from: Option<NodeId>,
+}
+
 impl Batch {
+    /// Whether the batch has new dots or records for the disk.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.learned.is_empty() || !self.writes.is_empty()
+    }
+
     pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
         let writes = std::mem::take(&mut self.writes).into_iter();
         writes.map(|(key, content)| Record { key, content })
@@ -78,12 +104,14 @@ impl Store {
             self.counters.refused += 1;
             return;
         }
+
         if value.is_none() && Defect::DeletesWithoutDots.is_in(self.config.defect) {
             for at in self.table.under(&key).collect::<Vec<_>>() {
                 self.drop_entry(at);
             }
             return;
         }
+
         let context = self.context_over(&key);
         self.stage(key, value, context);
     }
@@ -96,44 +124,56 @@ impl Store {
         self.stage(key, value, context);
     }
 
+    /// Builds the causal context for a copy of an entry. The copy replaces the entry itself, and
+    /// all writes that the entry replaced.
     fn context_of_copy(&self, at: EntryId) -> Context {
         let (slot, seq) = self.table.dot(at);
         let old = self.contexts.get(&at).cloned().unwrap_or_default();
         let mut over = old.over;
         raise(&mut over, slot, seq);
+
         if self.config.is_sole {
-            // This store never had a peer, so it has no concurrent writes. Omit `copy_of`, which only serves
-            // to let a concurrent overwrite of the original entry supersede the copy too.
+            // This store never had a peer, so it has no concurrent writes. Omit `copy_of`, which only
+            // serves to let a concurrent overwrite of the original entry supersede the copy too.
             return Context {
                 over,
                 copy_of: None,
             };
         }
-        let copy = old.copy_of.unwrap_or(Copied {
-            original: (slot, seq),
-            times: 0,
-        });
+
+        // A copy of a copy still refers to the first write.
+        let copy = match old.copy_of {
+            Some(earlier) => Copied {
+                original: earlier.original,
+                times: earlier.times + 1,
+            },
+            None => Copied {
+                original: (slot, seq),
+                times: 1,
+            },
+        };
         Context {
             over,
-            copy_of: Some(Copied {
-                times: copy.times + 1,
-                ..copy
-            }),
+            copy_of: Some(copy),
         }
     }
 
+    /// Gives a local write the next dot, and adds it to the pending disk transaction. The write
+    /// takes effect in [`Self::apply_staged`], once that transaction is durable.
     fn stage(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, mut context: Context) {
         let mine = self.own_slot();
         // A write always supersedes older writes of its own origin, so the context need not list them.
         context.over.retain(|(slot, _)| *slot != mine);
         self.last_seq += 1;
         let seq = self.last_seq;
+
         let sent = self.sent(seq, &key, value.as_deref(), &context);
         let origin = self.known[usize::from(mine)].origin;
         let (record_key, content) = record::entry(origin, &sent);
         self.batch.writes.insert(record_key, Some(content));
         let (record_key, content) = record::prefix(origin, seq);
         self.batch.writes.insert(record_key, Some(content));
+
         self.staged.push(Staged {
             flush: FlushId(self.flush + 1),
             slot: mine,
@@ -159,10 +199,12 @@ impl Store {
                 // If the old entry was moved from another origin, other nodes may have moved the same
                 // original write too. List the original, so that the new write supersedes all those copies.
                 if let Some(copy) = context.copy_of {
-                    raise(&mut over, copy.original.0, copy.original.1);
+                    let (original_slot, original_seq) = copy.original;
+                    raise(&mut over, original_slot, original_seq);
                 }
             }
         }
+
         for staged in self.staged.under(key) {
             join(&mut over, &staged.context);
         }
@@ -177,28 +219,26 @@ impl Store {
         if let Some(mine) = self.mine {
             return mine;
         }
-        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter on disk may
-        // be too low, because the disk may have been rolled back or copied. Asking peers would not help,
-        // because the only peer with the later writes may be offline.
-        let before = self.known.iter().rev().find(|known| known.was_mine);
-        let keeps = Defect::CounterRolledBack.is_in(self.config.defect);
-        let origin = match before {
-            Some(known) if keeps => {
+
+        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter on
+        // disk may be too low, because the disk may have been rolled back or copied. Asking peers
+        // would not help, because the only peer with the later writes may be offline.
+        let previous = self.known.iter().rev().find(|known| known.was_mine);
+        let reuses_origin = Defect::CounterRolledBack.is_in(self.config.defect);
+        let origin = match previous {
+            Some(known) if reuses_origin => {
                 self.last_seq = known.seen.prefix();
                 known.origin
             }
             Some(known) => {
-                let words = [self.config.seed, known.origin.0, self.config.me.0];
-                let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_le_bytes()).collect();
-                let fresh = Origin(hash64(&bytes));
-                self.outputs.push_back(Output::Renamed(
-                    fresh,
-                    "restart: the write counter on disk cannot be trusted",
-                ));
+                let fresh = self.origin_after(known.origin);
+                let reason = "restart: the write counter on disk cannot be trusted";
+                self.outputs.push_back(Output::Renamed(fresh, reason));
                 fresh
             }
             None => self.config.origin,
         };
+
         let slot = self.slot(origin);
         self.mine = Some(slot);
         let (record_key, content) = record::own(origin);
@@ -206,31 +246,50 @@ impl Store {
         slot
     }
 
+    /// Derives the origin that this node writes under after `previous`.
+    fn origin_after(&self, previous: Origin) -> Origin {
+        let words = [self.config.seed, previous.0, self.config.me.0];
+        let bytes: Vec<u8> = words.iter().flat_map(|word| word.to_le_bytes()).collect();
+        Origin(hash64(&bytes))
+    }
+
     /// Merges a peer's entry, and returns whether it was new.
     pub(crate) fn merge(&mut self, origin: Origin, sent: &Sent, from: NodeId) -> bool {
         let slot = self.slot(origin);
+        let seq = sent.seq;
         let known = &mut self.known[usize::from(slot)];
-        let is_early = Defect::RetireEarly.is_in(self.config.defect);
-        let is_closed_early = is_early && known.retired.is_some();
-        if sent.seq == 0 || known.seen.has(sent.seq) || is_closed_early {
+
+        // A dot stays in `seen` after its entry is gone, so a superseded or deleted entry that
+        // arrives again is ignored here. Sequence numbers start at 1.
+        let is_closed_early =
+            Defect::RetireEarly.is_in(self.config.defect) && known.retired.is_some();
+        if seq == 0 || known.seen.has(seq) || is_closed_early {
             self.counters.known += 1;
             return false;
         }
-        known.seen.add(sent.seq, sent.seq);
+
+        known.seen.add(seq, seq);
         self.on_dots_seen(slot);
         self.counters.new += 1;
-        self.batch.learned.push((slot, sent.seq, sent.seq));
+        self.batch.learned.push((slot, seq, seq));
+
+        // A write that is new to this node may nevertheless be superseded already.
         let context = self.context_of(sent);
         let value = sent.value.as_deref();
-        if !self.is_outdated(&sent.key, &context)
-            && self.insert_entry(slot, sent.seq, &sent.key, value, context)
-        {
-            self.batch.fresh.push((slot, sent.seq, Some(from)));
-            let at = self.find_entry(slot, sent.seq, &sent.key);
+        let is_inserted = !self.is_outdated(&sent.key, &context)
+            && self.insert_entry(slot, seq, &sent.key, value, context);
+        if is_inserted {
+            self.batch.fresh.push(FreshEntry {
+                slot,
+                seq,
+                from: Some(from),
+            });
+            let at = self.find_entry(slot, seq, &sent.key);
             self.write_entry(at);
         } else {
-            self.note_gone(slot, sent.seq, sent.seq);
+            self.note_gone(slot, seq, seq);
         }
+
         self.batch.changed.insert(sent.key.clone());
         true
     }
@@ -242,13 +301,19 @@ impl Store {
         let Some(copy) = context.copy_of else {
             return false;
         };
+
         let (slot, seq) = copy.original;
-        let known = &self.known[usize::from(slot)];
-        let is_same = |at: EntryId| {
-            let theirs = self.contexts.get(&at).and_then(|context| context.copy_of);
-            self.table.is(at, slot, seq) || theirs.is_some_and(|t| t.original == copy.original)
+        let has_seen_original = self.known[usize::from(slot)].seen.has(seq);
+        let is_original_or_copy = |at: EntryId| {
+            self.table.is(at, slot, seq) || self.original_of(at) == Some(copy.original)
         };
-        known.seen.has(seq) && !self.table.under(key).any(is_same)
+        has_seen_original && !self.table.under(key).any(is_original_or_copy)
+    }
+
+    /// The dot of an entry's original write, if the entry was moved from another origin.
+    pub(crate) fn original_of(&self, at: EntryId) -> Option<(Slot, u64)> {
+        let copy = self.contexts.get(&at)?.copy_of?;
+        Some(copy.original)
     }
 
     fn find_entry(&self, slot: Slot, seq: u64, key: &[u8]) -> EntryId {
@@ -267,27 +332,41 @@ impl Store {
         value: Option<&[u8]>,
         context: Context,
     ) -> bool {
-        let ignores = Defect::NoCollapse.is_in(self.config.defect);
+        let new = Causality {
+            dot: (slot, seq),
+            context: &context,
+        };
+
+        // Compare the write with each entry under its key. If neither supersedes the other, they
+        // are concurrent, and both stay as siblings.
         let mut is_superseded = false;
         for at in self.table.under(key).collect::<Vec<_>>() {
-            let theirs = self.contexts.get(&at).cloned().unwrap_or_default();
-            let dot = self.table.dot(at);
-            if self.covers((slot, seq), &context, dot, &theirs, ignores) {
+            let held_context = self.contexts.get(&at).cloned().unwrap_or_default();
+            let held = Causality {
+                dot: self.table.dot(at),
+                context: &held_context,
+            };
+            if self.supersedes(new, held) {
                 self.drop_entry(at);
-            } else {
-                is_superseded |= self.covers(dot, &theirs, (slot, seq), &context, ignores);
+            } else if self.supersedes(held, new) {
+                is_superseded = true;
             }
         }
         if is_superseded {
             return false;
         }
+
         let at = self.table.insert(slot, seq, key, value);
-        let overrides = !context.over.is_empty();
-        let has_context = overrides || context.copy_of.is_some();
+        let replaces_writes = !context.over.is_empty();
+        let has_context = replaces_writes || context.copy_of.is_some();
         if has_context && !Defect::ContextClearedEarly.is_in(self.config.defect) {
             self.contexts.insert(at, context);
         }
-        if value.is_none() || overrides {
+
+        // Tombstones and lists of replaced writes are needed only until all peers have them, so
+        // queue them for garbage collection (see `stability.rs`).
+        let is_tombstone = value.is_none();
+        if is_tombstone || replaces_writes {
             self.waiting.insert((slot, seq), (at, self.now));
         }
         true
@@ -306,7 +385,8 @@ impl Store {
         }
     }
 
-    /// Removes an entry from memory and from the disk.
+    /// Removes an entry from memory and from the disk. Its dot remains seen, so the entry is never
+    /// merged again.
     pub(crate) fn drop_entry(&mut self, at: EntryId) {
         let (slot, seq) = self.table.dot(at);
         self.note_gone(slot, seq, seq);
@@ -314,6 +394,7 @@ impl Store {
         self.batch.writes.insert(record_key, None);
         let key = self.table.key(at).whole();
         self.batch.changed.insert(key.into_owned());
+
         self.contexts.remove(&at);
         self.waiting.remove(&(slot, seq));
         self.table.remove(at);
@@ -336,6 +417,23 @@ impl Store {
         self.sent(seq, &key, self.table.value(at), context)
     }
 
+    /// An upper bound on the size of an entry in a message.
+    pub(crate) fn encoded_size(&self, at: EntryId) -> usize {
+        // Count one extra dot for `copy_of`.
+        let context_dots = self
+            .contexts
+            .get(&at)
+            .map_or(0, |context| context.over.len() + 1);
+        let key_len = self.table.key(at).len();
+        message::size_of(
+            self.table.seq(at),
+            key_len,
+            self.table.value(at),
+            context_dots,
+        )
+    }
+
+    /// Builds the wire form of a write, which names origins by id instead of by local index.
     fn sent(&self, seq: u64, key: &[u8], value: Option<&[u8]>, context: &Context) -> Sent {
         Sent {
             seq,
@@ -353,15 +451,20 @@ impl Store {
         }
     }
 
+    /// Converts the causal context of an entry from its wire form.
     pub(crate) fn context_of(&mut self, sent: &Sent) -> Context {
         let mut over = Vec::new();
         for &(origin, seq) in &sent.over {
             let slot = self.slot(origin);
             raise(&mut over, slot, seq);
         }
-        let copy_of = sent.copy_of.map(|copy| Copied {
-            original: (self.slot(copy.original.0), copy.original.1),
-            times: copy.times,
+
+        let copy_of = sent.copy_of.map(|copy| {
+            let (origin, seq) = copy.original;
+            Copied {
+                original: (self.slot(origin), seq),
+                times: copy.times,
+            }
         });
         Context { over, copy_of }
     }
@@ -369,47 +472,63 @@ impl Store {
     /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
     pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
         self.void_outdated_copies();
-        let learned = std::mem::take(&mut self.batch.learned);
+
         let mut touched = std::mem::take(&mut self.batch.touched);
-        touched.extend(learned.iter().map(|(slot, ..)| *slot));
+        touched.extend(self.batch.learned.iter().map(|(slot, ..)| *slot));
         for slot in touched {
-            let known = &mut self.known[usize::from(slot)];
-            if known.is_closed() {
-                continue;
-            }
-            if known.seen.prefix() > known.written {
-                known.written = known.seen.prefix();
-                let (record_key, content) = record::prefix(known.origin, known.written);
-                self.batch.writes.insert(record_key, Some(content));
-                // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
-                if known.gone.last() > 0 {
-                    known.gone.add(1, known.written);
-                    known.gone_written = false;
-                }
-            }
-            if !known.gone_written && known.gone.last() > 0 {
-                known.gone_written = true;
-                let is_needed = known.gone.last() > known.seen.prefix();
-                let (record_key, content) = record::gone(known.origin, &known.gone);
-                self.batch
-                    .writes
-                    .insert(record_key, is_needed.then_some(content));
-                if !is_needed {
-                    known.gone = Seen::default();
-                }
-            }
+            self.write_seen_dots(slot);
         }
-        self.batch.learned = learned;
         records.extend(self.batch.take_records());
-        let is_idle = records.is_empty() && self.batch.learned.is_empty();
-        if is_idle && self.batch.acks.is_empty() && self.batch.changed.is_empty() {
+
+        // A batch without records is still submitted if it has effects, because those must wait for
+        // the earlier transactions.
+        let has_effects = !self.batch.learned.is_empty()
+            || !self.batch.acks.is_empty()
+            || !self.batch.changed.is_empty();
+        if records.is_empty() && !has_effects {
             return;
         }
+
         self.flush += 1;
         let flush = FlushId(self.flush);
         let batch = std::mem::take(&mut self.batch);
         self.pending_flushes.push_back((flush, batch));
         self.outputs.push_back(Output::Persist(flush, records));
+    }
+
+    /// Updates the two records from which a restart learns which dots of an origin were seen, even
+    /// if their entries are gone: the prefix, and the `gone` dots beyond it.
+    fn write_seen_dots(&mut self, slot: Slot) {
+        let known = &mut self.known[usize::from(slot)];
+        if known.is_closed() {
+            // The record that closed the origin lists all its dots.
+            return;
+        }
+        let has_gone_dots = known.gone.last() > 0;
+
+        if known.seen.prefix() > known.written {
+            known.written = known.seen.prefix();
+            let (record_key, content) = record::prefix(known.origin, known.written);
+            self.batch.writes.insert(record_key, Some(content));
+
+            // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
+            if has_gone_dots {
+                known.gone.add(1, known.written);
+                known.gone_written = false;
+            }
+        }
+
+        if has_gone_dots && !known.gone_written {
+            known.gone_written = true;
+            let (record_key, content) = record::gone(known.origin, &known.gone);
+            if known.gone.last() > known.seen.prefix() {
+                self.batch.writes.insert(record_key, Some(content));
+            } else {
+                // The prefix now covers all these dots, so delete their record.
+                self.batch.writes.insert(record_key, None);
+                known.gone = Seen::default();
+            }
+        }
     }
 
     /// Cancels each pending write that moves an entry to this node's origin, if that entry has since been
@@ -418,8 +537,10 @@ impl Store {
         if !self.staged.has_copies() {
             return;
         }
+
+        // Take the queue out of `self`, so that the loop can borrow both.
         let mut staged = std::mem::take(&mut self.staged);
-        for copy in staged.iter_mut().filter(|s| !s.is_void) {
+        for copy in staged.iter_mut().filter(|write| !write.is_void) {
             if self.is_outdated(&copy.key, &copy.context) {
                 copy.is_void = true;
                 let origin = self.known[usize::from(copy.slot)].origin;
@@ -439,49 +560,92 @@ impl Store {
     /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
     /// The changed keys of a large full resync are reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
-        let mut flush = self.on_disk;
         let mut acks = BTreeSet::new();
-        while let Some((id, mut batch)) = self
+        let applied = self.apply_durable_batches(&mut acks);
+
+        // Acks and markers tell a peer which dots this node has, so they had to wait for the disk.
+        for (peer, slot) in acks {
+            self.acknowledge(peer, slot);
+        }
+        self.send_deferred_markers(applied);
+
+        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= applied) {
+            self.apply_staged(staged);
+        }
+    }
+
+    /// Applies the batches that are on disk, oldest first, and adds their acks to `acks`. Returns
+    /// the transaction up to which all batches have been applied.
+    fn apply_durable_batches(&mut self, acks: &mut BTreeSet<(NodeId, Slot)>) -> FlushId {
+        let on_disk = self.on_disk;
+        while let Some((flush, mut batch)) = self
             .pending_flushes
-            .pop_front_if(|(first, _)| *first <= flush)
+            .pop_front_if(|(flush, _)| *flush <= on_disk)
         {
-            if self.reset_flush >= Some(id) && batch.changed.len() > SLICE {
-                let keys = std::iter::from_fn(|| batch.changed.pop_first()).take(SLICE);
-                self.outputs.extend(keys.map(Output::Changed));
-                self.pending_flushes.push_front((id, batch));
-                (flush, self.next_slice) = (FlushId(id.0 - 1), self.now + PAUSE);
-                break;
+            // A full resync can change millions of keys, so report them a slice at a time. The rest
+            // of the batch, and all later batches, wait until the last slice.
+            let awaits_reset = self.reset_flush.is_some_and(|last| flush <= last);
+            if awaits_reset && batch.changed.len() > SLICE {
+                self.report_slice_of_changes(&mut batch);
+                self.pending_flushes.push_front((flush, batch));
+                return FlushId(flush.0 - 1);
             }
-            self.reset_flush.take_if(|last| *last == id);
-            self.growths += u64::from(!batch.learned.is_empty() || !batch.closed.is_empty());
-            for &(slot, first, last) in &batch.learned {
-                self.known[usize::from(slot)].durable.add(first, last);
-                self.claim_changed(slot);
-            }
-            for (slot, all) in batch.closed {
-                self.known[usize::from(slot)].closed = Some(all);
-                self.claim_changed(slot);
-            }
-            for key in batch.changed {
-                self.outputs.push_back(Output::Changed(key));
+
+            if self.reset_flush == Some(flush) {
+                self.reset_flush = None;
             }
             acks.append(&mut batch.acks);
-            self.enqueue_pushes(batch.fresh, batch.is_bulk);
+            self.apply_batch(batch);
         }
+
         if self.pending_flushes.is_empty() {
             // Release the memory that a bulk write left in the queue.
             self.pending_flushes.shrink_to(16);
         }
-        for (node, slot) in acks {
-            self.acknowledge(node, slot);
+        on_disk
+    }
+
+    /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.
+    fn report_slice_of_changes(&mut self, batch: &mut Batch) {
+        let keys = std::iter::from_fn(|| batch.changed.pop_first()).take(SLICE);
+        self.outputs.extend(keys.map(Output::Changed));
+        self.next_slice = self.now + PAUSE;
+    }
+
+    /// Applies a batch that is on disk: claims its dots, reports its changed keys, and queues its
+    /// new entries for pushing.
+    fn apply_batch(&mut self, batch: Batch) {
+        if !batch.learned.is_empty() || !batch.closed.is_empty() {
+            self.growths += 1;
         }
-        while let Some((_, to, way, bytes)) =
-            self.deferred_markers.pop_front_if(|held| held.0 <= flush)
+        for (slot, first, last) in batch.learned {
+            self.known[usize::from(slot)].durable.add(first, last);
+            self.claim_changed(slot);
+        }
+        for (slot, all) in batch.closed {
+            self.known[usize::from(slot)].closed = Some(all);
+            self.claim_changed(slot);
+        }
+
+        for key in batch.changed {
+            self.outputs.push_back(Output::Changed(key));
+        }
+
+        if batch.is_bulk {
+            self.announce_without_pushing(&batch.fresh);
+        } else {
+            self.enqueue_pushes(&batch.fresh);
+        }
+    }
+
+    /// Sends the final parts of outgoing syncs that waited for a transaction up to `applied`.
+    fn send_deferred_markers(&mut self, applied: FlushId) {
+        while let Some(marker) = self
+            .deferred_markers
+            .pop_front_if(|marker| marker.flush <= applied)
         {
-            self.outputs.push_back(Output::Send(to, way, bytes));
-        }
-        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= flush) {
-            self.apply_staged(staged);
+            self.outputs
+                .push_back(Output::Send(marker.to, marker.way, marker.bytes));
         }
     }
 
@@ -496,6 +660,8 @@ impl Store {
             is_void,
             ..
         } = staged;
+
+        // Even a cancelled write claims its dot, so that the origin's sequence has no gap.
         self.growths += 1;
         let known = &mut self.known[usize::from(slot)];
         known.seen.add(seq, seq);
@@ -506,13 +672,21 @@ impl Store {
         if is_void {
             return;
         }
+
         if self.insert_entry(slot, seq, &key, value.as_deref(), context) {
-            self.enqueue_pushes(vec![(slot, seq, None)], false);
+            self.enqueue_pushes(&[FreshEntry {
+                slot,
+                seq,
+                from: None,
+            }]);
         } else {
+            // The write was superseded while it waited for the disk, so delete its record.
             let record_key = record::entry_key(self.known[usize::from(slot)].origin, seq);
             self.batch.writes.insert(record_key, None);
         }
         self.outputs.push_back(Output::Changed(key));
+
+        // Only writes under the current origin are confirmed.
         if Some(slot) != self.mine {
             return;
         }
@@ -524,6 +698,7 @@ impl Store {
         }
     }
 
+    /// Reports a write of this process as [`Output::Confirmed`].
     pub(crate) fn confirm(&mut self, seq: u64) {
         let mine = self.mine.expect("only local writes are confirmed");
         let origin = self.known[usize::from(mine)].origin;
@@ -531,32 +706,42 @@ impl Store {
         self.outputs.push_back(Output::Confirmed(version));
     }
 
-    /// Whether the write (`dot`, `context`) supersedes the write (`other`, `theirs`) to the same key.
-    fn covers(
-        &self,
-        dot: (Slot, u64),
-        context: &Context,
-        other: (Slot, u64),
-        theirs: &Context,
-        ignores_contexts: bool,
-    ) -> bool {
-        let is_over = |(slot, seq): (Slot, u64)| {
-            (dot.0 == slot && dot.1 > seq)
-                || (!ignores_contexts
-                    && context.over.iter().any(|&(o, max)| o == slot && max >= seq))
+    /// Whether `write` supersedes `other`, which is a write to the same key.
+    fn supersedes(&self, write: Causality<'_>, other: Causality<'_>) -> bool {
+        let Some(other_copy) = other.context.copy_of else {
+            return self.replaces(write, other.dot);
         };
-        let Some(copy) = theirs.copy_of else {
-            return is_over(other);
-        };
-        // Two nodes may have moved the same original write to their own origins. All nodes must keep the same
-        // copy, so the one that was moved more often wins, and the higher dot breaks a tie.
-        match context
-            .copy_of
-            .filter(|mine| mine.original == copy.original)
-        {
-            Some(mine) => (mine.times, self.global_dot(dot)) > (copy.times, self.global_dot(other)),
-            None => is_over(other) || is_over(copy.original),
+
+        match write.context.copy_of {
+            // Two nodes may have moved the same original write to their own origins. All nodes must
+            // keep the same copy, so the one that was moved more often wins, and the higher dot
+            // breaks a tie.
+            Some(copy) if copy.original == other_copy.original => {
+                let rank = (copy.times, self.global_dot(write.dot));
+                let other_rank = (other_copy.times, self.global_dot(other.dot));
+                rank > other_rank
+            }
+            // A write that replaces the original also supersedes its copies.
+            _ => self.replaces(write, other.dot) || self.replaces(write, other_copy.original),
         }
+    }
+
+    /// Whether `dot` is an older write of the same origin as `write`, or is in its causal context.
+    fn replaces(&self, write: Causality<'_>, dot: (Slot, u64)) -> bool {
+        let (slot, seq) = dot;
+        let (write_slot, write_seq) = write.dot;
+        if slot == write_slot && seq < write_seq {
+            return true;
+        }
+
+        if Defect::NoCollapse.is_in(self.config.defect) {
+            return false;
+        }
+        write
+            .context
+            .over
+            .iter()
+            .any(|&(over_slot, up_to)| over_slot == slot && seq <= up_to)
     }
 }
 
@@ -568,6 +753,7 @@ pub(crate) fn raise(over: &mut Vec<(Slot, u64)>, slot: Slot, seq: u64) {
     }
 }
 
+/// Extends the causal context `over` to cover the writes that `context` covers.
 fn join(over: &mut Vec<(Slot, u64)>, context: &Context) {
     for &(slot, seq) in &context.over {
         raise(over, slot, seq);

@@ -5,11 +5,14 @@
 //! While a small cluster has a backlog, only an entry's writer sends the entry, once to each peer. If the
 //! backlog grows too large or too old, it is dropped, and anti-entropy delivers the entries over streams.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, NodeId, Origin, Time, Way};
 
-use crate::message::{Message, Sent, size_of};
+use crate::exchange::{Direction, GcState};
+use crate::merge::FreshEntry;
+use crate::message::{Message, Sent};
 use crate::table::EntryId;
 use crate::{Seen, Slot, Store};
 
@@ -17,6 +20,8 @@ use crate::{Seen, Slot, Store};
 const BACKLOG_BYTES: usize = 32 << 10;
 /// If an entry has waited this long, the push queue is dropped and anti-entropy delivers the entries.
 const BACKLOG_AGE: Duration = Duration::from_secs(2);
+/// The bytes that are allowed for the header of a push, without its floors.
+const HEAD_BYTES: usize = 26;
 /// The maximum size of the header of one origin's group of entries.
 const GROUP_BYTES: usize = 11;
 /// The maximum encoded size of an origin and its [`Store::floor`], for sequence numbers below 2³⁵.
@@ -39,19 +44,69 @@ pub(crate) struct PushQueue {
 #[derive(Clone, Copy, Debug)]
 struct QueuedEntry {
     at: EntryId,
+    /// How many more times the entry may be sent.
     left: usize,
+    /// When the entry was queued.
     since: Time,
+    /// The peer that sent the entry, or `None` for a local write.
     from: Option<NodeId>,
     /// The peers that sent this entry or were sent it, as one bit per peer (see [`Store::bit_of`]).
     holders: u8,
     size: usize,
+    /// Whether the entry has yet to be sent in a packet that asks for an ack.
     is_new: bool,
+}
+
+/// Whether a peer is asked to acknowledge this node's new writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Acks {
+    Request,
+    Skip,
+}
+
+/// The entries that were chosen for one datagram.
+#[derive(Debug, Default)]
+struct Packet {
+    dots: Vec<(Slot, u64)>,
+    origins: BTreeSet<Slot>,
+    bytes: usize,
+    wants_ack: bool,
+}
+
+impl Packet {
+    /// The packet's size after adding an entry of `size` bytes. An origin's first entry also needs
+    /// a group header.
+    fn bytes_with(&self, slot: Slot, size: usize) -> usize {
+        let header = if self.origins.contains(&slot) {
+            0
+        } else {
+            GROUP_BYTES
+        };
+        self.bytes + header + size
+    }
+
+    fn add(&mut self, slot: Slot, seq: u64, size: usize) {
+        self.bytes = self.bytes_with(slot, size);
+        self.origins.insert(slot);
+        self.dots.push((slot, seq));
+    }
 }
 
 impl PushQueue {
     /// When the next round is due, if there is anything to send.
     pub(crate) fn due(&self) -> Option<Time> {
         (!self.waiting.is_empty() || self.pull_rounds > 0).then_some(self.next_round)
+    }
+
+    /// The waiting entries with their dots. The least transmitted entries come first.
+    fn by_priority(&self) -> Vec<((Slot, u64), QueuedEntry)> {
+        let mut entries: Vec<_> = self
+            .waiting
+            .iter()
+            .map(|(dot, queued)| (*dot, *queued))
+            .collect();
+        entries.sort_by_key(|(dot, queued)| (Reverse(queued.left), *dot));
+        entries
     }
 
     fn clear(&mut self) {
@@ -62,25 +117,23 @@ impl PushQueue {
 
 impl Store {
     /// Queues new, persisted entries for pushing.
-    pub(crate) fn enqueue_pushes(
-        &mut self,
-        fresh: Vec<(Slot, u64, Option<NodeId>)>,
-        is_bulk: bool,
-    ) {
+    pub(crate) fn enqueue_pushes(&mut self, fresh: &[FreshEntry]) {
         if fresh.is_empty() || self.live.is_empty() {
             return;
         }
-        if !self.config.push || is_bulk {
-            self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(2);
+        if !self.config.push {
+            self.announce_without_pushing(fresh);
             return;
         }
+
         let left = self.transmissions();
-        for (slot, seq, from) in fresh {
+        for &FreshEntry { slot, seq, from } in fresh {
             let Some(at) = self.live_at(slot, seq) else {
+                // The entry was removed while its transaction waited for the disk.
                 continue;
             };
-            let over = self.contexts.get(&at).map_or(0, |c| c.over.len() + 1);
-            let size = size_of(seq, self.table.key(at).len(), self.table.value(at), over);
+
+            let size = self.encoded_size(at);
             let queued = QueuedEntry {
                 at,
                 left,
@@ -90,18 +143,22 @@ impl Store {
                 size,
                 is_new: true,
             };
-            if self
-                .push_queue
-                .waiting
-                .insert((slot, seq), queued)
-                .is_none()
-            {
+            let replaced = self.push_queue.waiting.insert((slot, seq), queued);
+            if replaced.is_none() {
                 self.push_queue.bytes += size;
             }
+
             if self.push_queue.bytes > BACKLOG_BYTES {
                 self.fall_back();
                 return;
             }
+        }
+    }
+
+    /// Prompts peers to fetch new, persisted entries by anti-entropy, in the next two push rounds.
+    pub(crate) fn announce_without_pushing(&mut self, fresh: &[FreshEntry]) {
+        if !fresh.is_empty() && !self.live.is_empty() {
+            self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(2);
         }
     }
 
@@ -119,10 +176,13 @@ impl Store {
         self.live.len() <= FEW_PEERS && self.push_queue.bytes > self.config.packet_size
     }
 
+    /// Finds the entry with this dot. The search starts at the origin's newest entry.
     fn live_at(&self, slot: Slot, seq: u64) -> Option<EntryId> {
-        let mut live = self.table.of_origin(slot);
-        live.find(|&at| self.table.dot(at).1 <= seq)
-            .filter(|&at| self.table.is(at, slot, seq))
+        let at = self
+            .table
+            .of_origin(slot)
+            .find(|&at| self.table.seq(at) <= seq)?;
+        self.table.is(at, slot, seq).then_some(at)
     }
 
     /// Drops the push queue, and prompts peers to fetch the entries by anti-entropy instead.
@@ -137,18 +197,24 @@ impl Store {
         if self.config.transmissions > 0 {
             return self.config.transmissions;
         }
+
+        // The default grows with the logarithm of the cluster's size.
         let nodes = self.live.len() + 1;
-        let digits = (1..).find(|&d| 10_usize.pow(d) > nodes).unwrap_or(9);
+        let digits = (1..)
+            .find(|&exponent| 10_usize.pow(exponent) > nodes)
+            .unwrap_or(9);
         7 + digits as usize
     }
 
     /// Runs a push round if one is due.
     pub(crate) fn push_round(&mut self) {
-        if self.now < self.push_queue.next_round || self.push_queue.due().is_none() {
+        let is_due = self.push_queue.due().is_some_and(|due| self.now >= due);
+        if !is_due {
             return;
         }
         self.push_queue.next_round = self.now + self.config.round;
         let peers = self.random_peers(self.config.fan_out);
+
         if self.push_queue.pull_rounds > 0 {
             self.push_queue.pull_rounds -= 1;
             let hash = self.hash();
@@ -160,122 +226,144 @@ impl Store {
             // Falling back without entries would renew `pull_rounds` for ever.
             return;
         }
+
         let gc_state = self.gc_state();
-        let closings = gc_state.closings;
-        let floors = &gc_state.floors;
-        if floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
-            // Every push must carry `floors` (the progress of garbage collection). That list would fill over
-            // half of the datagram, so leave the entries to anti-entropy.
+        if gc_state.floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
+            // Every push must carry `floors` (the progress of garbage collection). That list would
+            // fill over half of the datagram, so leave the entries to anti-entropy.
             self.fall_back();
         }
+
         if self.sends_once() {
-            // The cluster is small and has a backlog, so each writer sends its entries directly to all peers.
-            // Entries from other nodes then need no forwarding, so drop them from the queue.
-            let waiting = &mut self.push_queue.waiting;
-            waiting.retain(|_, queued| queued.from.is_none());
-            for peer in self.random_peers(FEW_PEERS) {
-                self.push_to(peer, true, closings, floors);
-            }
-            let all = (1 << self.live.len()) - 1;
-            self.push_queue
-                .waiting
-                .retain(|_, queued| queued.holders & all != all);
+            self.push_own_writes_to_all(&gc_state);
         } else {
-            for (n, &peer) in peers.iter().enumerate() {
+            for (index, &peer) in peers.iter().enumerate() {
                 // Ask only the first peer for an ack: one other disk is enough to confirm a write.
-                self.push_to(peer, n == 0, closings, floors);
+                let acks = if index == 0 {
+                    Acks::Request
+                } else {
+                    Acks::Skip
+                };
+                self.push_to(peer, acks, &gc_state);
             }
         }
         self.prune_queue();
     }
 
-    /// Up to `count` live peers, in random order.
-    fn random_peers(&mut self, count: usize) -> Vec<NodeId> {
-        let mut all = self.live.clone();
-        let count = count.min(all.len());
-        for i in 0..count {
-            let more = self.rng.below((all.len() - i) as u64);
-            all.swap(i, i + usize::try_from(more).expect("below a length"));
+    /// Runs a push round in a small cluster that has a backlog.
+    fn push_own_writes_to_all(&mut self, gc_state: &GcState) {
+        // Each writer sends its entries directly to all peers. Entries from other nodes then need no
+        // forwarding, so drop them from the queue.
+        self.push_queue
+            .waiting
+            .retain(|_, queued| queued.from.is_none());
+
+        for peer in self.random_peers(FEW_PEERS) {
+            self.push_to(peer, Acks::Request, gc_state);
         }
-        all.truncate(count);
-        all
+
+        let all_peers = (1 << self.live.len()) - 1;
+        self.push_queue.waiting.retain(|_, queued| {
+            let has_reached_all = queued.holders & all_peers == all_peers;
+            !has_reached_all
+        });
     }
 
-    fn push_to(
-        &mut self,
-        peer: NodeId,
-        may_request_ack: bool,
-        closings: u64,
-        floors: &[(Origin, u64)],
-    ) {
-        let head = 26 + floors.len() * FLOOR_BYTES;
-        let capacity = self.config.packet_size.saturating_sub(head);
-        let mut packets: Vec<(Vec<(Slot, u64)>, bool)> = Vec::new();
-        let mut origins = BTreeSet::new();
-        let bit = self.bit_of(peer);
+    /// Up to `count` live peers, in random order.
+    fn random_peers(&mut self, count: usize) -> Vec<NodeId> {
+        let mut peers = self.live.clone();
+        let count = count.min(peers.len());
+
+        // This is a Fisher-Yates shuffle that stops after `count` positions.
+        for index in 0..count {
+            let offset = self.rng.below((peers.len() - index) as u64);
+            peers.swap(
+                index,
+                index + usize::try_from(offset).expect("below a length"),
+            );
+        }
+        peers.truncate(count);
+        peers
+    }
+
+    /// Sends queued entries to one peer, in up to [`DATAGRAMS`] packets.
+    fn push_to(&mut self, peer: NodeId, acks: Acks, gc_state: &GcState) {
+        let header = HEAD_BYTES + gc_state.floors.len() * FLOOR_BYTES;
+        let capacity = self.config.packet_size.saturating_sub(header);
+        for packet in self.fill_packets(peer, acks, capacity) {
+            self.count_transmission(peer, &packet);
+            self.send_packet(peer, packet, gc_state);
+        }
+    }
+
+    /// Chooses the entries to push to a peer, and packs them into packets of `capacity` bytes.
+    fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
+        let peer_bit = self.bit_of(peer);
         let sends_once = self.sends_once();
-        // Pretend that the current packet is full, so that the first entry starts a new packet.
-        let mut used = capacity;
-        // The least transmitted entries go first.
-        let mut order: Vec<((Slot, u64), QueuedEntry)> = self
-            .push_queue
-            .waiting
-            .iter()
-            .map(|(k, p)| (*k, *p))
-            .collect();
-        order.sort_by_key(|(dot, queued)| (usize::MAX - queued.left, *dot));
-        for (dot, queued) in order {
-            let (slot, seq) = dot;
-            let has_it = queued.from == Some(peer) || (sends_once && queued.holders & bit != 0);
-            if has_it || queued.left == 0 || !self.table.is(queued.at, slot, seq) {
+
+        let mut packets: Vec<Packet> = Vec::new();
+        for ((slot, seq), queued) in self.push_queue.by_priority() {
+            let is_holder = queued.holders & peer_bit != 0;
+            let peer_has_it = queued.from == Some(peer) || (sends_once && is_holder);
+            if peer_has_it || queued.left == 0 || !self.table.is(queued.at, slot, seq) {
                 continue;
             }
             if queued.size + GROUP_BYTES > capacity {
+                // The entry would not even fit into an empty packet.
                 continue;
             }
-            let head = |origins: &BTreeSet<Slot>| match origins.contains(&slot) {
-                true => 0,
-                false => GROUP_BYTES,
-            };
-            if used + queued.size + head(&origins) > capacity {
+
+            let has_room = packets
+                .last()
+                .is_some_and(|packet| packet.bytes_with(slot, queued.size) <= capacity);
+            if !has_room {
                 if packets.len() == DATAGRAMS {
                     break;
                 }
-                packets.push((Vec::new(), false));
-                origins.clear();
-                used = 0;
+                packets.push(Packet::default());
             }
-            used += queued.size + head(&origins);
-            origins.insert(slot);
-            let (packet, wants_ack) = packets.last_mut().expect("one was just made");
-            packet.push(dot);
-            *wants_ack |= queued.is_new && Some(slot) == self.mine && may_request_ack;
+
+            let packet = packets.last_mut().expect("one was just made");
+            packet.add(slot, seq, queued.size);
+            let is_new_own_write = queued.is_new && Some(slot) == self.mine;
+            packet.wants_ack |= is_new_own_write && acks == Acks::Request;
         }
-        for (dots, ack) in packets {
-            for dot in &dots {
-                if let Some(queued) = self.push_queue.waiting.get_mut(dot) {
-                    queued.left = queued.left.saturating_sub(1);
-                    queued.holders |= bit;
-                    queued.is_new &= !ack;
+        packets
+    }
+
+    /// Records in the queue that a packet's entries are being sent to `peer`.
+    fn count_transmission(&mut self, peer: NodeId, packet: &Packet) {
+        let peer_bit = self.bit_of(peer);
+        for dot in &packet.dots {
+            if let Some(queued) = self.push_queue.waiting.get_mut(dot) {
+                queued.left = queued.left.saturating_sub(1);
+                queued.holders |= peer_bit;
+                if packet.wants_ack {
+                    queued.is_new = false;
                 }
             }
-            let mut entries = self.grouped(dots);
-            if let Some(mine) = self.mine.filter(|_| ack) {
-                // The receiver acknowledges only the first origin in the message, so put this node's first.
-                let mine = self.known[usize::from(mine)].origin;
-                entries.sort_by_key(|(origin, _)| *origin != mine);
-            }
-            let floors = floors.to_vec();
-            let news = Message::News {
-                ack,
-                closings,
-                floors,
-                entries,
-            };
-            self.send(peer, Way::Datagram, &news);
         }
     }
 
+    fn send_packet(&mut self, peer: NodeId, packet: Packet, gc_state: &GcState) {
+        let mut entries = self.grouped(packet.dots);
+        if packet.wants_ack
+            && let Some(mine) = self.origin()
+        {
+            // The receiver acknowledges only the first origin in the message, so put this node's first.
+            entries.sort_by_key(|(origin, _)| *origin != mine);
+        }
+
+        let news = Message::News {
+            ack: packet.wants_ack,
+            closings: gc_state.closings,
+            floors: gc_state.floors.clone(),
+            entries,
+        };
+        self.send(peer, Way::Datagram, &news);
+    }
+
+    /// The queued entries with these dots in their wire form, grouped by origin.
     fn grouped(&self, mut dots: Vec<(Slot, u64)>) -> Vec<(Origin, Vec<Sent>)> {
         dots.sort_unstable();
         let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
@@ -293,20 +381,21 @@ impl Store {
     /// Dequeues the entries that were sent often enough or were superseded. If a remaining entry is too large
     /// or has waited too long, drops the whole queue and leaves its entries to anti-entropy.
     fn prune_queue(&mut self) {
-        let table = &self.table;
-        let now = self.now;
-        let mut is_late = false;
+        self.push_queue
+            .waiting
+            .retain(|&(slot, seq), queued| queued.left > 0 && self.table.is(queued.at, slot, seq));
+
+        // Floors may take half of a packet, and headers take a little more.
+        let size_max = self.config.packet_size / 2 - 40;
         let mut bytes = 0;
-        let capacity = self.config.packet_size / 2 - 40;
-        self.push_queue.waiting.retain(|&(slot, seq), queued| {
-            let stays = queued.left > 0 && table.is(queued.at, slot, seq);
-            let fits = queued.size <= capacity;
-            is_late |= stays && (!fits || now.since(queued.since) > BACKLOG_AGE);
-            bytes += if stays { queued.size } else { 0 };
-            stays
-        });
+        let mut is_stuck = false;
+        for queued in self.push_queue.waiting.values() {
+            bytes += queued.size;
+            is_stuck |= queued.size > size_max || self.now.since(queued.since) > BACKLOG_AGE;
+        }
+
         self.push_queue.bytes = bytes;
-        if is_late {
+        if is_stuck {
             self.fall_back();
         }
     }
@@ -322,27 +411,27 @@ impl Store {
         floors: Vec<(Origin, u64)>,
         entries: &[(Origin, Vec<Sent>)],
     ) {
-        let is_other = closings != self.gc_state().closings;
-        let is_behind = |(origin, floor): &(Origin, u64)| {
-            let slot = self.slots.get(origin);
-            slot.map_or(0, |&slot| self.known[usize::from(slot)].reach()) < *floor
-        };
-        if is_other || floors.iter().any(is_behind) {
+        let has_other_closings = closings != self.gc_state().closings;
+        if has_other_closings || self.is_below_any(&floors) {
             self.counters.late += 1;
-            self.request_exchange(from, true);
+            self.request_exchange(from, Direction::Both);
             return;
         }
+
         for (origin, floor) in floors {
             self.raise_floor(origin, floor);
         }
-        for (n, (origin, group)) in entries.iter().enumerate() {
-            let mut is_new = false;
+
+        for (index, (origin, group)) in entries.iter().enumerate() {
+            let mut has_new_entry = false;
             for sent in group {
-                is_new |= self.merge(*origin, sent, from);
+                has_new_entry |= self.merge(*origin, sent, from);
             }
-            if ack && n == 0 {
+
+            // A sender that wants an ack puts its own origin first.
+            if ack && index == 0 {
                 let slot = self.slot(*origin);
-                if is_new {
+                if has_new_entry {
                     // An ack promises that the entries are on disk, so send it after this batch is written.
                     self.batch.acks.insert((from, slot));
                 } else {
@@ -350,6 +439,15 @@ impl Store {
                 }
             }
         }
+    }
+
+    /// Whether this node has missed a write up to one of a peer's `floors`.
+    fn is_below_any(&self, floors: &[(Origin, u64)]) -> bool {
+        floors.iter().any(|(origin, floor)| {
+            let slot = self.slots.get(origin);
+            let reach = slot.map_or(0, |&slot| self.known[usize::from(slot)].reach());
+            reach < *floor
+        })
     }
 
     /// Sends a peer the dots of an origin that are on disk here.

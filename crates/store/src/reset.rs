@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, VecDeque};
 use base::{Duration, NodeId, Origin};
 
 use crate::claims::Claims;
-use crate::exchange::Entries;
+use crate::exchange::{Entries, Parts};
 use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
 use crate::{FlushId, Record, Seen, Slot, Store, record};
@@ -31,7 +31,7 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 pub(crate) struct Reset {
     from: NodeId,
     marker: Marker,
-    has_several_parts: bool,
+    parts: Parts,
     /// The entries that have not been merged yet.
     unmerged: VecDeque<(Origin, Vec<Sent>)>,
     sender: SenderDots,
@@ -50,20 +50,35 @@ struct SenderDots {
 }
 
 impl SenderDots {
-    fn has_seen(&self, (slot, seq): (Slot, u64)) -> bool {
+    fn has_seen(&self, dot: (Slot, u64)) -> bool {
+        let (slot, seq) = dot;
         self.seen.get(&slot).is_some_and(|seen| seen.has(seq))
     }
 
     /// Whether the sender knows that the entry `dot` is superseded: it has seen the entry but no longer holds
     /// it. For an entry that was moved from another origin, the same test also applies to its `original`.
     fn has_superseded(&self, dot: (Slot, u64), original: Option<(Slot, u64)>) -> bool {
-        let is_in = |lists: &BTreeMap<Slot, Vec<u64>>, (slot, seq): (Slot, u64)| {
-            (lists.get(&slot)).is_some_and(|list| list.binary_search(&seq).is_ok())
-        };
-        let is_gone =
-            |it| self.has_seen(it) && !is_in(&self.originals, it) && !is_in(&self.entries, it);
-        !is_in(&self.entries, dot) && (self.has_seen(dot) || original.is_some_and(is_gone))
+        if is_listed(&self.entries, dot) {
+            return false;
+        }
+        self.has_seen(dot)
+            || original.is_some_and(|original| self.has_superseded_original(original))
     }
+
+    /// Whether the sender has seen the write `original`, but holds neither it nor a copy of it.
+    fn has_superseded_original(&self, original: (Slot, u64)) -> bool {
+        self.has_seen(original)
+            && !is_listed(&self.originals, original)
+            && !is_listed(&self.entries, original)
+    }
+}
+
+/// Whether a dot is in `lists`, which has the sorted sequence numbers of each origin.
+fn is_listed(lists: &BTreeMap<Slot, Vec<u64>>, dot: (Slot, u64)) -> bool {
+    let (slot, seq) = dot;
+    lists
+        .get(&slot)
+        .is_some_and(|seqs| seqs.binary_search(&seq).is_ok())
 }
 
 impl Store {
@@ -86,8 +101,9 @@ impl Store {
         &mut self,
         from: NodeId,
         entries: Entries,
-        (marker, live): (Marker, Live),
-        has_several_parts: bool,
+        marker: Marker,
+        live: Live,
+        parts: Parts,
     ) {
         let count = entries.iter().map(|(_, group)| group.len()).sum();
         let sender = SenderDots {
@@ -95,10 +111,11 @@ impl Store {
             entries: self.lists_by_slot(live.entries),
             originals: self.lists_by_slot(live.originals),
         };
+
         self.continue_reset(Box::new(Reset {
             from,
             marker,
-            has_several_parts,
+            parts,
             unmerged: entries.into(),
             sender,
             compared: 0,
@@ -108,23 +125,38 @@ impl Store {
 
     /// Applies the next slice of a reset.
     pub(crate) fn continue_reset(&mut self, mut reset: Box<Reset>) {
-        if self.merge_slice(&mut reset) && self.drop_slice(&mut reset) {
-            self.counters.resets += 1;
-            self.batch.is_bulk |= self.reset_flush == Some(FlushId(self.flush + 1));
-            self.complete(reset.from, reset.marker);
-            self.submit_batch(reset.records);
-            return;
+        // Entries are dropped only after all received entries have been merged.
+        let is_finished = self.merge_slice(&mut reset) && self.drop_slice(&mut reset);
+        if is_finished {
+            self.commit_reset(*reset);
+        } else {
+            self.pause_reset(reset);
         }
+    }
+
+    /// Adopts the sender's version vector, and writes all slices to the disk in one transaction.
+    fn commit_reset(&mut self, reset: Reset) {
+        self.counters.resets += 1;
+        let had_several_slices = self.reset_flush == Some(FlushId(self.flush + 1));
+        self.batch.is_bulk |= had_several_slices;
+        self.complete(reset.from, reset.marker);
+        self.submit_batch(reset.records);
+    }
+
+    /// Keeps the disk records of this slice for the final transaction, and schedules the next slice.
+    fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
-        // The batch grows with each slice, so trim two of its lists to save memory. `learned` does not need
-        // the sender's dots, because the last slice adds the sender's whole version vector. `fresh` lists the
-        // entries to push, but the entries of a large sync are never pushed. Keep one entry in `fresh`
-        // anyway, because a non-empty list makes this node prompt its peers to sync.
-        let is_covered = |(slot, first, last): (Slot, u64, u64)| {
-            first == last && reset.sender.has_seen((slot, first))
-        };
-        self.batch.learned.retain(|range| !is_covered(*range));
+
+        // The batch grows with each slice, so trim two of its lists to save memory. `learned` does
+        // not need the sender's dots, because the last slice adds the sender's whole version vector.
+        self.batch.learned.retain(|&(slot, first, last)| {
+            let is_dot_of_sender = first == last && reset.sender.has_seen((slot, first));
+            !is_dot_of_sender
+        });
+        // `fresh` lists the entries to push, but the entries of a large sync are never pushed. Keep
+        // one anyway, because a non-empty list makes this node prompt its peers to sync.
         self.batch.fresh.truncate(1);
+
         self.reset_flush = Some(FlushId(self.flush + 1));
         self.reset = Some(reset);
         self.next_slice = self.now + PAUSE;
@@ -135,28 +167,39 @@ impl Store {
         let mut slice = Vec::new();
         let mut count = 0;
         while count < SLICE
-            && let Some(group) = reset.unmerged.pop_front()
+            && let Some((origin, group)) = reset.unmerged.pop_front()
         {
-            count += group.1.len();
-            slice.push(group);
+            count += group.len();
+            slice.push((origin, group));
         }
-        self.merge_part(reset.from, &slice, reset.has_several_parts);
+
+        self.merge_part(reset.from, &slice, reset.parts);
         reset.unmerged.is_empty()
     }
 
     /// Drops some of the entries that the sender has superseded. Returns whether none is left.
     fn drop_slice(&mut self, reset: &mut Reset) -> bool {
-        let end = (reset.compared.saturating_add(COMPARED)).min(self.table.end());
-        let is_superseded = |at: &EntryId| {
-            let copy = self.contexts.get(at).and_then(|context| context.copy_of);
-            (reset.sender).has_superseded(self.table.dot(*at), copy.map(|it| it.original))
+        let end = reset
+            .compared
+            .saturating_add(COMPARED)
+            .min(self.table.end());
+        let is_superseded = |&at: &EntryId| {
+            reset
+                .sender
+                .has_superseded(self.table.dot(at), self.original_of(at))
         };
-        let entries = self.table.within(reset.compared..end);
-        let mut gone: Vec<EntryId> = entries.filter(is_superseded).take(SLICE + 1).collect();
-        let next = gone.get(SLICE).copied();
-        reset.compared = next.map_or(end, EntryId::position);
-        gone.truncate(SLICE);
-        gone.into_iter().for_each(|at| self.drop_entry(at));
+
+        // Look for one entry more than a slice drops. If it exists, the next slice resumes there.
+        let candidates = self.table.within(reset.compared..end);
+        let mut superseded: Vec<EntryId> =
+            candidates.filter(is_superseded).take(SLICE + 1).collect();
+        let resume_at = superseded.get(SLICE).copied();
+        reset.compared = resume_at.map_or(end, EntryId::position);
+        superseded.truncate(SLICE);
+
+        for at in superseded {
+            self.drop_entry(at);
+        }
         reset.compared == self.table.end()
     }
 
@@ -172,7 +215,8 @@ impl Store {
         let mut lists = Vec::new();
         for (slot, known) in (0..).zip(&self.known) {
             let live = self.table.of_origin(slot);
-            let mut seqs: Vec<u64> = live.map(|at| self.table.dot(at).1).collect();
+            let mut seqs: Vec<u64> = live.map(|at| self.table.seq(at)).collect();
+            // The table lists the newest entry first, but the message needs ascending order.
             seqs.reverse();
             if !seqs.is_empty() {
                 lists.push((known.origin, seqs));
@@ -183,7 +227,7 @@ impl Store {
 
     fn live_originals(&self) -> Vec<(Origin, Vec<u64>)> {
         let mut lists: BTreeMap<Origin, Vec<u64>> = BTreeMap::new();
-        for copy in self.contexts.values().filter_map(|c| c.copy_of) {
+        for copy in self.contexts.values().filter_map(|context| context.copy_of) {
             let (origin, seq) = self.global_dot(copy.original);
             lists.entry(origin).or_default().push(seq);
         }
@@ -194,21 +238,28 @@ impl Store {
     /// Finishes a sync whose parts have all arrived, by adopting the sender's version vector.
     pub(crate) fn complete(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
+
         let has = self.by_slot(&marker.vector);
         for (&slot, theirs) in &has.seen {
             self.learn(slot, theirs);
         }
-        if let (true, Some(&slot)) = (self.batch.learned.is_empty(), has.seen.keys().next()) {
+        if self.batch.learned.is_empty()
+            && let Some(&slot) = has.seen.keys().next()
+        {
             // The sync brought no new dots. Add an empty range (1 to 0) to force a disk transaction, so that
             // work that waits for the sync's transaction proceeds as usual.
             self.batch.learned.push((slot, 1, 0));
         }
+
+        // This node now holds entries from which the sender has collected metadata, so it adopts
+        // the sender's progress of garbage collection too.
         for (origin, floor) in marker.floors {
             self.raise_floor(origin, floor);
         }
         for (origin, all) in marker.vector.retired {
             self.adopt_retired(origin, all);
         }
+
         let claims = Claims::of(&has.seen, &mut self.baseline);
         self.peer_claims(from, claims);
         self.mark_synced(from);
@@ -222,6 +273,7 @@ impl Store {
             // Fast path: most origins have nothing new.
             return;
         }
+
         known.seen.join(theirs);
         self.on_dots_seen(slot);
         let ranges = [(1, theirs.prefix())];
@@ -240,6 +292,7 @@ impl Store {
         by_slot
     }
 
+    /// Records that an origin's garbage has been collected up to `floor`. A floor never decreases.
     pub(crate) fn raise_floor(&mut self, origin: Origin, floor: u64) {
         let slot = usize::from(self.slot(origin));
         let known = &mut self.known[slot];

@@ -4,6 +4,25 @@
 //! A node that is away for long leaves that set, and may miss a delete whose tombstone is then collected.
 //! Each origin's *floor* records how far it was collected, so peers detect such a node and give it a full
 //! resync.
+//!
+//! A tombstone goes through these steps:
+//!
+//! 1. `Store::insert_entry` adds it to `Store::waiting`, on every node that stores it. Each node
+//!    collects its own replica.
+//! 2. Peers report which dots they have on disk (their *claims*) in acks and during anti-entropy.
+//!    The tombstone becomes stable once all claims cover it and its origin's earlier writes.
+//! 3. A sweep, which runs every second, puts the stable entries into a [`Barrier`], together with
+//!    the writes that the peers have at that moment and this node lacks.
+//! 4. A later sweep finds that those writes are on the local disk, and passes the barrier. If the
+//!    writes that the tombstone replaced are stable too, the sweep raises the floors and drops the
+//!    tombstone. Otherwise the tombstone keeps waiting, and returns to step 3.
+//!
+//! A tombstone that has waited for [`DELETE_MAX`] is dropped without steps 2 to 4, and raises the
+//! floors in the same way.
+//!
+//! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
+//! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
+//! resync (`Store::has_missed`), in which it drops the value (`reset.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -12,7 +31,7 @@ use base::{Duration, NodeId, Origin, Time};
 
 use crate::claims::Claims;
 use crate::exchange::Peer;
-use crate::table::EntryId;
+use crate::table::{EntryId, EntryRef};
 use crate::{Defect, OriginState, Seen, Slot, Store, record};
 
 /// How often garbage is collected.
@@ -28,8 +47,17 @@ const COPIES: usize = 200;
 /// causal contexts are collected once this node has the peers' writes in `wanted` on its own disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
-    stable: Vec<(Slot, u64, EntryId)>,
+    stable: Vec<EntryRef>,
     wanted: BTreeMap<Slot, Seen>,
+}
+
+/// Why an entry is considered for collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trigger {
+    /// The entry was in a [`Barrier`] that this node has passed.
+    BarrierPassed,
+    /// The entry has waited for longer than [`DELETE_MAX`].
+    Overdue,
 }
 
 impl Store {
@@ -42,11 +70,14 @@ impl Store {
         let slot = self.slot(origin);
         if Some(slot) != self.mine {
             let known = &mut self.known[usize::from(slot)];
-            (known.retiring, known.moves) = (true, true);
+            known.retiring = true;
+            known.moves = true;
         }
     }
 
+    /// Runs one round of garbage collection.
     pub(crate) fn sweep(&mut self) {
+        // The peers' claims may have changed since the last round.
         self.is_settled = false;
         self.clear_contexts_and_deletes();
         self.move_and_close();
@@ -56,35 +87,46 @@ impl Store {
     /// `frontier` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
     /// at most once per round of garbage collection.
     fn compute_stable_prefixes(&mut self) {
-        if std::mem::replace(&mut self.is_settled, true) {
+        if self.is_settled {
             return;
         }
+        self.is_settled = true;
+
+        // Start with what this node has on disk, and lower it to the peer that is furthest behind.
         for known in &mut self.known {
-            (known.stable, known.laggard) = (known.durable.prefix(), self.config.me);
+            known.stable = known.durable.prefix();
+            known.laggard = self.config.me;
         }
         for id in &self.frontier {
             let claims = self.peers.get(id).map(|peer| &peer.claims);
             for (slot, known) in (0..).zip(&mut self.known) {
-                let theirs = claims.map_or(0, |claims| claims.prefix(slot));
-                if theirs < known.stable {
-                    (known.stable, known.laggard) = (theirs, *id);
+                let peer_prefix = claims.map_or(0, |claims| claims.prefix(slot));
+                if peer_prefix < known.stable {
+                    known.stable = peer_prefix;
+                    known.laggard = *id;
                 }
             }
         }
     }
 
-    /// Whether this node and every peer that garbage collection waits for have a write on disk.
-    fn is_stable(&mut self, (slot, seq): (Slot, u64)) -> bool {
+    /// Whether this node and every peer that garbage collection waits for have a write on disk,
+    /// along with all earlier writes of its origin. Every write of a closed origin counts as stable.
+    fn is_stable(&mut self, dot: (Slot, u64)) -> bool {
+        let (slot, seq) = dot;
         let known = &self.known[usize::from(slot)];
         if known.is_closed() {
             return true;
         }
-        // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers. That peer
-        // usually lacks the write, in which case no new scan is needed.
-        if !self.is_settled && (known.durable.prefix() < seq || self.lags(known.laggard, slot, seq))
-        {
-            return false;
+
+        // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers.
+        // That peer usually lacks the write, in which case no new scan is needed.
+        if !self.is_settled {
+            let is_missing_here = known.durable.prefix() < seq;
+            if is_missing_here || self.lags(known.laggard, slot, seq) {
+                return false;
+            }
         }
+
         self.compute_stable_prefixes();
         self.known[usize::from(slot)].stable >= seq
     }
@@ -98,16 +140,15 @@ impl Store {
     /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
     /// collection, except for closed (finished) origins and for tombstones older than [`DELETE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
+        // The search resumes at the peer where the last call stopped.
         while let Some(id) = self.maybe_without_claims {
-            if self
-                .peers
-                .get(&id)
-                .is_none_or(|peer| peer.claims.is_empty())
-            {
+            let peer = self.peers.get(&id);
+            if peer.is_none_or(|peer| peer.claims.is_empty()) {
                 return true;
             }
-            let after = (Bound::Excluded(id), Bound::Unbounded);
-            self.maybe_without_claims = self.frontier.range(after).next().copied();
+
+            let later_ids = (Bound::Excluded(id), Bound::Unbounded);
+            self.maybe_without_claims = self.frontier.range(later_ids).next().copied();
         }
         false
     }
@@ -117,61 +158,88 @@ impl Store {
     /// step. The wait is needed because a peer may have moved an entry to its own origin before it saw the
     /// entry's delete. The tombstone must be here when that copy arrives, to supersede the copy.
     fn clear_contexts_and_deletes(&mut self) {
-        if let Some(barrier) = self.barrier.take_if(|barrier| {
-            let is_here = |(slot, seen): (&Slot, &Seen)| {
-                let known = &self.known[usize::from(*slot)];
-                known.durable.covers(seen)
-            };
-            self.staged.is_empty() && barrier.wanted.iter().all(is_here)
-        }) {
-            for (slot, seq, at) in barrier.stable {
-                if self.table.is(at, slot, seq) {
-                    self.collect_metadata(slot, seq, at, false);
-                }
+        // Finish the collection that an earlier sweep planned.
+        if let Some(barrier) = self.take_passed_barrier() {
+            for entry in barrier.stable {
+                self.collect_metadata(entry, Trigger::BarrierPassed);
             }
         }
+
         self.collect_overdue();
-        // The planned collection (`barrier`) may wait for writes that all peers have lost. If so, replace it.
-        let is_lost = self.barrier.as_ref().is_some_and(|b| self.is_lost(b));
-        if is_lost || self.barrier.is_none() {
+
+        // Plan the next collection. A barrier that waits for writes that all peers have lost would
+        // never be passed, so replace it.
+        let needs_barrier = self
+            .barrier
+            .as_ref()
+            .is_none_or(|barrier| self.is_lost(barrier));
+        if needs_barrier {
             self.barrier = self.raise_barrier();
         }
     }
 
-    /// Collects tombstones older than [`DELETE_MAX`].
+    /// Removes and returns the barrier, if all writes that it waits for are on the local disk and
+    /// no local write is waiting for the disk.
+    fn take_passed_barrier(&mut self) -> Option<Barrier> {
+        if !self.staged.is_empty() {
+            return None;
+        }
+        self.barrier.take_if(|barrier| {
+            barrier
+                .wanted
+                .iter()
+                .all(|(&slot, wanted)| self.known[usize::from(slot)].durable.covers(wanted))
+        })
+    }
+
+    /// Collects tombstones older than [`DELETE_MAX`], whether or not they are stable. An equally
+    /// old entry with a value loses its causal context only if it is stable.
     fn collect_overdue(&mut self) {
-        let late = |since| self.now.since(since) > DELETE_MAX;
-        if !late(Time::ZERO) {
+        let is_overdue = |since| self.now.since(since) > DELETE_MAX;
+        if !is_overdue(Time::ZERO) {
             // The process has run for less than `DELETE_MAX`, so nothing can be overdue.
             return;
         }
-        let overdue: Vec<(Slot, u64, EntryId)> = self
+
+        let overdue: Vec<EntryRef> = self
             .waiting
             .iter()
-            .filter(|&(_, &(_, since))| late(since))
-            .map(|(&(slot, seq), &(at, _))| (slot, seq, at))
+            .filter(|&(_, &(_, since))| is_overdue(since))
+            .map(|(&(slot, seq), &(at, _))| EntryRef { at, slot, seq })
             .take(SWEEP)
             .collect();
-        for (slot, seq, at) in overdue {
-            if self.table.is(at, slot, seq) {
-                self.collect_metadata(slot, seq, at, true);
-            }
+        for entry in overdue {
+            self.collect_metadata(entry, Trigger::Overdue);
         }
     }
 
     /// Whether `barrier` waits for writes that no peer has any more, as after a disk rollback.
     fn is_lost(&self, barrier: &Barrier) -> bool {
-        barrier.wanted.iter().any(|(&slot, wanted)| {
-            let mut left = self.known[usize::from(slot)].durable.clone();
-            if left.covers(wanted) {
-                return false;
-            }
-            let peers = self.frontier.iter().filter_map(|id| self.peers.get(id));
-            for seen in peers.filter_map(|peer| peer.claims.get(slot)) {
-                left.join(&seen);
-            }
-            !left.covers(wanted)
-        })
+        barrier
+            .wanted
+            .iter()
+            .any(|(&slot, wanted)| !self.is_obtainable(slot, wanted))
+    }
+
+    /// Whether each of an origin's `wanted` dots is on the disk of this node or of an awaited peer.
+    fn is_obtainable(&self, slot: Slot, wanted: &Seen) -> bool {
+        let mut available = self.known[usize::from(slot)].durable.clone();
+        if available.covers(wanted) {
+            return true;
+        }
+
+        for claimed in self
+            .awaited_peers()
+            .filter_map(|peer| peer.claims.get(slot))
+        {
+            available.join(&claimed);
+        }
+        available.covers(wanted)
+    }
+
+    /// The peers in `frontier` for which this node has replication state.
+    fn awaited_peers(&self) -> impl Iterator<Item = &Peer> {
+        self.frontier.iter().filter_map(|id| self.peers.get(id))
     }
 
     /// Selects the entries that all peers have, to be collected once the peers' current writes have arrived.
@@ -185,32 +253,36 @@ impl Store {
 
     /// The entries that await collection and that all peers have on disk, in dot order. Skips an origin if
     /// some peer lacks the origin's oldest waiting entry.
-    fn stable_waiting(&mut self) -> Vec<(Slot, u64, EntryId)> {
+    fn stable_waiting(&mut self) -> Vec<EntryRef> {
         let mut stable = Vec::new();
+        // Fast path: while a peer has reported nothing, only writes of closed origins are stable.
         if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
             return stable;
         }
-        let mut next = Some(0);
-        while let Some(from) = next {
-            let Some((&(slot, least), _)) = self.waiting.range((from, 0)..).next() else {
+
+        // `waiting` is sorted by origin, so each iteration jumps to the next origin that has entries.
+        let mut next_slot = Some(0);
+        while let Some(from_slot) = next_slot {
+            let Some((&(slot, oldest), _)) = self.waiting.range((from_slot, 0)..).next() else {
                 break;
             };
-            next = slot.checked_add(1);
-            if !self.is_stable((slot, least)) {
+            next_slot = slot.checked_add(1);
+            if !self.is_stable((slot, oldest)) {
                 continue;
             }
+
             let known = &self.known[usize::from(slot)];
-            let max = if known.is_closed() {
+            let last_stable = if known.is_closed() {
                 u64::MAX
             } else {
                 known.stable
             };
-            let dots = self.waiting.range((slot, least)..=(slot, max));
-            stable.extend(
-                dots.take(SWEEP)
-                    .map(|(&(slot, seq), &(at, _))| (slot, seq, at)),
-            );
+            let entries = self.waiting.range((slot, oldest)..=(slot, last_stable));
+            for (&(_, seq), &(at, _)) in entries.take(SWEEP) {
+                stable.push(EntryRef { at, slot, seq });
+            }
         }
+
         stable.truncate(SWEEP);
         stable
     }
@@ -218,57 +290,85 @@ impl Store {
     /// Returns the dots that this node must have before it collects garbage. These are the dots on the disks
     /// of the peers in `frontier`, for each origin on which a peer is ahead of this node.
     fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
-        let mut all: BTreeMap<Slot, Seen> = BTreeMap::new();
-        let mut last: Option<&Claims> = None;
-        for peer in self.frontier.iter().filter_map(|id| self.peers.get(id)) {
+        let mut wanted: BTreeMap<Slot, Seen> = BTreeMap::new();
+        let mut previous: Option<&Claims> = None;
+        for peer in self.awaited_peers() {
+            // Peers that are in sync share one copy of their claims, which needs only one scan.
             let claims = &peer.claims;
-            if last
-                .replace(claims)
-                .is_some_and(|l| l.is_shared_with(claims))
-            {
+            let is_repeated = previous.is_some_and(|previous| previous.is_shared_with(claims));
+            previous = Some(claims);
+            if is_repeated {
                 continue;
             }
+
             for (slot, known) in (0..).zip(&self.known).take(claims.end()) {
-                let durable = &known.durable;
-                let seen = claims.get(slot).filter(|seen| !durable.covers(seen));
-                if let Some(seen) = seen {
-                    all.entry(slot).or_default().join(&seen);
+                if let Some(claimed) = claims.get(slot)
+                    && !known.durable.covers(&claimed)
+                {
+                    wanted.entry(slot).or_default().join(&claimed);
                 }
             }
         }
-        all
+        wanted
     }
 
-    fn collect_metadata(&mut self, slot: Slot, seq: u64, at: EntryId, is_late: bool) {
-        let origin = self.known[usize::from(slot)].origin;
-        let is_delete = self.table.value(at).is_none();
-        let over = self.contexts.get(&at).map(|context| context.over.clone());
-        if let Some(over) = over.filter(|over| !over.is_empty()) {
-            // Keep the context until all peers have both this write and the writes that it replaces.
-            // Otherwise a replaced write could still arrive and look new.
-            let is_settled =
-                self.is_stable((slot, seq)) && over.iter().all(|&dot| self.is_stable(dot));
-            let is_overdue = is_late && is_delete;
-            if !is_settled && !is_overdue {
-                return;
-            }
-            self.clear_context(at);
-            self.write_entry(at);
-            self.raise_floor(origin, seq);
-            // The context is gone, so a node that never saw the replaced writes would accept them as new.
-            // Mark those writes as garbage-collected too, so that such a node gets a full resync.
-            for (over, max) in over {
-                let origin = self.known[usize::from(over)].origin;
-                self.raise_floor(origin, max);
-            }
-        }
-        if !is_delete {
-            self.waiting.remove(&(slot, seq));
+    /// Collects an entry's causal context, and the entry itself if it is a tombstone. If the context
+    /// is still needed, the entry stays in `waiting` for a later sweep.
+    fn collect_metadata(&mut self, entry: EntryRef, trigger: Trigger) {
+        let EntryRef { at, slot, seq } = entry;
+        if !self.table.is(at, slot, seq) {
+            // The entry was removed after it was selected.
             return;
         }
-        // Drop the tombstone even if the key has a concurrent write. A delete never supersedes such a write.
+        let is_tombstone = self.table.value(at).is_none();
+
+        let replaced = self
+            .contexts
+            .get(&at)
+            .map_or_else(Vec::new, |context| context.over.clone());
+        if !replaced.is_empty() {
+            // Keep the context until all peers have both this write and the writes that it replaces.
+            // Otherwise a replaced write could still arrive and look new.
+            let are_all_stable =
+                self.is_stable((slot, seq)) && replaced.iter().all(|&dot| self.is_stable(dot));
+            let is_overdue_tombstone = is_tombstone && trigger == Trigger::Overdue;
+            if !are_all_stable && !is_overdue_tombstone {
+                return;
+            }
+            self.collect_context(entry, &replaced);
+        }
+
+        if is_tombstone {
+            self.collect_tombstone(entry);
+        } else {
+            self.waiting.remove(&(slot, seq));
+        }
+    }
+
+    /// Removes an entry's list of `replaced` writes from memory and from the disk.
+    fn collect_context(&mut self, entry: EntryRef, replaced: &[(Slot, u64)]) {
+        self.clear_context(entry.at);
+        self.write_entry(entry.at);
+        self.mark_collected(entry.slot, entry.seq);
+
+        // The context is gone, so a node that never saw the replaced writes would accept them as
+        // new. Mark those writes as garbage-collected too, so that such a node gets a full resync.
+        for &(slot, seq) in replaced {
+            self.mark_collected(slot, seq);
+        }
+    }
+
+    /// Removes a tombstone from memory and from the disk. It does so even if the key has a
+    /// concurrent write, because a delete never supersedes such a write.
+    fn collect_tombstone(&mut self, tombstone: EntryRef) {
+        self.mark_collected(tombstone.slot, tombstone.seq);
+        self.drop_entry(tombstone.at);
+    }
+
+    /// Raises an origin's floor to `seq`, so that a peer that lacks this write gets a full resync.
+    fn mark_collected(&mut self, slot: Slot, seq: u64) {
+        let origin = self.known[usize::from(slot)].origin;
         self.raise_floor(origin, seq);
-        self.drop_entry(at);
     }
 
     /// Clears the list of writes that an entry replaces. If the entry was moved from another origin, keeps
@@ -285,24 +385,32 @@ impl Store {
 
     /// Rewrites the entries of retired origins under this process's origin, and closes the empty origins.
     fn move_and_close(&mut self) {
-        for slot in 0..self.known.len() {
-            let key = Slot::try_from(slot).expect("a slot is an index");
-            let known = &self.known[slot];
-            let is_mine = Some(key) == self.mine;
-            let is_open_again = known.retired.is_some();
-            if is_mine || known.is_closed() || !(known.retiring || is_open_again) {
+        for index in 0..self.known.len() {
+            let slot = Slot::try_from(index).expect("a slot is an index");
+            let known = &self.known[index];
+            if Some(slot) == self.mine || known.is_closed() {
                 continue;
             }
-            if self.table.count_of(key) > 0 && self.is_up_to_date() {
-                // To avoid duplicate work, only the origin's former writer or the live node with the lowest
-                // id moves the entries. No harm results if several nodes move the same entry.
-                let am_first = self.live.iter().all(|id| *id > self.config.me);
-                if (known.moves || is_open_again) && (known.was_mine || am_first) {
-                    self.move_entries(key);
+
+            // The origin is not closed now. If it once was, a late write has reopened it.
+            let is_reopened = known.retired.is_some();
+            if !known.retiring && !is_reopened {
+                continue;
+            }
+
+            let has_entries = self.table.count_of(slot) > 0;
+            if has_entries && self.is_up_to_date() {
+                // To avoid duplicate work, only the origin's former writer or the live node with the
+                // lowest id moves the entries. No harm results if several nodes move the same entry.
+                let has_lowest_id = self.live.iter().all(|id| *id > self.config.me);
+                let is_responsible = known.was_mine || has_lowest_id;
+                let needs_move = known.moves || is_reopened;
+                if needs_move && is_responsible {
+                    self.move_entries(slot);
                 }
-            } else if self.table.count_of(key) == 0 && self.may_close(key) {
+            } else if !has_entries && self.may_close(slot) {
                 let all = known.seen.clone();
-                self.close(key, all);
+                self.close(slot, all);
             }
         }
     }
@@ -316,19 +424,24 @@ impl Store {
         has_frontier && self.frontier.iter().all(is_synced)
     }
 
+    /// Copies up to [`COPIES`] entries of an origin to this process's origin.
     fn move_entries(&mut self, slot: Slot) {
-        // Skip tombstones, because garbage collection removes them. A tombstone after a gap in the origin's
-        // sequence numbers cannot be collected under that origin, so move it like any other entry.
+        // Skip tombstones, because garbage collection removes them. A tombstone after a gap in the
+        // origin's sequence numbers cannot be collected under that origin, so move it like any
+        // other entry.
         let prefix = self.known[usize::from(slot)].seen.prefix();
-        let stays =
-            |at: &EntryId| self.table.value(*at).is_some() || self.table.dot(*at).1 > prefix;
-        let live: Vec<EntryId> = self
+        let needs_move = |&at: &EntryId| {
+            let has_value = self.table.value(at).is_some();
+            has_value || self.table.seq(at) > prefix
+        };
+        let entries: Vec<EntryId> = self
             .table
             .of_origin(slot)
-            .filter(stays)
+            .filter(needs_move)
             .take(COPIES)
             .collect();
-        for at in live {
+
+        for at in entries {
             if self.may_copy(at) {
                 self.copy(at);
             }
@@ -340,7 +453,10 @@ impl Store {
     /// write to the key is waiting for the disk, because that write might already copy or replace the entry.
     fn may_copy(&self, at: EntryId) -> bool {
         let key = &self.table.key(at).whole();
-        let is_mine = |other: EntryId| Some(self.table.dot(other).0) == self.mine;
+        let is_mine = |other: EntryId| {
+            let (slot, _) = self.table.dot(other);
+            Some(slot) == self.mine
+        };
         !self.table.under(key).any(is_mine) && !self.staged.has(key)
     }
 
@@ -351,12 +467,14 @@ impl Store {
         if Defect::RetireEarly.is_in(self.config.defect) {
             return true;
         }
-        let is_equal = |peer: Option<&Peer>| {
-            peer.and_then(|peer| peer.claims.get(slot)).as_ref() == Some(&known.durable)
+
+        let has_same_dots = |id: &NodeId| {
+            let claimed = self.peers.get(id).and_then(|peer| peer.claims.get(slot));
+            claimed.is_some_and(|claimed| claimed == known.durable)
         };
         self.is_up_to_date()
             && known.seen == known.durable
-            && self.frontier.iter().all(|id| is_equal(self.peers.get(id)))
+            && self.frontier.iter().all(has_same_dots)
     }
 
     /// Closes an origin that has no writer and no entries left.
@@ -368,16 +486,19 @@ impl Store {
         self.batch.writes.insert(record_key, Some(content));
         known.retired = Some(all);
         self.gc_state = None;
+
         if known.is_closed() {
+            // The new record lists every seen dot, so the origin's other records of dots are redundant.
             known.gone = Seen::default();
             known.gone_written = true;
             self.batch.writes.insert(record::gone_key(origin), None);
             self.batch.writes.insert(record::prefix_key(origin), None);
         }
+
         if self.config.is_sole {
             // This store never had a peer that could resend the origin's writes, so delete all its records.
-            let places = record::keys_of(origin).map(|record_key| (record_key, None));
-            self.batch.writes.extend(places);
+            let deletions = record::keys_of(origin).map(|record_key| (record_key, None));
+            self.batch.writes.extend(deletions);
         }
     }
 
@@ -387,9 +508,14 @@ impl Store {
     pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
         let slot = self.slot(origin);
         let known = &mut self.known[usize::from(slot)];
-        if known.retired.as_ref().is_some_and(|mine| mine.covers(&all)) {
+        let is_adopted = known
+            .retired
+            .as_ref()
+            .is_some_and(|retired| retired.covers(&all));
+        if is_adopted {
             return;
         }
+
         if Some(slot) == self.mine {
             if !self.staged.is_empty() {
                 // Local writes under this origin are waiting for the disk, so close it in a later sync.
@@ -401,13 +527,16 @@ impl Store {
             self.last_seq = 0;
             self.unconfirmed.clear();
         }
-        if let Some(mine) = &known.retired {
-            all.join(mine);
+
+        if let Some(retired) = &known.retired {
+            all.join(retired);
         }
         known.seen.join(&all);
         self.gc_state = None;
+
+        // A closed origin has no entries, so those with these dots were moved or superseded.
         for at in self.table.of_origin(slot).collect::<Vec<_>>() {
-            if all.has(self.table.dot(at).1) {
+            if all.has(self.table.seq(at)) {
                 self.drop_entry(at);
             }
         }

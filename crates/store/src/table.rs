@@ -12,6 +12,8 @@ use std::sync::Arc;
 
 use base::hash64;
 
+use crate::Slot;
+
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
 const DELETED: u16 = 1 << 15;
@@ -27,6 +29,15 @@ impl EntryId {
     pub(crate) const fn position(self) -> u32 {
         self.0
     }
+}
+
+/// An entry's index together with its dot. The table reuses indexes, so check with [`Table::is`]
+/// that the entry still exists before using a saved reference.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EntryRef {
+    pub(crate) at: EntryId,
+    pub(crate) slot: Slot,
+    pub(crate) seq: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -175,6 +186,11 @@ impl Table {
     pub(crate) fn dot(&self, at: EntryId) -> (u16, u64) {
         let entry = self.entry(at.0);
         (entry.origin, entry.seq)
+    }
+
+    /// The entry's sequence number.
+    pub(crate) fn seq(&self, at: EntryId) -> u64 {
+        self.entry(at.0).seq
     }
 
     /// The entries under a key.

@@ -49,9 +49,11 @@ impl Pace {
 
     /// Records that part `number` was filled with `bytes` bytes, so that `budget` can deduct any excess.
     pub(super) const fn filled(&mut self, number: u32, bytes: usize) {
-        self.excess = match (number + 1).is_multiple_of(CONFIRM_EVERY) {
-            true => 0,
-            false => (self.excess + bytes).saturating_sub(self.size),
+        let ends_group = (number + 1).is_multiple_of(CONFIRM_EVERY);
+        self.excess = if ends_group {
+            0
+        } else {
+            (self.excess + bytes).saturating_sub(self.size)
         };
     }
 

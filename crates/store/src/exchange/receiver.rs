@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use base::{Duration, NodeId, Time, Way};
 
-use super::{CONFIRM_EVERY, EXPIRY, Entries, PROBE, Peer, UNKNOWN};
+use super::{CONFIRM_EVERY, EXPIRY, Entries, PROBE, UNKNOWN};
 use crate::message::{Live, Marker, Message};
 use crate::{FlushId, Output, Store};
 
@@ -25,6 +25,32 @@ const GIVE_UP: Duration = Duration::from_secs(10);
 const LARGE_RESET: u32 = 64;
 /// If an exchange brings more new entries than this, the receiver does not push them to other peers.
 const PUSHED_MAX: usize = 64;
+
+/// Which way entries may flow as a result of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Direction {
+    /// The peer sends what this node lacks.
+    ReceiveOnly,
+    /// In addition, a peer that lacks entries responds with its own version vector.
+    Both,
+}
+
+/// How many parts an exchange has. The entries of a long exchange are not pushed to other peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Parts {
+    One,
+    Several,
+}
+
+/// The fields of a received [`Message::Part`].
+pub(super) struct Part {
+    pub(super) exchange: u32,
+    pub(super) number: u32,
+    /// Whether the exchange is a full resync.
+    pub(super) is_reset: bool,
+    pub(super) entries: Entries,
+    pub(super) marker: Option<Marker>,
+}
 
 /// The exchanges that this node has requested from one peer.
 #[derive(Clone, Debug, Default)]
@@ -63,6 +89,19 @@ struct Running {
     live: Live,
 }
 
+impl Running {
+    fn new(now: Time, exchange: u32) -> Self {
+        Self {
+            exchange,
+            next: 0,
+            advanced_at: now,
+            is_stalled: false,
+            buffered: Entries::new(),
+            live: Live::default(),
+        }
+    }
+}
+
 impl Requests {
     pub(super) fn is_empty(&self) -> bool {
         self.recent.is_empty() && self.running.is_none()
@@ -78,32 +117,65 @@ impl Requests {
     }
 
     fn is_latest(&self, exchange: u32) -> bool {
-        self.recent.back().is_some_and(|it| it.exchange == exchange)
+        self.recent
+            .back()
+            .is_some_and(|request| request.exchange == exchange)
     }
 
     fn contains(&self, exchange: u32) -> bool {
-        let mut running = self.running.iter().map(|it| it.exchange);
-        running.any(|id| id == exchange) || self.recent.iter().any(|it| it.exchange == exchange)
+        let is_running = self
+            .running
+            .as_ref()
+            .is_some_and(|running| running.exchange == exchange);
+        is_running || self.position(exchange).is_some()
+    }
+
+    /// The index in `recent` of the request for an exchange.
+    fn position(&self, exchange: u32) -> Option<usize> {
+        self.recent
+            .iter()
+            .position(|request| request.exchange == exchange)
+    }
+
+    /// Whether the last entries of a large sync are in transaction `flush` or a later one.
+    fn has_completed_since(&self, flush: FlushId) -> bool {
+        self.completed_in
+            .is_some_and(|completed_in| completed_in >= flush)
     }
 
     /// Whether a new exchange may be requested, because no earlier exchange is advancing or awaits a
-    /// response. If the new request asks for the peer's version vector (`answer`), at least `TIMEOUT_MIN`
+    /// response. If the new request also asks for the peer's version vector, at least `TIMEOUT_MIN`
     /// must have passed since the last request.
-    fn is_idle(&self, now: Time, answer: bool) -> bool {
-        let is_advancing = self.running.as_ref().is_some_and(|running| {
-            let limit = match self.is_latest(running.exchange) {
-                true => self.timeout() + GIVE_UP,
-                false => self.timeout(),
-            };
-            now.since(running.advanced_at) < limit
-        });
-        let pause = match (self.is_pending, answer) {
-            (true, _) => self.timeout(),
-            (false, true) => TIMEOUT_MIN,
-            (false, false) => Duration::ZERO,
+    fn is_idle(&self, now: Time, direction: Direction) -> bool {
+        if self.is_advancing(now) {
+            return false;
+        }
+
+        let pause = if self.is_pending {
+            self.timeout()
+        } else if direction == Direction::Both {
+            TIMEOUT_MIN
+        } else {
+            Duration::ZERO
         };
-        let latest = self.recent.back();
-        !is_advancing && latest.is_none_or(|it| now.since(it.sent_at) >= pause)
+        self.recent
+            .back()
+            .is_none_or(|latest| now.since(latest.sent_at) >= pause)
+    }
+
+    /// Whether an exchange is running, and its last part arrived recently.
+    fn is_advancing(&self, now: Time) -> bool {
+        let Some(running) = &self.running else {
+            return false;
+        };
+
+        // A newer request makes the sender start over, so an older exchange gets less time.
+        let patience = if self.is_latest(running.exchange) {
+            self.timeout() + GIVE_UP
+        } else {
+            self.timeout()
+        };
+        now.since(running.advanced_at) < patience
     }
 
     fn add(&mut self, now: Time, exchange: u32) {
@@ -122,48 +194,54 @@ impl Requests {
     /// part is unexpected. Part 0 creates the state. For later parts, the state is moved out of
     /// `self.running`.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
-        let (buffered, live) = if number == 0 {
-            self.measure(now, exchange).then(Default::default)?
+        let mut running = if number == 0 {
+            let is_expected = self.measure(now, exchange);
+            is_expected.then(|| Running::new(now, exchange))?
         } else {
-            let is_next = |it: &mut Running| it.exchange == exchange && it.next == number;
-            let running = self.running.take_if(is_next)?;
-            (running.buffered, running.live)
+            self.running
+                .take_if(|running| running.exchange == exchange && running.next == number)?
         };
-        Some(Running {
-            exchange,
-            next: number + 1,
-            advanced_at: now,
-            is_stalled: false,
-            buffered,
-            live,
-        })
+
+        running.next = number + 1;
+        running.advanced_at = now;
+        running.is_stalled = false;
+        Some(running)
     }
 
     /// Adapts the timeout when part 0 arrives. Returns false if the part is unrequested or a duplicate.
     fn measure(&mut self, now: Time, exchange: u32) -> bool {
         let timeout = self.timeout();
-        self.is_pending &= !self.is_latest(exchange);
-        let Some(request) = self.recent.iter_mut().find(|it| it.exchange == exchange) else {
+        if self.is_latest(exchange) {
+            self.is_pending = false;
+        }
+
+        let Some(index) = self.position(exchange) else {
             if self.recent.len() == REQUESTS {
                 // The request is no longer in `recent`, so this response is very late. Double the timeout.
                 self.timeout = timeout * 2;
             }
             return false;
         };
-        if std::mem::replace(&mut request.is_answered, true) {
+        let request = &mut self.recent[index];
+        if request.is_answered {
             return false;
         }
-        self.timeout = (now.since(request.sent_at) * 2).max(timeout / 4);
+        request.is_answered = true;
+
+        // One fast response shrinks the timeout to no less than a quarter.
+        let latency = now.since(request.sent_at);
+        self.timeout = (latency * 2).max(timeout / 4);
         true
     }
 
     /// Removes the request for a completed exchange, and all earlier requests, which are now redundant.
     fn finish(&mut self, exchange: u32) {
-        let Some(at) = self.recent.iter().position(|it| it.exchange == exchange) else {
+        let Some(index) = self.position(exchange) else {
             return;
         };
-        for request in self.recent.drain(..=at) {
-            self.running.take_if(|it| it.exchange == request.exchange);
+        for request in self.recent.drain(..=index) {
+            self.running
+                .take_if(|running| running.exchange == request.exchange);
         }
         self.recent.shrink_to_fit();
     }
@@ -172,11 +250,13 @@ impl Requests {
     /// parts have arrived.
     pub(super) fn check(&mut self, now: Time) -> Option<Message> {
         let is_expired = |since| now.since(since) >= EXPIRY;
-        self.running.take_if(|it| is_expired(it.advanced_at));
+        self.running
+            .take_if(|running| is_expired(running.advanced_at));
         let Some(running) = &mut self.running else {
-            self.recent.retain(|it| !is_expired(it.sent_at));
+            self.recent.retain(|request| !is_expired(request.sent_at));
             return None;
         };
+
         running.is_stalled = now.since(running.advanced_at) >= STALL;
         let more = Message::More(running.exchange, running.next);
         running.is_stalled.then_some(more)
@@ -184,26 +264,26 @@ impl Requests {
 }
 
 impl Store {
-    /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is running.
-    /// If `answer` is true, a peer that lacks entries responds with its own version vector.
-    pub(crate) fn request_exchange(&mut self, to: NodeId, answer: bool) {
-        // Send no request while the entries of a large sync are waiting for the disk. A request lists only
-        // the dots on disk, so the peer would send those entries again.
-        let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
-        let is_writing = |it: &Peer| unwritten.is_some() && it.requests.completed_in >= unwritten;
-        if self.has_reset_beyond(to, 0) || self.peers.values().any(is_writing) {
+    /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is
+    /// running.
+    pub(crate) fn request_exchange(&mut self, to: NodeId, direction: Direction) {
+        // Send no request while the entries of a large sync are waiting for the disk. A request lists
+        // only the dots on disk, so the peer would send those entries again.
+        if self.has_reset_beyond(to, 0) || self.is_writing_large_sync() {
             return;
         }
+
         // Give each exchange a random id, so that parts of two exchanges cannot be mistaken for one exchange.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
-        if !requests.is_idle(self.now, answer) {
+        if !requests.is_idle(self.now, direction) {
             return;
         }
         requests.add(self.now, exchange);
+
         let message = Message::Vector {
             exchange,
-            answer,
+            answer: direction == Direction::Both,
             vector: self.claimed(),
         };
         let bytes = message.encode();
@@ -211,100 +291,154 @@ impl Store {
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
+    /// Whether the last entries of a large sync with any peer are waiting for the disk.
+    fn is_writing_large_sync(&self) -> bool {
+        let Some(&(oldest_pending, _)) = self.pending_flushes.front() else {
+            return false;
+        };
+        self.peers
+            .values()
+            .any(|peer| peer.requests.has_completed_since(oldest_pending))
+    }
+
     /// Whether a node other than `peer` is sending a large full resync that is advancing and is past part
     /// `number`. Callers use this to avoid two full resyncs at once, because each buffers the whole store.
     fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
-        let others = self.peers.iter().filter(|(id, _)| **id != peer);
-        let mut running = others.filter_map(|(_, it)| it.requests.running.as_ref());
-        running.any(|it| {
-            it.next > number.max(LARGE_RESET)
-                && !it.buffered.is_empty()
-                && self.now.since(it.advanced_at) < GIVE_UP
-        })
+        self.peers
+            .iter()
+            .filter(|(id, _)| **id != peer)
+            .filter_map(|(_, other)| other.requests.running.as_ref())
+            .any(|running| {
+                let is_further = running.next > number.max(LARGE_RESET);
+                let is_reset = !running.buffered.is_empty();
+                is_further && is_reset && self.now.since(running.advanced_at) < GIVE_UP
+            })
     }
 
-    pub(super) fn receive_part(
-        &mut self,
-        from: NodeId,
-        exchange: u32,
-        number: u32,
-        whole: bool,
-        mut entries: Entries,
-        mut marker: Option<Marker>,
-    ) {
+    /// Handles one part of an exchange that this node has requested.
+    pub(super) fn receive_part(&mut self, from: NodeId, part: Part) {
+        let Part {
+            exchange,
+            number,
+            is_reset,
+            mut entries,
+            mut marker,
+        } = part;
         if number >= PROBE {
             self.receive_signal(from, exchange, number);
             return;
         }
-        let is_redundant = whole && marker.is_none() && self.has_reset_beyond(from, number);
+
+        // Abandon an unfinished full resync if one from another peer is further along.
+        let is_redundant = is_reset && marker.is_none() && self.has_reset_beyond(from, number);
         let requests = &mut self.peers.entry(from).or_default().requests;
         if is_redundant {
             requests.running = None;
             return;
         }
+
         let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The part is out of order, so this sync must not advance the version vector. Merge the part's
-            // entries anyway, unless the sync is a full resync (`whole`). Merging is safe in an ordinary
+            // The part is out of order, so this sync must not advance the version vector. Merge the
+            // part's entries anyway, unless the sync is a full resync. Merging is safe in an ordinary
             // sync, because the sender has checked that this node missed no garbage-collected write.
-            if !whole && requests.contains(exchange) {
-                self.merge_part(from, &entries, true);
+            if !is_reset && requests.contains(exchange) {
+                self.merge_part(from, &entries, Parts::Several);
             }
             return;
         };
-        let next = running.next;
-        if whole {
-            // This is a full resync, whose entries may no longer name the writes that they replaced. Buffer
-            // the entries until the last part, which tells this node which of its own entries to drop.
+
+        if is_reset {
+            // The entries of a full resync may no longer name the writes that they replaced. Buffer
+            // them until the last part, which tells this node which of its own entries to drop.
             running.buffered.append(&mut entries);
         }
-        if let Some(piece) = marker.take_if(|it| it.is_piece()) {
+        if let Some(piece) = marker.take_if(|marker| marker.is_piece()) {
             running.live.append(piece.live.unwrap_or_default());
         }
-        if let Some(mut marker) = marker {
-            requests.finish(exchange);
-            if number >= CONFIRM_EVERY {
-                requests.completed_in = Some(FlushId(self.flush + 1));
-            }
-            entries.append(&mut running.buffered);
-            if let Some(last) = marker.live.take() {
-                running.live.append(last);
-                self.start_reset(from, entries, (marker, running.live), number > 0);
-            } else {
-                self.merge_part(from, &entries, number > 0);
-                self.complete(from, marker);
-            }
-            if number > 0 {
-                // Confirm the final parts too, so that the sender can free its copies of them.
-                self.send(from, Way::Stream, &Message::More(exchange, next));
-            }
+        if let Some(marker) = marker {
+            self.receive_last_part(from, running, entries, marker);
             return;
         }
+
+        let next = running.next;
         requests.running = Some(running);
-        self.merge_part(from, &entries, true);
+        self.merge_part(from, &entries, Parts::Several);
         if next.is_multiple_of(CONFIRM_EVERY) {
             self.send(from, Way::Stream, &Message::More(exchange, next));
         }
     }
 
-    /// Handles a control message (an empty part): echoes a [`PROBE`], or ends the exchange on [`UNKNOWN`].
-    fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
-        let running = &mut self.peers.entry(from).or_default().requests.running;
-        match running {
-            Some(it) if it.exchange == exchange && number == UNKNOWN => *running = None,
-            Some(it) if it.exchange == exchange && it.is_stalled => {
-                self.send(from, Way::Stream, &Message::More(exchange, number));
-            }
-            _ => {}
+    /// Ends an exchange whose parts have all arrived. `entries` and `marker` are from the last part.
+    fn receive_last_part(
+        &mut self,
+        from: NodeId,
+        mut running: Running,
+        mut entries: Entries,
+        mut marker: Marker,
+    ) {
+        let part_count = running.next;
+        let parts = if part_count > 1 {
+            Parts::Several
+        } else {
+            Parts::One
+        };
+
+        let requests = &mut self.peers.entry(from).or_default().requests;
+        requests.finish(running.exchange);
+        let is_large = part_count > CONFIRM_EVERY;
+        if is_large {
+            requests.completed_in = Some(FlushId(self.flush + 1));
+        }
+
+        // Only the marker of a full resync lists the sender's entries.
+        entries.append(&mut running.buffered);
+        if let Some(last_piece) = marker.live.take() {
+            running.live.append(last_piece);
+            self.start_reset(from, entries, marker, running.live, parts);
+        } else {
+            self.merge_part(from, &entries, parts);
+            self.complete(from, marker);
+        }
+
+        if parts == Parts::Several {
+            // Confirm the final parts too, so that the sender can free its copies of them.
+            self.send(
+                from,
+                Way::Stream,
+                &Message::More(running.exchange, part_count),
+            );
         }
     }
 
-    pub(crate) fn merge_part(&mut self, from: NodeId, entries: &Entries, is_one_of_many: bool) {
+    /// Handles a control message (an empty part): echoes a [`PROBE`], or ends the exchange on [`UNKNOWN`].
+    fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
+        let requests = &mut self.peers.entry(from).or_default().requests;
+        let Some(running) = &requests.running else {
+            return;
+        };
+        if running.exchange != exchange {
+            return;
+        }
+
+        if number == UNKNOWN {
+            requests.running = None;
+        } else if running.is_stalled {
+            self.send(from, Way::Stream, &Message::More(exchange, number));
+        }
+    }
+
+    /// Merges entries of an exchange, and decides whether the new ones are too many to push.
+    pub(crate) fn merge_part(&mut self, from: NodeId, entries: &Entries, parts: Parts) {
         for (origin, group) in entries {
             for sent in group {
                 self.merge(*origin, sent, from);
             }
         }
-        let fresh = self.batch.fresh.len();
-        self.batch.is_bulk = fresh > if is_one_of_many { 0 } else { PUSHED_MAX };
+
+        let pushed_max = match parts {
+            Parts::One => PUSHED_MAX,
+            Parts::Several => 0,
+        };
+        self.batch.is_bulk = self.batch.fresh.len() > pushed_max;
     }
 }

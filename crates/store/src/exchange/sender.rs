@@ -10,9 +10,9 @@ use std::collections::VecDeque;
 use base::{NodeId, Origin, Time, Way};
 
 use super::pace::Pace;
-use super::{CONFIRM_EVERY, EXPIRY, PART_MAX, PROBE, PeerVector, UNKNOWN};
-use crate::message::{Live, Marker, Message, Sent, Vector, size_of};
-use crate::table::EntryId;
+use super::{CONFIRM_EVERY, DeferredMarker, EXPIRY, Entries, PART_MAX, PROBE, PeerVector, UNKNOWN};
+use crate::message::{Live, Marker, Message, Sent, Vector};
+use crate::table::{EntryId, EntryRef};
 use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
@@ -25,18 +25,24 @@ const LIVE_DOTS_MAX: usize = 16 << 10;
 const SCAN_MAX: usize = 1 << 15;
 /// The number of entries of one origin that are sent before the next origin's entries.
 const RUN: usize = 64;
+/// The bytes that are allowed for the header of a part.
+const PART_HEAD_BYTES: usize = 32;
+/// The bytes that are allowed for the header of one origin's group of entries.
+const GROUP_HEAD_BYTES: usize = 12;
 
 /// An outgoing exchange.
 #[derive(Clone, Debug)]
 pub(super) struct Transfer {
     exchange: u32,
+    /// The version vector from the receiver's request.
     has: PeerVector,
+    /// Whether this is a full resync.
     resets: bool,
     /// The entries that have not been sent yet.
-    queue: VecDeque<(EntryId, Slot, u64)>,
-    /// The progress of `queue_missing`, which runs again before the last part to pick up new entries. Each
-    /// origin has a pair: the dots that are queued or need not be sent, and the entry at which to resume.
-    scanned: Vec<(Seen, Option<EntryId>)>,
+    queue: VecDeque<EntryRef>,
+    /// The progress of `queue_missing` for each origin. That function runs again before the last
+    /// part, to pick up new entries.
+    scanned: Vec<Scan>,
     /// The encoded parts that remain to be sent, in order, if the final [`Marker`] had to be split.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
@@ -51,6 +57,23 @@ pub(super) struct Transfer {
     pace: Pace,
 }
 
+/// The progress of the search for one origin's entries that the receiver lacks.
+#[derive(Clone, Debug, Default)]
+struct Scan {
+    /// The dots that are queued or need not be sent.
+    done: Seen,
+    /// The entry at which to resume.
+    resume_at: Option<EntryId>,
+}
+
+/// An encoded part that has not been sent yet.
+struct BuiltPart {
+    bytes: Vec<u8>,
+    /// Whether this is the final part, which carries the [`Marker`].
+    is_last: bool,
+}
+
+/// A part that was sent, and is kept until it is confirmed in case it must be resent.
 #[derive(Clone, Debug)]
 struct InFlight {
     bytes: Vec<u8>,
@@ -82,6 +105,67 @@ impl Transfer {
         !self.has_marker && self.next() < self.confirmed + window
     }
 
+    /// Encodes a part of this exchange.
+    fn encode_part(&self, number: u32, entries: Entries, marker: Option<Marker>) -> Vec<u8> {
+        self.part(number, entries, marker).encode()
+    }
+
+    fn part(&self, number: u32, entries: Entries, marker: Option<Marker>) -> Message {
+        Message::Part {
+            exchange: self.exchange,
+            number,
+            whole: self.resets,
+            entries,
+            marker: marker.map(Box::new),
+        }
+    }
+
+    /// Builds the part with the last entries and the marker. If that would be too large, returns a
+    /// part with only the entries, and queues the marker in `tail`.
+    fn final_part(&mut self, number: u32, entries: Entries, marker: Marker) -> BuiltPart {
+        let message = self.part(number, entries, Some(marker));
+        let bytes = message.encode();
+
+        // `live` lists the dots of all entries for a full resync. Older releases read it only from
+        // the final part, so split it into separate parts only if that part exceeds `PART_MAX`.
+        if bytes.len() > PART_MAX
+            && let Message::Part {
+                entries,
+                marker: Some(mut marker),
+                ..
+            } = message
+            && let Some(live) = &mut marker.live
+        {
+            // The marker keeps an empty list, which identifies the exchange as a full resync.
+            let live = std::mem::take(live);
+            self.queue_tail(number + 1, &live, *marker);
+            let bytes = self.encode_part(number, entries, None);
+            return BuiltPart {
+                bytes,
+                is_last: false,
+            };
+        }
+        BuiltPart {
+            bytes,
+            is_last: true,
+        }
+    }
+
+    /// Queues the end of a full resync in `tail`, as parts numbered from `first`: the pieces of
+    /// `live`, and then the marker.
+    fn queue_tail(&mut self, first: u32, live: &Live, marker: Marker) {
+        let mut number = first;
+        for piece in live.pieces(LIVE_DOTS_MAX) {
+            let bytes = self.encode_part(number, Vec::new(), Some(Marker::piece(piece)));
+            self.tail.push_back(bytes);
+            number += 1;
+        }
+
+        let bytes = self.encode_part(number, Vec::new(), Some(marker));
+        self.tail.push_back(bytes);
+    }
+
+    /// Frees the parts below `next`, and adapts the part size to the latency of the last one.
     fn confirm(&mut self, now: Time, next: u32) {
         let count = next.min(self.next()) - self.confirmed;
         self.confirmed += count;
@@ -94,18 +178,25 @@ impl Transfer {
 impl Store {
     #[cfg(test)]
     pub(crate) fn queued_for_transfers(&self) -> usize {
-        let transfers = self.peers.values().filter_map(|it| it.transfer.as_ref());
-        transfers.map(|it| it.queue.len()).sum()
+        let transfers = self
+            .peers
+            .values()
+            .filter_map(|peer| peer.transfer.as_ref());
+        transfers.map(|transfer| transfer.queue.len()).sum()
     }
 
     /// Starts to send everything that a peer lacks, in place of any earlier transfer.
     pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: PeerVector) {
         let running = &mut self.peers.entry(to).or_default().transfer;
-        if running.as_ref().is_some_and(|it| it.exchange == exchange) {
+        if running
+            .as_ref()
+            .is_some_and(|transfer| transfer.exchange == exchange)
+        {
             // This exchange is already running, so the request is a duplicate from the network.
             return;
         }
         *running = None;
+
         let mut transfer = Box::new(Transfer {
             exchange,
             resets: self.has_missed(&has),
@@ -122,6 +213,7 @@ impl Store {
         });
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
+
         // Keep the transfer's state for resends only if the transfer has several parts. A receiver asks for a
         // resend only after one part has arrived, and by then a one-part transfer is complete.
         if transfer.next() > 1 {
@@ -133,16 +225,19 @@ impl Store {
     /// message is instead the echo of a probe, an empty part that tests whether earlier parts were lost.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
         let running = &mut self.peers.entry(from).or_default().transfer;
-        let Some(mut transfer) = running.take_if(|it| it.exchange == exchange) else {
+        let Some(mut transfer) = running.take_if(|transfer| transfer.exchange == exchange) else {
             self.signal(from, exchange, UNKNOWN);
             return;
         };
-        if !transfer.has_marker && !transfer.resets && self.has_missed(&transfer.has) {
+
+        let is_unfinished_ordinary_sync = !transfer.has_marker && !transfer.resets;
+        if is_unfinished_ordinary_sync && self.has_missed(&transfer.has) {
             // Since the transfer began, this node has garbage-collected writes that the receiver lacks. Abort
             // the transfer, so that the receiver's next request gets a full resync.
             self.signal(from, exchange, UNKNOWN);
             return;
         }
+
         transfer.last_response_at = self.now;
         if next >= PROBE {
             self.resend_lost(from, &mut transfer, next - PROBE);
@@ -150,9 +245,13 @@ impl Store {
             transfer.confirm(self.now, next);
             self.fill_window(from, &mut transfer);
         } else {
+            // The confirmation is a repeat, so the receiver has stalled. Send a probe to find out
+            // whether parts were lost. The counter wraps so that no probe is numbered `UNKNOWN`.
             transfer.probes = (transfer.probes + 1) % (UNKNOWN - PROBE);
             self.signal(from, exchange, PROBE + transfer.probes);
         }
+
+        // The transfer is over once all its parts are confirmed.
         if !transfer.unconfirmed.is_empty() {
             self.peers.entry(from).or_default().transfer = Some(transfer);
         }
@@ -177,11 +276,14 @@ impl Store {
         if first.is_none_or(|part| part.probes >= probe) {
             return;
         }
+
         // The final part may not have been sent yet, because it waits for the disk. If so, do not resend it.
-        let is_held = transfer.has_marker && self.deferred_markers.iter().any(|held| held.1 == to);
+        let is_held =
+            transfer.has_marker && self.deferred_markers.iter().any(|marker| marker.to == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
-            (part.sent_at, part.probes) = (self.now, transfer.probes);
+            part.sent_at = self.now;
+            part.probes = transfer.probes;
             let send = Output::Send(to, Way::Stream, part.bytes.clone());
             self.outputs.push_back(send);
         }
@@ -189,58 +291,99 @@ impl Store {
 
     /// Whether the peer lacks writes that were garbage-collected here, and so needs a reset (full resync).
     fn has_missed(&self, has: &PeerVector) -> bool {
-        let is_missed =
-            |(slot, known): (Slot, &OriginState)| known.floor > 0 && has.reach(slot) < known.floor;
-        !Defect::FloorIgnored.is_in(self.config.defect) && (0..).zip(&self.known).any(is_missed)
+        if Defect::FloorIgnored.is_in(self.config.defect) {
+            return false;
+        }
+        let is_below_floor =
+            |slot: Slot, known: &OriginState| known.floor > 0 && has.reach(slot) < known.floor;
+        (0..)
+            .zip(&self.known)
+            .any(|(slot, known)| is_below_floor(slot, known))
     }
 
     /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If a call queues
     /// nothing, all missing entries have been queued.
     fn queue_missing(&self, transfer: &mut Transfer) {
-        (transfer.scanned).resize(self.known.len(), Default::default());
-        let mut all = transfer.has.seen.iter().peekable();
-        let mut origins = Vec::new();
-        for ((slot, known), scan) in (0..).zip(&self.known).zip(&mut transfer.scanned) {
-            if let Some((_, has)) = all.next_if(|(of, _)| **of == slot) {
-                scan.0.join(has);
-            }
-            let first = known.seen.first_not_in(&scan.0);
-            origins.extend(first.map(|first| (slot, &known.seen, first, scan)));
-        }
-        let share = (SCAN_MAX / origins.len().max(1)).max(RUN);
-        let mut lists: VecDeque<Vec<(EntryId, Slot, u64)>> = VecDeque::new();
-        for (slot, seen, first, (scanned, stopped_at)) in origins {
-            let mut missing = (self.table.since(slot, first, *stopped_at))
-                .map(|at| (at, slot, self.table.dot(at).1))
-                .filter(|(_, _, seq)| !scanned.has(*seq));
-            let found = missing.by_ref().take(share).collect();
-            let next = missing.next();
-            drop(missing);
-            *stopped_at = next.map(|it| it.0);
-            let end = next.map_or(u64::MAX, |it| it.2 - 1);
-            (seen.ranges()).for_each(|(first, last)| scanned.add(first, last.min(end)));
+        let unfinished = self.unfinished_origins(transfer);
+        let limit_per_origin = (SCAN_MAX / unfinished.len().max(1)).max(RUN);
+
+        // This node's own writes go first.
+        let mut lists: VecDeque<Vec<EntryRef>> = VecDeque::new();
+        for (slot, first) in unfinished {
+            let scan = &mut transfer.scanned[usize::from(slot)];
+            let found = self.scan_origin(slot, first, limit_per_origin, scan);
             if Some(slot) == self.mine {
                 lists.push_front(found);
             } else {
                 lists.push_back(found);
             }
         }
+
         // Interleave the origins, so that none waits behind an origin with many entries.
-        let mut lists: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN)).collect();
-        while let Some(mut list) = lists.pop_front() {
-            if let Some(chunk) = list.next() {
-                transfer.queue.extend(chunk);
-                lists.push_back(list);
+        let mut turns: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN)).collect();
+        while let Some(mut runs) = turns.pop_front() {
+            if let Some(run) = runs.next() {
+                transfer.queue.extend(run);
+                turns.push_back(runs);
             }
         }
+    }
+
+    /// Returns each origin with dots that the peer lacks and that have not been scanned, together
+    /// with the lowest sequence number among those dots.
+    fn unfinished_origins(&self, transfer: &mut Transfer) -> Vec<(Slot, u64)> {
+        transfer.scanned.resize(self.known.len(), Scan::default());
+
+        // Both lists are sorted by slot, so one pass pairs them up.
+        let mut peer_origins = transfer.has.seen.iter().peekable();
+        let mut unfinished = Vec::new();
+        for (slot, known) in (0..).zip(&self.known) {
+            let scan = &mut transfer.scanned[usize::from(slot)];
+            if let Some((_, peer_seen)) = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot)
+            {
+                scan.done.join(peer_seen);
+            }
+            if let Some(first) = known.seen.first_not_in(&scan.done) {
+                unfinished.push((slot, first));
+            }
+        }
+        unfinished
+    }
+
+    /// Returns up to `limit` of an origin's entries that remain to be sent, starting at sequence
+    /// number `first`, and advances `scan` past them.
+    fn scan_origin(&self, slot: Slot, first: u64, limit: usize, scan: &mut Scan) -> Vec<EntryRef> {
+        let mut missing = self
+            .table
+            .since(slot, first, scan.resume_at)
+            .map(|at| EntryRef {
+                at,
+                slot,
+                seq: self.table.seq(at),
+            })
+            .filter(|entry| !scan.done.has(entry.seq));
+        let found = missing.by_ref().take(limit).collect();
+        let next = missing.next();
+        drop(missing);
+
+        // Every seen dot before the next missing entry is done, including dots without an entry.
+        scan.resume_at = next.map(|entry| entry.at);
+        let done_up_to = next.map_or(u64::MAX, |entry| entry.seq - 1);
+        for (start, end) in self.known[usize::from(slot)].seen.ranges() {
+            scan.done.add(start, end.min(done_up_to));
+        }
+        found
     }
 
     /// Sends new parts until too many are unconfirmed or the final part has been built.
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
         while transfer.is_window_open() {
             let number = transfer.next();
-            let (bytes, is_last) = match transfer.tail.pop_front() {
-                Some(bytes) => (bytes, transfer.tail.is_empty()),
+            let BuiltPart { bytes, is_last } = match transfer.tail.pop_front() {
+                Some(bytes) => BuiltPart {
+                    bytes,
+                    is_last: transfer.tail.is_empty(),
+                },
                 None => self.next_part(transfer),
             };
             transfer.unconfirmed.push_back(InFlight {
@@ -249,10 +392,13 @@ impl Store {
                 sent_at: self.now,
                 probes: transfer.probes,
             });
+
             // Parts must arrive in order, so only a one-part exchange may use a datagram.
-            let way = match number == 0 && is_last {
-                true => self.way(bytes.len()),
-                false => Way::Stream,
+            let is_only_part = number == 0 && is_last;
+            let way = if is_only_part {
+                self.way(bytes.len())
+            } else {
+                Way::Stream
             };
             if is_last {
                 transfer.has_marker = true;
@@ -264,104 +410,88 @@ impl Store {
         }
     }
 
-    /// Builds the next part, and returns whether it is the final one, which carries the [`Marker`].
-    fn next_part(&self, transfer: &mut Transfer) -> (Vec<u8>, bool) {
-        let exchange = transfer.exchange;
+    /// Builds the next part from the queued entries.
+    fn next_part(&self, transfer: &mut Transfer) -> BuiltPart {
         let number = transfer.next();
-        let whole = transfer.resets;
         let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
         transfer.pace.filled(number, size);
+
         if transfer.queue.is_empty() {
-            // The final part will carry the current version vector, which covers entries that arrived during
-            // the transfer. Queue those entries first.
+            // The final part will carry the current version vector, which covers entries that arrived
+            // during the transfer. Queue those entries first.
             self.queue_missing(transfer);
         }
         let cut = self.cut_short(transfer, &entries);
-        let is_last = transfer.queue.is_empty();
-        let marker = is_last.then(|| Box::new(self.marker(transfer, cut)));
-        let part = |number, entries, marker| Message::Part {
-            exchange,
-            number,
-            whole,
-            entries,
-            marker,
-        };
-        let message = part(number, entries, marker);
-        let bytes = message.encode();
-        let Message::Part {
-            entries,
-            marker: Some(mut marker),
-            ..
-        } = message
-        else {
-            return (bytes, false);
-        };
-        // `live` lists the dots of all entries for a full resync. Older releases read it only from the final
-        // part, so split it into separate parts only if the final part exceeds `PART_MAX`.
-        let Some(live) = marker.live.as_mut().filter(|_| bytes.len() > PART_MAX) else {
-            return (bytes, true);
-        };
-        let pieces = (number + 1..).zip(Live::pieces(&std::mem::take(live), LIVE_DOTS_MAX));
-        let pieces = pieces.map(|(number, piece)| {
-            part(number, Vec::new(), Some(Box::new(Marker::piece(piece)))).encode()
-        });
-        transfer.tail = pieces.collect();
-        let last = number + 1 + u32::try_from(transfer.tail.len()).expect("fewer than the entries");
-        transfer
-            .tail
-            .push_back(part(last, Vec::new(), Some(marker)).encode());
-        (part(number, entries, None).encode(), false)
+        if !transfer.queue.is_empty() {
+            let bytes = transfer.encode_part(number, entries, None);
+            return BuiltPart {
+                bytes,
+                is_last: false,
+            };
+        }
+
+        let marker = self.marker(transfer, cut);
+        transfer.final_part(number, entries, marker)
     }
 
     /// Sends the final part of an exchange. Holds it back until all writes in its version vector are on disk.
     fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
-        let is_changed = !self.batch.learned.is_empty() || !self.batch.writes.is_empty();
-        let flush = if is_changed {
+        let awaited_flush = if self.batch.has_changes() {
             Some(FlushId(self.flush + 1))
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
-        // Keep at most two waiting responses per peer: the oldest and this one. If the oldest were dropped
-        // too, a peer that repeats its request faster than the disk writes would never get a response.
-        let mut is_oldest = true;
-        self.deferred_markers
-            .retain(|held| held.1 != to || std::mem::take(&mut is_oldest));
-        match flush {
-            Some(flush) => self.deferred_markers.push_back((flush, to, way, bytes)),
+
+        // Keep at most two waiting responses per peer: the oldest and this one. If the oldest were
+        // dropped too, a peer that repeats its request faster than the disk writes would never get a
+        // response.
+        let mut waiting_for_peer = 0;
+        self.deferred_markers.retain(|marker| {
+            if marker.to != to {
+                return true;
+            }
+            waiting_for_peer += 1;
+            waiting_for_peer == 1
+        });
+
+        match awaited_flush {
+            Some(flush) => self.deferred_markers.push_back(DeferredMarker {
+                flush,
+                to,
+                way,
+                bytes,
+            }),
             None => self.outputs.push_back(Output::Send(to, way, bytes)),
         }
     }
 
     /// Takes entries from the queue until they exceed `budget` bytes. Returns (entries by origin, size).
-    fn fill_part(
-        &self,
-        transfer: &mut Transfer,
-        budget: usize,
-    ) -> (Vec<(Origin, Vec<Sent>)>, usize) {
-        let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
-        let mut bytes = 32;
+    fn fill_part(&self, transfer: &mut Transfer, budget: usize) -> (Entries, usize) {
+        let mut groups = Entries::new();
+        let mut bytes = PART_HEAD_BYTES;
         while bytes < budget && !self.is_cut(bytes) {
-            let Some((at, slot, seq)) = transfer.queue.pop_front() else {
+            let Some(EntryRef { at, slot, seq }) = transfer.queue.pop_front() else {
                 break;
             };
             if !self.table.is(at, slot, seq) {
                 // The entry was superseded after it was queued.
                 continue;
             }
+
+            bytes += self.encoded_size(at);
             let origin = self.known[usize::from(slot)].origin;
-            let over = self.contexts.get(&at).map_or(0, |c| c.over.len() + 1);
-            bytes += size_of(seq, self.table.key(at).len(), self.table.value(at), over);
             match groups.last_mut() {
-                Some((last, group)) if *last == origin => group.push(self.entry(at)),
+                Some((last_origin, group)) if *last_origin == origin => group.push(self.entry(at)),
                 _ => {
                     groups.push((origin, vec![self.entry(at)]));
-                    bytes += 12;
+                    bytes += GROUP_HEAD_BYTES;
                 }
             }
         }
         (groups, bytes)
     }
 
+    /// Injects [`Defect::TruncateAndAdvance`]: whether a part of this size ends the exchange early.
     fn is_cut(&self, bytes: usize) -> bool {
         Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
     }
@@ -376,6 +506,7 @@ impl Store {
         if !is_cut || transfer.queue.is_empty() {
             return None;
         }
+
         let mut vector = Vector::default();
         for (origin, group) in entries {
             let last = group.last().map_or(0, |sent| sent.seq);
