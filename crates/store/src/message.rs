@@ -30,8 +30,29 @@ const HEAD: usize = 5;
 /// The highest valid sequence number.
 pub(crate) const SEQ_MAX: u64 = 1 << 56;
 
+/// The first byte after the header, which says what kind of message follows.
+mod kind {
+    pub(super) const PULL: u8 = 0;
+    pub(super) const SAME: u8 = 1;
+    pub(super) const VECTOR: u8 = 2;
+    pub(super) const PART: u8 = 3;
+    pub(super) const MORE: u8 = 4;
+    pub(super) const NEWS: u8 = 5;
+    pub(super) const ACK: u8 = 6;
+    /// A part whose marker holds only a piece of the `live` list. Older releases cannot decode
+    /// this kind, so they reject the transfer as incomplete instead of mistaking the piece for the
+    /// whole list.
+    pub(super) const PIECE: u8 = 7;
+}
+
+// The flags of a push.
+const WANTS_ACK: u64 = 1;
+const HAS_CLOSINGS: u64 = 2;
+
+// The flags of an entry. They share one number with the key's length, which is in the higher bits.
 const IS_DELETE: u64 = 1;
 const HAS_CONTEXT: u64 = 2;
+const ENTRY_FLAG_BITS: u32 = 2;
 
 /// A version vector: the dots that a node has seen, by origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -159,22 +180,20 @@ impl Marker {
 impl Live {
     /// Splits the lists into pieces of at most `dots` dots.
     pub(crate) fn pieces(&self, dots: usize) -> Vec<Self> {
-        let split = |lists: &[(Origin, Vec<u64>)]| -> Vec<Vec<(Origin, Vec<u64>)>> {
-            let lists = lists.iter();
-            let pieces = lists.flat_map(|(origin, seqs)| {
-                seqs.chunks(dots).map(|it| vec![(*origin, it.to_vec())])
-            });
-            pieces.collect()
-        };
-        let entries = split(&self.entries).into_iter().map(|entries| Self {
-            entries,
-            originals: Vec::new(),
-        });
-        let originals = split(&self.originals).into_iter().map(|originals| Self {
-            entries: Vec::new(),
-            originals,
-        });
-        entries.chain(originals).collect()
+        let mut pieces = Vec::new();
+        for (origin, seqs) in &self.entries {
+            pieces.extend(seqs.chunks(dots).map(|chunk| Self {
+                entries: vec![(*origin, chunk.to_vec())],
+                originals: Vec::new(),
+            }));
+        }
+        for (origin, seqs) in &self.originals {
+            pieces.extend(seqs.chunks(dots).map(|chunk| Self {
+                entries: Vec::new(),
+                originals: vec![(*origin, chunk.to_vec())],
+            }));
+        }
+        pieces
     }
 
     /// Appends a piece that [`Self::pieces`] produced.

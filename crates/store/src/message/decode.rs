@@ -7,8 +7,8 @@ use base::wire::{DecodeError as WireError, Reader};
 use thiserror::Error;
 
 use super::{
-    CopyOf, HAS_CONTEXT, HEAD, IS_DELETE, Live, Marker, Message, RANGES_MAX, SEQ_MAX, Sent, Vector,
-    WIRE_VERSION, checksum,
+    CopyOf, ENTRY_FLAG_BITS, HAS_CLOSINGS, HAS_CONTEXT, HEAD, IS_DELETE, Live, Marker, Message,
+    RANGES_MAX, SEQ_MAX, Sent, Vector, WANTS_ACK, WIRE_VERSION, checksum, kind,
 };
 use crate::seen::Seen;
 use crate::{KEY_MAX, VALUE_MAX};
@@ -51,28 +51,28 @@ impl Message {
             return Err(DecodeError::TooNew(version));
         }
         if version == 0 {
-            let what = "wire version";
-            let value = 0;
-            return Err(WireError::Unknown { what, value }.into());
+            return Err(unknown("wire version", version));
         }
+
         let sum = u32::from_le_bytes(reader.raw(4)?.try_into().expect("four bytes"));
         if sum != checksum(&bytes[HEAD..]) {
             return Err(DecodeError::Checksum);
         }
-        let message = Self::content(&mut reader)?;
-        Ok(message)
+
+        Self::content(&mut reader)
     }
 
+    /// Reads the kind of a message and its fields.
     fn content(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        Ok(match r.raw(1)?[0] {
-            0 => Self::Pull(fixed(r)?),
-            1 => Self::Same(fixed(r)?),
-            2 => Self::Vector {
+        let message = match r.raw(1)?[0] {
+            kind::PULL => Self::Pull(fixed(r)?),
+            kind::SAME => Self::Same(fixed(r)?),
+            kind::VECTOR => Self::Vector {
                 exchange: r.small("exchange")?,
                 answer: r.number()? != 0,
                 vector: get_vector(r)?,
             },
-            3 | 7 => Self::Part {
+            kind::PART | kind::PIECE => Self::Part {
                 exchange: r.small("exchange")?,
                 number: r.small("part")?,
                 whole: r.number()? != 0,
@@ -82,29 +82,39 @@ impl Message {
                     _ => Some(Box::new(get_marker(r)?)),
                 },
             },
-            4 => Self::More(r.small("exchange")?, r.small("part")?),
-            5 => {
+            kind::MORE => Self::More(r.small("exchange")?, r.small("part")?),
+            kind::NEWS => {
                 let flags = r.number()?;
-                let has_closings = flags & 2 != 0;
+                let has_closings = flags & HAS_CLOSINGS != 0;
                 Self::News {
-                    ack: flags & 1 != 0,
+                    ack: flags & WANTS_ACK != 0,
                     closings: if has_closings { fixed(r)? } else { 0 },
                     floors: get_pairs(r, "floors")?,
                     entries: get_groups(r)?,
                 }
             }
-            6 => Self::Ack(Origin(fixed(r)?), get_seen(r)?),
-            other => {
-                return Err(WireError::Unknown {
-                    what: "message type",
-                    value: u64::from(other),
-                }
-                .into());
-            }
-        })
+            kind::ACK => Self::Ack(Origin(fixed(r)?), get_seen(r)?),
+            other => return Err(unknown("message type", other)),
+        };
+        Ok(message)
     }
 }
 
+fn unknown(what: &'static str, value: u8) -> DecodeError {
+    let value = u64::from(value);
+    WireError::Unknown { what, value }.into()
+}
+
+/// Checks that the length or count `value` is at most `most`.
+fn bounded(what: &'static str, value: u64, most: usize) -> Result<usize, DecodeError> {
+    let most = most as u64;
+    if value > most {
+        return Err(DecodeError::TooLong { what, value, most });
+    }
+    Ok(usize::try_from(value).expect("at most the bound"))
+}
+
+/// Reads a number that takes exactly eight bytes, such as an origin or a hash.
 fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
     Ok(u64::from_le_bytes(
         r.raw(8)?.try_into().expect("eight bytes"),
@@ -127,24 +137,15 @@ fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
 /// Reads the length of a list whose elements take at least `least` bytes each.
 fn count(r: &mut Reader<'_>, what: &'static str, least: usize) -> Result<usize, DecodeError> {
     let value = r.number()?;
-    let most = (r.left() / least) as u64;
-    if value > most {
-        return Err(DecodeError::TooLong { what, value, most });
-    }
-    Ok(usize::try_from(value).expect("at most a length"))
+    bounded(what, value, r.left() / least)
 }
 
 pub(crate) fn get_seen(r: &mut Reader<'_>) -> Result<Seen, DecodeError> {
     let mut seen = Seen::up_to(seq(r, 0)?);
-    let mut last = seen.prefix();
     let ranges = count(r, "ranges", 2)?;
-    if ranges > RANGES_MAX {
-        return Err(DecodeError::TooLong {
-            what: "ranges",
-            value: ranges as u64,
-            most: RANGES_MAX as u64,
-        });
-    }
+    bounded("ranges", ranges as u64, RANGES_MAX)?;
+
+    let mut last = seen.prefix();
     for _ in 0..ranges {
         let first = seq(r, last)?;
         let until = seq(r, first)?;
@@ -201,6 +202,7 @@ fn get_lists(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError>
     for _ in 0..origins {
         let origin = Origin(fixed(r)?);
         let count = count(r, "live entry count", 1)?;
+
         let mut seqs = Vec::with_capacity(count);
         let mut last = 0_u64;
         for _ in 0..count {
@@ -218,6 +220,7 @@ fn get_groups(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeErro
     for _ in 0..groups {
         let origin = Origin(fixed(r)?);
         let count = count(r, "entries", 3)?;
+
         let mut entries = Vec::with_capacity(count.min(1 << 16));
         let mut last = 0_u64;
         for _ in 0..count {
@@ -229,41 +232,41 @@ fn get_groups(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeErro
     Ok(all)
 }
 
+/// Reads an entry, whose sequence number `seq` is stored elsewhere.
 pub(crate) fn get_entry(r: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeError> {
     let head = r.number()?;
-    let bounded = |what, value: u64, most: usize| {
-        if value > most as u64 {
-            let most = most as u64;
-            return Err(DecodeError::TooLong { what, value, most });
-        }
-        Ok(usize::try_from(value).expect("at most the bound"))
-    };
-    let key_len = bounded("key", head >> 2, KEY_MAX)?;
+    let is_delete = head & IS_DELETE != 0;
+    let has_context = head & HAS_CONTEXT != 0;
+
+    let key_len = bounded("key", head >> ENTRY_FLAG_BITS, KEY_MAX)?;
     if key_len == 0 {
         return Err(WireError::Missing("key").into());
     }
     let key = r.raw(key_len)?.to_vec();
-    let value = if head & IS_DELETE == 0 {
-        let len = bounded("value", r.number()?, VALUE_MAX)?;
-        Some(r.raw(len)?.to_vec())
-    } else {
-        None
-    };
-    let mut over = Vec::new();
-    let mut copy_of = None;
-    if head & HAS_CONTEXT != 0 {
-        over = get_pairs(r, "context")?;
-        let times = r.number()?;
-        if times > 0 {
-            let original = (Origin(fixed(r)?), r.number()?);
-            copy_of = Some(CopyOf { original, times });
-        }
-    }
-    Ok(Sent {
+
+    let mut entry = Sent {
         seq,
         key,
-        value,
-        over,
-        copy_of,
-    })
+        value: None,
+        over: Vec::new(),
+        copy_of: None,
+    };
+    if !is_delete {
+        let len = bounded("value", r.number()?, VALUE_MAX)?;
+        entry.value = Some(r.raw(len)?.to_vec());
+    }
+    if has_context {
+        entry.over = get_pairs(r, "context")?;
+        entry.copy_of = get_copy_of(r)?;
+    }
+    Ok(entry)
+}
+
+fn get_copy_of(r: &mut Reader<'_>) -> Result<Option<CopyOf>, DecodeError> {
+    let times = r.number()?;
+    if times == 0 {
+        return Ok(None);
+    }
+    let original = (Origin(fixed(r)?), r.number()?);
+    Ok(Some(CopyOf { original, times }))
 }

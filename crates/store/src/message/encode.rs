@@ -7,7 +7,8 @@ use base::Origin;
 use base::wire::Writer;
 
 use super::{
-    HAS_CONTEXT, HEAD, IS_DELETE, Marker, Message, RANGES_MAX, Sent, Vector, WIRE_VERSION, checksum,
+    ENTRY_FLAG_BITS, HAS_CLOSINGS, HAS_CONTEXT, HEAD, IS_DELETE, Marker, Message, RANGES_MAX, Sent,
+    Vector, WANTS_ACK, WIRE_VERSION, checksum, kind,
 };
 use crate::seen::Seen;
 
@@ -15,18 +16,45 @@ impl Message {
     /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut w = Writer::new();
+        let mut writer = Writer::new();
+        writer.raw(&[self.kind()]);
+        self.put_fields(&mut writer);
+        let content = writer.finish();
+
+        let mut bytes = Vec::with_capacity(HEAD + content.len());
+        bytes.push(WIRE_VERSION);
+        bytes.extend_from_slice(&checksum(&content).to_le_bytes());
+        bytes.extend_from_slice(&content);
+        bytes
+    }
+
+    fn kind(&self) -> u8 {
         match self {
-            Self::Pull(hash) => kind(&mut w, 0).raw(&hash.to_le_bytes()),
-            Self::Same(hash) => kind(&mut w, 1).raw(&hash.to_le_bytes()),
+            Self::Pull(_) => kind::PULL,
+            Self::Same(_) => kind::SAME,
+            Self::Vector { .. } => kind::VECTOR,
+            Self::Part {
+                marker: Some(marker),
+                ..
+            } if marker.is_piece() => kind::PIECE,
+            Self::Part { .. } => kind::PART,
+            Self::More(..) => kind::MORE,
+            Self::News { .. } => kind::NEWS,
+            Self::Ack(..) => kind::ACK,
+        }
+    }
+
+    fn put_fields(&self, w: &mut Writer) {
+        match self {
+            Self::Pull(hash) | Self::Same(hash) => w.raw(&hash.to_le_bytes()),
             Self::Vector {
                 exchange,
                 answer,
                 vector,
             } => {
-                kind(&mut w, 2).number(u64::from(*exchange));
+                w.number(u64::from(*exchange));
                 w.number(u64::from(*answer));
-                put_vector(&mut w, vector);
+                put_vector(w, vector);
             }
             Self::Part {
                 exchange,
@@ -35,21 +63,17 @@ impl Message {
                 entries,
                 marker,
             } => {
-                // A marker that holds only a piece of the `live` list is sent as kind 7. Older releases
-                // cannot decode that kind, so they reject the transfer as incomplete instead of mistaking the
-                // piece for the whole list.
-                let is_piece = marker.as_ref().is_some_and(|it| it.is_piece());
-                kind(&mut w, if is_piece { 7 } else { 3 }).number(u64::from(*exchange));
+                w.number(u64::from(*exchange));
                 w.number(u64::from(*number));
                 w.number(u64::from(*whole));
-                put_groups(&mut w, entries);
+                put_groups(w, entries);
                 w.number(u64::from(marker.is_some()));
                 if let Some(marker) = marker {
-                    put_marker(&mut w, marker);
+                    put_marker(w, marker);
                 }
             }
             Self::More(exchange, next) => {
-                kind(&mut w, 4).number(u64::from(*exchange));
+                w.number(u64::from(*exchange));
                 w.number(u64::from(*next));
             }
             Self::News {
@@ -58,33 +82,40 @@ impl Message {
                 floors,
                 entries,
             } => {
-                let has_closings = u64::from(*closings != 0);
-                kind(&mut w, 5).number(u64::from(*ack) | has_closings << 1);
-                if *closings != 0 {
+                let has_closings = *closings != 0;
+                let ack_flag = if *ack { WANTS_ACK } else { 0 };
+                let closings_flag = if has_closings { HAS_CLOSINGS } else { 0 };
+                w.number(ack_flag | closings_flag);
+                if has_closings {
                     w.raw(&closings.to_le_bytes());
                 }
-                put_pairs(&mut w, floors);
-                put_groups(&mut w, entries);
+                put_pairs(w, floors);
+                put_groups(w, entries);
             }
             Self::Ack(origin, seen) => {
-                kind(&mut w, 6).raw(&origin.0.to_le_bytes());
-                put_seen(&mut w, seen);
+                w.raw(&origin.0.to_le_bytes());
+                put_seen(w, seen);
             }
         }
-        let content = w.finish();
-        let mut bytes = Vec::with_capacity(HEAD + content.len());
-        bytes.push(WIRE_VERSION);
-        bytes.extend_from_slice(&checksum(&content).to_le_bytes());
-        bytes.extend_from_slice(&content);
-        bytes
     }
 }
 
 /// An upper bound on the encoded size of an entry, without its origin.
-pub(crate) fn size_of(seq: u64, key_len: usize, value: Option<&[u8]>, over: usize) -> usize {
-    let value = value.map_or(0, |v| number_size(v.len() as u64) + v.len());
-    let head = number_size(seq) + number_size((key_len as u64) << 2);
-    head + key_len + value + if over > 0 { 2 + over * 18 } else { 0 }
+pub(crate) fn size_of(
+    seq: u64,
+    key_len: usize,
+    value: Option<&[u8]>,
+    context_dots: usize,
+) -> usize {
+    let head = number_size(seq) + number_size((key_len as u64) << ENTRY_FLAG_BITS);
+    let value = value.map_or(0, |bytes| number_size(bytes.len() as u64) + bytes.len());
+    // A context has two counts, and each dot has an origin of 8 bytes and a varint of up to 10.
+    let context = if context_dots > 0 {
+        2 + context_dots * 18
+    } else {
+        0
+    };
+    head + key_len + value + context
 }
 
 /// The encoded size of a varint.
@@ -92,11 +123,7 @@ const fn number_size(n: u64) -> usize {
     ((64 - (n | 1).leading_zeros()) as usize).div_ceil(7)
 }
 
-fn kind(w: &mut Writer, kind: u8) -> &mut Writer {
-    w.raw(&[kind]);
-    w
-}
-
+/// Encodes a set of dots. Each bound of a range is written as its distance from the previous bound.
 pub(crate) fn put_seen(w: &mut Writer, seen: &Seen) {
     w.number(seen.prefix());
     let ranges = &seen.beyond()[..seen.beyond().len().min(RANGES_MAX)];
@@ -170,20 +197,24 @@ fn put_groups(w: &mut Writer, groups: &[(Origin, Vec<Sent>)]) {
 /// Encodes an entry without its sequence number.
 pub(crate) fn put_entry(w: &mut Writer, entry: &Sent) {
     let has_context = !entry.over.is_empty() || entry.copy_of.is_some();
-    let flags = if entry.value.is_none() { IS_DELETE } else { 0 }
-        | if has_context { HAS_CONTEXT } else { 0 };
-    w.number((entry.key.len() as u64) << 2 | flags);
+    let delete_flag = if entry.value.is_none() { IS_DELETE } else { 0 };
+    let context_flag = if has_context { HAS_CONTEXT } else { 0 };
+    let key_len = entry.key.len() as u64;
+    w.number((key_len << ENTRY_FLAG_BITS) | delete_flag | context_flag);
+
     w.raw(&entry.key);
     if let Some(value) = &entry.value {
         w.bytes(value);
     }
+
     if has_context {
         put_pairs(w, &entry.over);
-        let times = entry.copy_of.map_or(0, |copy| copy.times);
-        w.number(times);
+        // A count of 0 moves means that the entry is not a copy.
+        w.number(entry.copy_of.map_or(0, |copy| copy.times));
         if let Some(copy) = entry.copy_of {
-            w.raw(&copy.original.0.0.to_le_bytes());
-            w.number(copy.original.1);
+            let (origin, seq) = copy.original;
+            w.raw(&origin.0.to_le_bytes());
+            w.number(seq);
         }
     }
 }
