@@ -31,6 +31,14 @@ impl Baseline {
         }
         Self(above.into())
     }
+
+    /// How far an origin's `dots` end below the baseline, or `None` if one byte cannot describe them.
+    fn distance_to(&self, slot: Slot, dots: &Seen) -> Option<u8> {
+        let reference = self.0.get(usize::from(slot))?;
+        let distance = u8::try_from(reference.checked_sub(dots.prefix())?).ok()?;
+        let has_gaps = !dots.beyond().is_empty();
+        (distance < NO_CLAIM && !has_gaps).then_some(distance)
+    }
 }
 
 /// The dots that one peer has reported to have on disk, by origin.
@@ -55,13 +63,18 @@ impl Claims {
     /// Compresses a peer's version vector. If too many origins are far from `baseline`, picks a new baseline.
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
         let mut vector = EncodedVector::of(seen, baseline);
-        if vector.outliers.len() * OUTLIER_RATIO > seen.len() + OUTLIER_RATIO * OUTLIER_RATIO {
-            let other = Baseline::above(seen);
-            let reencoded = EncodedVector::of(seen, &other);
+
+        // The constant term keeps a few outliers in a short vector from changing the baseline.
+        let outliers_max = seen.len() / OUTLIER_RATIO + OUTLIER_RATIO;
+        if vector.outliers.len() > outliers_max {
+            let new_baseline = Baseline::above(seen);
+            let reencoded = EncodedVector::of(seen, &new_baseline);
             if reencoded.outliers.len() < vector.outliers.len() {
-                (vector, *baseline) = (reencoded, other);
+                vector = reencoded;
+                *baseline = new_baseline;
             }
         }
+
         Self {
             vector: Some(Arc::new(vector)),
             updates: BTreeMap::new(),
@@ -122,14 +135,13 @@ impl EncodedVector {
             below: vec![NO_CLAIM; end_of(seen)].into(),
             outliers: BTreeMap::new(),
         };
-        for (&slot, seen) in seen {
-            let above = baseline.0.get(usize::from(slot));
-            let below = above.and_then(|above| above.checked_sub(seen.prefix()));
-            let near = below.and_then(|below| u8::try_from(below).ok());
-            let near = near.filter(|below| *below < NO_CLAIM && seen.beyond().is_empty());
-            vector.below[usize::from(slot)] = near.unwrap_or(OUTLIER);
-            if near.is_none() {
-                vector.outliers.insert(slot, seen.clone());
+
+        for (&slot, dots) in seen {
+            if let Some(distance) = baseline.distance_to(slot, dots) {
+                vector.below[usize::from(slot)] = distance;
+            } else {
+                vector.below[usize::from(slot)] = OUTLIER;
+                vector.outliers.insert(slot, dots.clone());
             }
         }
         vector

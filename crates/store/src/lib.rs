@@ -109,6 +109,7 @@ type CachedClaims = ((u64, usize), Claims);
 #[derive(Clone, Debug, Default)]
 struct OriginState {
     origin: Origin,
+    /// The dots that this node has seen, whether or not it still holds their entries.
     seen: Seen,
     /// The part of `seen` that is on disk.
     durable: Seen,
@@ -170,13 +171,16 @@ pub struct Store {
     waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
     /// The entries to garbage-collect next, and the peers' writes that this node must receive first.
     barrier: Option<Barrier>,
+    /// The state of each origin, indexed by [`Slot`].
     known: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
     /// This process's origin; `None` before its first write.
     mine: Option<Slot>,
     last_seq: u64,
     staged: StagedWrites,
+    /// The changes that will go into the next disk transaction.
     batch: Batch,
+    /// The number of the last transaction that was submitted. `batch` will get the next number.
     flush: u64,
     /// The batches that wait for the disk.
     pending_flushes: VecDeque<(FlushId, Batch)>,
@@ -204,6 +208,7 @@ pub struct Store {
     live: Vec<NodeId>,
     /// `live` as a set.
     alive: BTreeSet<NodeId>,
+    /// The peers that garbage collection waits for: the live ones and those that died recently.
     frontier: BTreeSet<NodeId>,
     /// The peer at which `has_peer_without_claims` resumes its search of `frontier`. All earlier peers have
     /// already sent claims, that is, reported which dots they have on disk.
@@ -295,12 +300,15 @@ impl Store {
             }
             Input::Retire(origin) => self.retire(origin),
         }
+
+        // A full resync must reach the disk as one transaction, so other work waits for its last slice.
         if self.reset.is_none() {
             self.run_timers();
             self.submit_batch(Vec::new());
         }
     }
 
+    /// Continues a full resync: applies its next slice, or reports more of its changed keys.
     fn next_slice(&mut self) {
         if let Some(reset) = self.reset.take() {
             self.continue_reset(reset);
@@ -325,6 +333,7 @@ impl Store {
         if self.reset.is_some() || self.has_unapplied_batch() {
             return Some(self.next_slice);
         }
+
         let mut due = self.next_sweep;
         if !self.live.is_empty() {
             due = due.min(self.next_pull);
@@ -342,6 +351,7 @@ impl Store {
             self.sweep();
             self.check_exchanges();
         }
+
         if self.live.is_empty() {
             return;
         }
@@ -381,8 +391,8 @@ impl Store {
 
     /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins over it.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
-        let is_it = |at: &EntryId| self.version_of(*at) == version;
-        let at = self.table.under(key).find(is_it)?;
+        let has_version = |at: &EntryId| self.version_of(*at) == version;
+        let at = self.table.under(key).find(has_version)?;
         Some(self.table.share(at))
     }
 
@@ -486,12 +496,14 @@ impl Store {
     /// The origins that this node has written under and that are not closed, with their entry counts.
     #[must_use]
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
-        let slots = self.slots.iter();
-        let mine = slots.filter(|&(_, &slot)| {
+        let is_own = |slot: Slot| {
             let known = &self.known[usize::from(slot)];
-            Some(slot) == self.mine || known.was_mine && !known.is_closed()
-        });
-        mine.map(|(&origin, &slot)| (origin, self.table.count_of(slot)))
+            Some(slot) == self.mine || (known.was_mine && !known.is_closed())
+        };
+        self.slots
+            .iter()
+            .filter(|&(_, &slot)| is_own(slot))
+            .map(|(&origin, &slot)| (origin, self.table.count_of(slot)))
             .collect()
     }
 
@@ -564,23 +576,30 @@ impl Store {
     }
 
     /// Converts a dot from the origin's local index to its cluster-wide id.
-    fn global_dot(&self, (slot, seq): (Slot, u64)) -> (Origin, u64) {
+    fn global_dot(&self, dot: (Slot, u64)) -> (Origin, u64) {
+        let (slot, seq) = dot;
         (self.known[usize::from(slot)].origin, seq)
     }
 
+    /// Builds a version vector. For each origin, `dots_of` selects its dots, and `final_dots_of`
+    /// the dots with which it was closed, if any.
     fn vector_of(
         &self,
-        of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,
-        closed: impl for<'a> Fn(&'a OriginState) -> Option<&'a Seen>,
+        dots_of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,
+        final_dots_of: impl for<'a> Fn(&'a OriginState) -> Option<&'a Seen>,
     ) -> Vector {
         let mut vector = Vector::default();
         for (&origin, &slot) in &self.slots {
             let known = &self.known[usize::from(slot)];
-            let seen = of(known);
-            match closed(known).filter(|all| all.covers(seen)) {
-                Some(all) => vector.retired.push((origin, all.clone())),
-                None if seen.last() > 0 => vector.seen.push((origin, seen.clone())),
-                None => {}
+            let seen = dots_of(known);
+
+            // A dot outside the final set has reopened the origin.
+            if let Some(all) = final_dots_of(known)
+                && all.covers(seen)
+            {
+                vector.retired.push((origin, all.clone()));
+            } else if seen.last() > 0 {
+                vector.seen.push((origin, seen.clone()));
             }
         }
         vector
@@ -600,6 +619,7 @@ impl Store {
         if let Some(&slot) = self.slots.get(&origin) {
             return slot;
         }
+
         // Peers cannot add origins beyond the limit, so only this node's own restarts can use up the rest.
         let slot = Slot::try_from(self.known.len()).expect(
             "the store has 65,536 origins and no room for that of this process; back up the data \

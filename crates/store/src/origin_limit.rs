@@ -51,17 +51,8 @@ fn origins(message: &Message) -> BTreeSet<Origin> {
             entries, marker, ..
         } => {
             of_entries(entries, &mut all);
-            if let Some(Marker {
-                vector,
-                floors,
-                live,
-            }) = marker.as_deref()
-            {
-                of_vector(vector, &mut all);
-                all.extend(floors.iter().map(|(origin, _)| origin));
-                if let Some(Live { entries, originals }) = live {
-                    all.extend(entries.iter().chain(originals).map(|(origin, _)| origin));
-                }
+            if let Some(marker) = marker {
+                of_marker(marker, &mut all);
             }
         }
         Message::News {
@@ -77,6 +68,14 @@ fn origins(message: &Message) -> BTreeSet<Origin> {
     all
 }
 
+fn of_marker(marker: &Marker, all: &mut BTreeSet<Origin>) {
+    of_vector(&marker.vector, all);
+    all.extend(marker.floors.iter().map(|(origin, _)| origin));
+    if let Some(Live { entries, originals }) = &marker.live {
+        all.extend(entries.iter().chain(originals).map(|(origin, _)| origin));
+    }
+}
+
 fn of_vector(vector: &Vector, all: &mut BTreeSet<Origin>) {
     let each = vector.seen.iter().chain(&vector.retired);
     all.extend(each.map(|(origin, _)| origin));
@@ -87,7 +86,10 @@ fn of_entries(groups: &[(Origin, Vec<Sent>)], all: &mut BTreeSet<Origin>) {
         all.insert(*origin);
         for entry in entries {
             all.extend(entry.over.iter().map(|(origin, _)| origin));
-            all.extend(entry.copy_of.iter().map(|copy| copy.original.0));
+            if let Some(copy) = entry.copy_of {
+                let (original_origin, _) = copy.original;
+                all.insert(original_origin);
+            }
         }
     }
 }

@@ -83,6 +83,14 @@ fn number(n: u64) -> Vec<u8> {
     w.finish()
 }
 
+/// The decoded key of a record.
+struct DecodedKey {
+    kind: u8,
+    origin: Origin,
+    /// An entry's sequence number, or 0 for the other kinds.
+    seq: u64,
+}
+
 /// The decoded content of a record.
 enum Decoded {
     Entry(Sent),
@@ -112,6 +120,7 @@ impl Record {
         Some((sent.key, sent.value))
     }
 
+    /// Decodes the record. Returns `None` if it has no content.
     fn read(&self) -> Result<Option<(Origin, Decoded)>, ConfigError> {
         let Some(content) = &self.content else {
             return Ok(None);
@@ -120,110 +129,135 @@ impl Record {
             key: self.key.clone(),
             why,
         };
-        let (kind, origin, seq) = parse(&self.key).map_err(|e| invalid(e.to_string()))?;
-        let mut reader = Reader::new(content);
-        if seq > SEQ_MAX {
-            return Err(invalid(format!("invalid sequence number {seq}")));
-        }
-        let number = |reader: &mut Reader<'_>| match reader.number() {
-            Ok(n) if n <= SEQ_MAX => Ok(n),
-            Ok(n) => Err(invalid(format!("invalid sequence number {n}"))),
-            Err(error) => Err(invalid(error.to_string())),
-        };
-        let decoded = match kind {
-            ENTRY => {
-                let sent = get_entry(&mut reader, seq);
-                Decoded::Entry(sent.map_err(|e| invalid(e.to_string()))?)
-            }
-            OWN => Decoded::Own,
-            RETIRED => {
-                let seen = get_seen(&mut reader);
-                Decoded::Retired(seen.map_err(|e| invalid(e.to_string()))?)
-            }
-            PREFIX => Decoded::Prefix(number(&mut reader)?),
-            GONE => {
-                let mut spans = Vec::new();
-                for _ in 0..number(&mut reader)? {
-                    spans.push((number(&mut reader)?, number(&mut reader)?));
-                }
-                Decoded::Gone(spans)
-            }
-            FLOOR => Decoded::Floor(number(&mut reader)?),
-            other => return Err(invalid(format!("unknown record type {other}"))),
-        };
-        Ok(Some((origin, decoded)))
+
+        let key = parse_key(&self.key).map_err(|error| invalid(error.to_string()))?;
+        let decoded = parse_content(&key, content).map_err(invalid)?;
+        Ok(Some((key.origin, decoded)))
     }
 }
 
 impl Store {
     /// Restores the store from its disk records.
     pub(crate) fn restore(&mut self, records: Vec<Record>) -> Result<(), ConfigError> {
+        // Restore the state of all origins first, and then the entries.
         let mut entries = Vec::new();
         for record in records {
-            let Some((origin, decoded)) = record.read()? else {
-                continue;
-            };
-            let decoded = match decoded {
-                Decoded::Entry(sent) => {
-                    entries.push((origin, sent));
-                    continue;
-                }
-                decoded => decoded,
-            };
-            let slot = usize::from(self.slot(origin));
-            let known = &mut self.known[slot];
-            match decoded {
-                Decoded::Entry(_) => {}
-                Decoded::Own => (known.was_mine, known.retiring) = (true, true),
-                Decoded::Retired(seen) => {
-                    known.seen.join(&seen);
-                    (known.retired, known.closed) = (Some(seen.clone()), Some(seen));
-                }
-                Decoded::Prefix(n) => {
-                    known.seen.join(&Seen::up_to(n));
-                    known.written = n;
-                }
-                Decoded::Gone(spans) => {
-                    for (first, last) in spans {
-                        known.gone.add(first, last);
-                        known.seen.add(first, last);
-                    }
-                    known.gone_written = true;
-                }
-                Decoded::Floor(n) => known.floor = n,
+            match record.read()? {
+                Some((origin, Decoded::Entry(sent))) => entries.push((origin, sent)),
+                Some((origin, decoded)) => self.restore_origin(origin, decoded),
+                None => {}
             }
         }
         for (origin, sent) in entries {
-            let slot = self.slot(origin);
-            let context = self.context_of(&sent);
-            self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
-            if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
-                // The loaded entry is superseded, so delete its record. Such records exist because a local
-                // write reaches the disk before the entry that it supersedes is deleted.
-                self.batch.writes.insert(entry_key(origin, sent.seq), None);
-            }
+            self.restore_entry(origin, &sent);
         }
+
+        // Everything came from the disk, so it is durable, and is not reported as a change.
         for known in &mut self.known {
             known.durable = known.seen.clone();
         }
         self.batch.changed.clear();
         Ok(())
     }
+
+    /// Applies a record other than an entry to the state of its origin.
+    fn restore_origin(&mut self, origin: Origin, decoded: Decoded) {
+        let slot = self.slot(origin);
+        let known = &mut self.known[usize::from(slot)];
+        match decoded {
+            Decoded::Entry(_) => {}
+            Decoded::Own => {
+                // Every process writes under a new origin, so this one has no writer any more.
+                known.was_mine = true;
+                known.retiring = true;
+            }
+            Decoded::Retired(seen) => {
+                known.seen.join(&seen);
+                known.retired = Some(seen.clone());
+                known.closed = Some(seen);
+            }
+            Decoded::Prefix(prefix) => {
+                known.seen.join(&Seen::up_to(prefix));
+                known.written = prefix;
+            }
+            Decoded::Gone(spans) => {
+                for (first, last) in spans {
+                    known.gone.add(first, last);
+                    known.seen.add(first, last);
+                }
+                known.gone_written = true;
+            }
+            Decoded::Floor(floor) => known.floor = floor,
+        }
+    }
+
+    fn restore_entry(&mut self, origin: Origin, sent: &Sent) {
+        let slot = self.slot(origin);
+        let context = self.context_of(sent);
+        self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
+
+        if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
+            // The loaded entry is superseded, so delete its record. Such records exist because a
+            // local write reaches the disk before the entry that it supersedes is deleted.
+            self.batch.writes.insert(entry_key(origin, sent.seq), None);
+        }
+    }
 }
 
-fn parse(key: &[u8]) -> Result<(u8, Origin, u64), DecodeError> {
+fn parse_key(key: &[u8]) -> Result<DecodedKey, DecodeError> {
     let mut reader = Reader::new(key);
     let kind = reader.raw(1)?[0];
-    let fixed = |reader: &mut Reader<'_>| -> Result<u64, DecodeError> {
-        Ok(u64::from_be_bytes(
-            reader.raw(8)?.try_into().expect("eight bytes"),
-        ))
-    };
-    let origin = Origin(fixed(&mut reader)?);
+    let origin = Origin(read_big_endian(&mut reader)?);
     let seq = if kind == ENTRY {
-        fixed(&mut reader)?
+        read_big_endian(&mut reader)?
     } else {
         0
     };
-    Ok((kind, origin, seq))
+    Ok(DecodedKey { kind, origin, seq })
+}
+
+fn read_big_endian(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
+    let bytes = reader.raw(8)?.try_into().expect("eight bytes");
+    Ok(u64::from_be_bytes(bytes))
+}
+
+/// Decodes the content of the record with this key. The error says what is wrong with it.
+fn parse_content(key: &DecodedKey, content: &[u8]) -> Result<Decoded, String> {
+    let seq = checked_seq(key.seq)?;
+    let reader = &mut Reader::new(content);
+    let describe = |error: DecodeError| error.to_string();
+
+    match key.kind {
+        ENTRY => get_entry(reader, seq).map(Decoded::Entry).map_err(describe),
+        OWN => Ok(Decoded::Own),
+        RETIRED => get_seen(reader).map(Decoded::Retired).map_err(describe),
+        PREFIX => read_number(reader).map(Decoded::Prefix),
+        GONE => read_spans(reader).map(Decoded::Gone),
+        FLOOR => read_number(reader).map(Decoded::Floor),
+        other => Err(format!("unknown record type {other}")),
+    }
+}
+
+fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<(u64, u64)>, String> {
+    let count = read_number(reader)?;
+    let mut spans = Vec::new();
+    for _ in 0..count {
+        let first = read_number(reader)?;
+        let last = read_number(reader)?;
+        spans.push((first, last));
+    }
+    Ok(spans)
+}
+
+/// Reads a number of at most [`SEQ_MAX`].
+fn read_number(reader: &mut Reader<'_>) -> Result<u64, String> {
+    let number = reader.number().map_err(|error| error.to_string())?;
+    checked_seq(number)
+}
+
+fn checked_seq(seq: u64) -> Result<u64, String> {
+    if seq > SEQ_MAX {
+        return Err(format!("invalid sequence number {seq}"));
+    }
+    Ok(seq)
 }

@@ -42,42 +42,57 @@ impl Seen {
     /// The lowest number that is seen here but not in `other`.
     pub(crate) fn first_not_in(&self, other: &Self) -> Option<u64> {
         self.ranges().find_map(|(first, last)| {
-            let first = first.max(other.prefix + 1);
-            let at = other.beyond.partition_point(|range| range.1 < first);
-            let around = other.beyond.get(at).filter(|range| range.0 <= first);
-            Some(around.map_or(first, |range| range.1 + 1)).filter(|seq| *seq <= last)
+            let missing = other.first_missing_from(first);
+            (missing <= last).then_some(missing)
         })
+    }
+
+    /// The lowest number that is at least `seq` and is not seen.
+    fn first_missing_from(&self, seq: u64) -> u64 {
+        let seq = seq.max(self.prefix + 1);
+        // A gap follows every range, so the number after a range is missing.
+        self.range_around(seq).map_or(seq, |(_, last)| last + 1)
+    }
+
+    /// The range in `beyond` that contains `seq`.
+    fn range_around(&self, seq: u64) -> Option<(u64, u64)> {
+        let index = self.beyond.partition_point(|&(_, last)| last < seq);
+        self.beyond
+            .get(index)
+            .copied()
+            .filter(|&(first, _)| first <= seq)
     }
 
     /// The highest number seen.
     #[must_use]
     pub fn last(&self) -> u64 {
-        self.beyond.last().map_or(self.prefix, |range| range.1)
+        self.beyond.last().map_or(self.prefix, |&(_, last)| last)
     }
 
     /// Whether a number is seen.
     #[must_use]
     pub fn has(&self, seq: u64) -> bool {
-        if seq <= self.prefix {
-            return true;
-        }
-        let at = self.beyond.partition_point(|range| range.1 < seq);
-        self.beyond.get(at).is_some_and(|range| range.0 <= seq)
+        seq <= self.prefix || self.range_around(seq).is_some()
     }
 
     /// Whether this set is a superset of `other`.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
-        let covers_range = |first: u64, last: u64| {
-            let first = first.max(self.prefix + 1);
-            let at = self.beyond.partition_point(|range| range.1 < first);
-            first > last
-                || self
-                    .beyond
-                    .get(at)
-                    .is_some_and(|range| range.0 <= first && last <= range.1)
-        };
-        covers_range(1, other.prefix) && other.beyond.iter().all(|&(a, b)| covers_range(a, b))
+        self.covers_range(1, other.prefix)
+            && other
+                .beyond
+                .iter()
+                .all(|&(first, last)| self.covers_range(first, last))
+    }
+
+    /// Whether every number from `first` to `last` is seen.
+    fn covers_range(&self, first: u64, last: u64) -> bool {
+        let first = first.max(self.prefix + 1);
+        if first > last {
+            return true;
+        }
+        // Ranges never touch, so a single range must contain all numbers beyond the prefix.
+        self.range_around(first).is_some_and(|(_, end)| last <= end)
     }
 
     /// Adds the numbers from `first` to `last`.
@@ -90,22 +105,23 @@ impl Seen {
             self.extend_prefix();
             return;
         }
-        // Merge all ranges that overlap or touch the new one.
+
+        // The ranges at `from..until` overlap or touch the new one.
         let from = self
             .beyond
-            .partition_point(|range| range.1.saturating_add(1) < first);
+            .partition_point(|&(_, end)| end.saturating_add(1) < first);
         let until = self
             .beyond
-            .partition_point(|range| range.0 <= last.saturating_add(1));
+            .partition_point(|&(start, _)| start <= last.saturating_add(1));
         if from == until {
             self.beyond.insert(from, (first, last));
             return;
         }
-        let joined = (
-            first.min(self.beyond[from].0),
-            last.max(self.beyond[until - 1].1),
-        );
-        self.beyond.splice(from..until, [joined]);
+
+        let (lowest, _) = self.beyond[from];
+        let (_, highest) = self.beyond[until - 1];
+        let merged = (first.min(lowest), last.max(highest));
+        self.beyond.splice(from..until, [merged]);
     }
 
     /// Adds all numbers in `other` to this set.
@@ -116,6 +132,7 @@ impl Seen {
         }
     }
 
+    /// Merges into the prefix the ranges that no gap separates from it any more.
     fn extend_prefix(&mut self) {
         let mut taken = 0;
         for &(first, last) in &self.beyond {

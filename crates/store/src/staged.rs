@@ -31,12 +31,14 @@ impl StagedWrites {
     /// Removes the first write if it is `due`.
     pub(crate) fn pop_if(&mut self, due: impl FnOnce(&Staged) -> bool) -> Option<Staged> {
         let first = self.queue.pop_front_if(|staged| due(staged))?;
+
         self.copies -= usize::from(first.context.copy_of.is_some());
         let count = self.keys.get_mut(&first.key).expect("it was counted");
         *count -= 1;
         if *count == 0 {
             self.keys.remove(&first.key);
         }
+
         if self.queue.is_empty() {
             self.queue.shrink_to(64);
         }
@@ -48,9 +50,12 @@ impl StagedWrites {
     }
 
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = &Staged> {
-        let some = if self.has(key) { self.queue.len() } else { 0 };
-        let all = self.queue.iter().take(some);
-        all.filter(move |staged| staged.key == key)
+        // Scan the queue only if it has a write to the key.
+        let scan_len = if self.has(key) { self.queue.len() } else { 0 };
+        self.queue
+            .iter()
+            .take(scan_len)
+            .filter(move |staged| staged.key == key)
     }
 
     /// Whether any staged write moves an existing entry to this process's origin.

@@ -16,6 +16,7 @@ use crate::Slot;
 
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
+/// The bit of `Entry::key_len` that marks a tombstone.
 const DELETED: u16 = 1 << 15;
 /// How many offsets at the start of a value are searched for its key, to avoid storing the key twice.
 const SEARCH_OFFSETS: usize = 16;
@@ -75,10 +76,12 @@ impl<'a> KeyRef<'a> {
 struct Entry {
     seq: u64,
     content: Content,
+    /// The key's length, combined with the [`DELETED`] bit. It is 0 in a free entry.
     key_len: u16,
     origin: u16,
     /// The next entry under the same key, or the next one in the free list.
     next: u32,
+    /// The neighbours in the origin's list.
     older: u32,
     newer: u32,
 }
@@ -91,6 +94,13 @@ struct List {
     hint: u32,
     len: u32,
 }
+
+const EMPTY_LIST: List = List {
+    oldest: NONE,
+    newest: NONE,
+    hint: NONE,
+    len: 0,
+};
 
 /// A bucket of the hash index. It stores the hash so that lookups and resizing do not read other
 /// keys, each of which would be a cache miss.
@@ -108,12 +118,17 @@ const EMPTY: Bucket = Bucket {
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
     entries: Vec<Vec<Entry>>,
+    /// The number of allocated entries, including free ones.
     count: u32,
+    /// The first entry in the free list.
     free: u32,
+    /// The number of entries in use.
     live: usize,
     /// A hash table with open addressing, which maps each key to its first entry.
     index: Vec<Bucket>,
+    /// The number of distinct keys, which is the number of occupied buckets.
     keys: usize,
+    /// Each origin's list of entries, by the origin's local index.
     lists: Vec<List>,
 }
 
@@ -170,11 +185,13 @@ impl Table {
         let key_len = usize::from(entry.key_len & !DELETED);
         if let Content::Own(bytes) = &entry.content {
             let (key, value) = bytes.split_at(key_len);
-            entry.content = match key.split_first().zip(find_within(value, &key[1..])) {
-                Some(((&first, _), from)) => Content::Inside(value.into(), first, from),
+            // Keys are never empty. If the value repeats the rest of the key, keep only the value.
+            entry.content = match find_within(value, &key[1..]) {
+                Some(offset) => Content::Inside(value.into(), key[0], offset),
                 None => Content::Shared(bytes[..].into()),
             };
         }
+
         match &entry.content {
             Content::Shared(bytes) => (Arc::clone(bytes), key_len),
             Content::Inside(value, ..) => (Arc::clone(value), 0),
@@ -195,12 +212,28 @@ impl Table {
 
     /// The entries under a key.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = EntryId> {
-        let mut at = self.index[self.find(key).0].first;
+        let (place, _) = self.find(key);
+        self.walk(self.index[place].first, |entry| entry.next)
+    }
+
+    /// Iterates over a linked list from the entry `first`. `link` selects an entry's successor.
+    fn walk(&self, first: u32, link: impl Fn(&Entry) -> u32) -> impl Iterator<Item = EntryId> {
+        let mut next = first;
         std::iter::from_fn(move || {
-            let here = (at != NONE).then_some(EntryId(at))?;
-            at = self.entry(here.0).next;
-            Some(here)
+            if next == NONE {
+                return None;
+            }
+            let current = next;
+            next = link(self.entry(current));
+            Some(EntryId(current))
         })
+    }
+
+    fn list(&self, origin: u16) -> List {
+        self.lists
+            .get(usize::from(origin))
+            .copied()
+            .unwrap_or(EMPTY_LIST)
     }
 
     /// Whether `at` holds the write with this origin and sequence number. Use this to validate a saved index,
@@ -212,15 +245,7 @@ impl Table {
 
     /// Live entries of an origin, newest first.
     pub(crate) fn of_origin(&self, origin: u16) -> impl Iterator<Item = EntryId> {
-        let mut at = self
-            .lists
-            .get(usize::from(origin))
-            .map_or(NONE, |l| l.newest);
-        std::iter::from_fn(move || {
-            let here = (at != NONE).then_some(EntryId(at))?;
-            at = self.entry(here.0).older;
-            Some(here)
-        })
+        self.walk(self.list(origin).newest, |entry| entry.older)
     }
 
     /// The entries of an origin with sequence number `first` or higher, oldest first. The search starts at
@@ -231,27 +256,29 @@ impl Table {
         first: u64,
         near: Option<EntryId>,
     ) -> impl Iterator<Item = EntryId> {
-        let list = self.lists.get(usize::from(origin));
-        let (oldest, newest) = list.map_or((NONE, NONE), |it| (it.oldest, it.newest));
-        let is_wanted = move |at: u32| at != NONE && self.entry(at).seq >= first;
-        let near = near.filter(|at| self.is(*at, origin, self.entry(at.0).seq));
-        let starts = [oldest, near.map_or(NONE, |at| at.0), newest];
-        let mut at = starts.into_iter().find(|at| is_wanted(*at)).unwrap_or(NONE);
-        while at != NONE && is_wanted(self.entry(at).older) {
-            at = self.entry(at).older;
+        let list = self.list(origin);
+        let is_wanted = |at: u32| at != NONE && self.entry(at).seq >= first;
+
+        // The hinted entry may have been removed, or reused for another origin.
+        let valid_hint = near.filter(|&at| self.is(at, origin, self.seq(at)));
+        let hint = valid_hint.map_or(NONE, EntryId::position);
+
+        // Start at any wanted entry, and walk back to the oldest wanted one.
+        let candidates = [list.oldest, hint, list.newest];
+        let mut start = candidates
+            .into_iter()
+            .find(|&at| is_wanted(at))
+            .unwrap_or(NONE);
+        while start != NONE && is_wanted(self.entry(start).older) {
+            start = self.entry(start).older;
         }
-        std::iter::from_fn(move || {
-            let here = (at != NONE).then_some(EntryId(at))?;
-            at = self.entry(here.0).newer;
-            Some(here)
-        })
+
+        self.walk(start, |entry| entry.newer)
     }
 
     /// How many live entries an origin has.
     pub(crate) fn count_of(&self, origin: u16) -> usize {
-        self.lists
-            .get(usize::from(origin))
-            .map_or(0, |l| l.len as usize)
+        self.list(origin).len as usize
     }
 
     /// All entries, in arbitrary order.
@@ -279,12 +306,16 @@ impl Table {
         key: &[u8],
         value: Option<&[u8]>,
     ) -> EntryId {
+        // Keep the index at most three quarters full.
         if (self.keys + 1) * 4 > self.index.len() * 3 {
             self.grow();
         }
+
         let flag = if value.is_none() { DELETED } else { 0 };
         let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes") | flag;
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
+
+        // The new entry becomes the head of its key's list.
         let (place, hash) = self.find(key);
         let next = self.index[place].first;
         let at = self.allocate(Entry {
@@ -296,7 +327,9 @@ impl Table {
             older: NONE,
             newer: NONE,
         });
-        self.keys += usize::from(next == NONE);
+
+        let is_new_key = next == NONE;
+        self.keys += usize::from(is_new_key);
         self.index[place] = Bucket { first: at, hash };
         self.live += 1;
         self.link(at);
@@ -305,29 +338,41 @@ impl Table {
 
     pub(crate) fn remove(&mut self, at: EntryId) {
         self.unlink(at.0);
-        let (place, _) = self.find(&self.key(at).whole());
-        let next = self.entry(at.0).next;
-        if self.index[place].first == at.0 {
+        self.remove_from_index(at.0);
+        self.release(at.0);
+        self.live -= 1;
+    }
+
+    /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
+    fn remove_from_index(&mut self, at: u32) {
+        let (place, _) = self.find(&self.key(EntryId(at)).whole());
+        let head = self.index[place].first;
+        let next = self.entry(at).next;
+
+        if head == at {
             self.index[place].first = next;
             if next == NONE {
                 self.keys -= 1;
                 self.close_gap(place);
             }
         } else {
-            let mut before = self.index[place].first;
-            while self.entry(before).next != at.0 {
+            let mut before = head;
+            while self.entry(before).next != at {
                 before = self.entry(before).next;
             }
             self.entry_mut(before).next = next;
         }
-        let free = self.free;
-        let entry = self.entry_mut(at.0);
+    }
+
+    /// Frees an entry's bytes, and adds the entry to the free list.
+    fn release(&mut self, at: u32) {
+        let next_free = self.free;
+        let entry = self.entry_mut(at);
         entry.content = Content::Own(Box::default());
         // Keys are never empty, so length 0 marks a free entry.
         entry.key_len = 0;
-        entry.next = free;
-        self.free = at.0;
-        self.live -= 1;
+        entry.next = next_free;
+        self.free = at;
     }
 
     fn entry(&self, at: u32) -> &Entry {
@@ -338,6 +383,7 @@ impl Table {
         &mut self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
     }
 
+    /// Stores an entry in a free position, or else at the end, and returns that position.
     fn allocate(&mut self, entry: Entry) -> u32 {
         if self.free != NONE {
             let at = self.free;
@@ -345,11 +391,13 @@ impl Table {
             *self.entry_mut(at) = entry;
             return at;
         }
+
         let at = self.count;
         assert!(at < NONE, "four billion entries");
         if at.is_multiple_of(BLOCK) {
             self.entries.push(Vec::new());
         }
+
         let last = self.entries.last_mut().expect("a block was just made");
         if last.len() == last.capacity() {
             last.reserve_exact(GROWTH);
@@ -364,34 +412,41 @@ impl Table {
     fn find(&self, key: &[u8]) -> (usize, u32) {
         let mask = self.index.len() - 1;
         let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
+
+        // Probe linearly. The index is never full, so the loop ends.
         let mut place = hash as usize & mask;
         loop {
             let bucket = self.index[place];
-            if bucket.first == NONE || bucket.hash == hash && self.is_under(bucket.first, key) {
+            let is_empty = bucket.first == NONE;
+            if is_empty || (bucket.hash == hash && self.is_under(bucket.first, key)) {
                 return (place, hash);
             }
             place = (place + 1) & mask;
         }
     }
 
+    /// Whether the entry `at` has this key.
     fn is_under(&self, at: u32, key: &[u8]) -> bool {
         let entry = self.entry(at);
-        usize::from(entry.key_len & !DELETED) == key.len()
-            && match &entry.content {
-                Content::Own(bytes) => bytes[..key.len()] == *key,
-                Content::Shared(bytes) => bytes[..key.len()] == *key,
-                Content::Inside(..) => {
-                    let KeyRef { head, tail } = self.key(EntryId(at));
-                    key.strip_prefix(head) == Some(tail)
-                }
+        if usize::from(entry.key_len & !DELETED) != key.len() {
+            return false;
+        }
+
+        match &entry.content {
+            Content::Own(bytes) => bytes[..key.len()] == *key,
+            Content::Shared(bytes) => bytes[..key.len()] == *key,
+            Content::Inside(..) => {
+                let KeyRef { head, tail } = self.key(EntryId(at));
+                key.strip_prefix(head) == Some(tail)
             }
+        }
     }
 
     fn grow(&mut self) {
         let old = std::mem::take(&mut self.index);
         self.index = vec![EMPTY; old.len() * 2];
         let mask = self.index.len() - 1;
-        for bucket in old.into_iter().filter(|it| it.first != NONE) {
+        for bucket in old.into_iter().filter(|bucket| bucket.first != NONE) {
             let mut place = bucket.hash as usize & mask;
             while self.index[place].first != NONE {
                 place = (place + 1) & mask;
@@ -411,10 +466,13 @@ impl Table {
             if bucket.first == NONE {
                 return;
             }
-            let wanted = bucket.hash as usize & mask;
-            // A bucket stays in place if its ideal position `wanted` is in (gap, place], with wrap-around.
-            let stays = (place.wrapping_sub(wanted) & mask) < (place.wrapping_sub(gap) & mask);
-            if !stays {
+
+            // A search for the bucket starts at its ideal position, and would stop at the gap if
+            // the gap lies on its way. Distances wrap around the end of the index.
+            let ideal = bucket.hash as usize & mask;
+            let distance_from_ideal = place.wrapping_sub(ideal) & mask;
+            let distance_from_gap = place.wrapping_sub(gap) & mask;
+            if distance_from_gap <= distance_from_ideal {
                 self.index[gap] = bucket;
                 self.index[place] = EMPTY;
                 gap = place;
@@ -422,55 +480,64 @@ impl Table {
         }
     }
 
-    /// Inserts an entry into its origin's list, searching from the last insertion point.
+    /// Inserts an entry into its origin's list, which is ordered by sequence number.
     fn link(&mut self, at: u32) {
         let Entry { origin, seq, .. } = *self.entry(at);
         let origin = usize::from(origin);
-        let empty = List {
-            oldest: NONE,
-            newest: NONE,
-            hint: NONE,
-            len: 0,
-        };
         if self.lists.len() <= origin {
-            self.lists.resize(origin + 1, empty);
+            self.lists.resize(origin + 1, EMPTY_LIST);
         }
+
         let list = self.lists[origin];
-        let newest = list.newest;
-        // Search for `before`, the entry with the highest sequence number below `seq`.
-        let mut before = if list.hint != NONE { list.hint } else { newest };
-        if newest != NONE && self.entry(newest).seq < seq {
-            before = newest;
-        }
-        while before != NONE && self.entry(before).seq > seq {
-            before = self.entry(before).older;
-        }
-        if before != NONE {
-            loop {
-                let after = self.entry(before).newer;
-                if after == NONE || self.entry(after).seq > seq {
-                    break;
-                }
-                before = after;
-            }
-        }
-        let after = match before {
-            NONE => std::mem::replace(&mut self.lists[origin].oldest, at),
-            _ => self.entry(before).newer,
+        let older = self.predecessor(list, seq);
+        let newer = if older == NONE {
+            list.oldest
+        } else {
+            self.entry(older).newer
         };
-        self.entry_mut(at).older = before;
-        self.entry_mut(at).newer = after;
-        if before != NONE {
-            self.entry_mut(before).newer = at;
+
+        self.entry_mut(at).older = older;
+        self.entry_mut(at).newer = newer;
+        if older == NONE {
+            self.lists[origin].oldest = at;
+        } else {
+            self.entry_mut(older).newer = at;
         }
-        match after {
-            NONE => self.lists[origin].newest = at,
-            _ => self.entry_mut(after).older = at,
+        if newer == NONE {
+            self.lists[origin].newest = at;
+        } else {
+            self.entry_mut(newer).older = at;
         }
+
         self.lists[origin].hint = at;
         self.lists[origin].len += 1;
     }
 
+    /// The entry of `list` with the highest sequence number below `seq`, or [`NONE`].
+    fn predecessor(&self, list: List, seq: u64) -> u32 {
+        // Search from the last insertion point, unless the entry belongs at the end.
+        let is_newest = list.newest != NONE && self.entry(list.newest).seq < seq;
+        let mut at = if is_newest || list.hint == NONE {
+            list.newest
+        } else {
+            list.hint
+        };
+
+        // Walk back past the higher numbers, and then forward past the lower ones.
+        while at != NONE && self.entry(at).seq > seq {
+            at = self.entry(at).older;
+        }
+        while at != NONE {
+            let newer = self.entry(at).newer;
+            if newer == NONE || self.entry(newer).seq > seq {
+                break;
+            }
+            at = newer;
+        }
+        at
+    }
+
+    /// Removes an entry from its origin's list.
     fn unlink(&mut self, at: u32) {
         let Entry {
             origin,
@@ -484,6 +551,7 @@ impl Table {
         if newer != NONE {
             self.entry_mut(newer).older = older;
         }
+
         let list = &mut self.lists[usize::from(origin)];
         if list.oldest == at {
             list.oldest = newer;
