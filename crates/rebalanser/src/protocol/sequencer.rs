@@ -79,15 +79,25 @@ pub(crate) enum Outcome {
     Failed(Purpose, String),
 }
 
+/// A write that was sent, and whose outcome is not known yet.
 #[derive(Clone, Debug)]
 struct Sent {
     ticket: Ticket,
     at: Duration,
+    /// The sequence number in the heartbeat of this write.
     count: u64,
     request: WriteRequest,
     /// The highest registry revision that the member had seen when it sent this write.
     latest: Revision,
+    /// Whether the member still waits for the response. A write that has timed out may still be applied.
     awaited: bool,
+}
+
+/// A heartbeat of this session that is known to be stored in the registry.
+#[derive(Clone, Copy, Debug)]
+struct ConfirmedHeartbeat {
+    revision: Revision,
+    count: u64,
 }
 
 /// The maximum number of writes that the sequencer remembers while their outcome is unknown.
@@ -100,12 +110,15 @@ pub(crate) struct WriteSequencer {
     config: Config,
     /// How long to wait for the response to a write.
     timeout: Duration,
-    /// The last heartbeat that is known to be stored: its registry revision, and its sequence number.
-    base: Option<(Revision, u64)>,
+    /// The last heartbeat that is known to be stored. The next write requires it to be unchanged.
+    confirmed: Option<ConfirmedHeartbeat>,
+    /// The sequence number of the last heartbeat that was sent.
     count: u64,
     /// When the lease was last renewed, which is when the last acknowledged write was sent.
     renewed: Duration,
+    /// The highest registry revision that the member has seen.
     latest: Revision,
+    /// The writes whose outcome is not known yet, oldest first.
     sent: VecDeque<Sent>,
 }
 
@@ -123,7 +136,7 @@ impl WriteSequencer {
             name,
             config,
             timeout,
-            base: None,
+            confirmed: None,
             count: 0,
             renewed: now,
             latest: Revision(0),
@@ -138,7 +151,7 @@ impl WriteSequencer {
 
     /// Whether the registry is known to have a heartbeat of this session.
     pub(crate) const fn has_heartbeat(&self) -> bool {
-        self.base.is_some()
+        self.confirmed.is_some()
     }
 
     /// Records a registry revision that the member has seen. If the response to a later write has a lower
@@ -189,6 +202,7 @@ impl WriteSequencer {
         Some(last.at + self.timeout)
     }
 
+    /// Stops waiting for a write that has timed out, so that the next one can be sent.
     pub(crate) fn tick(&mut self, now: Duration) {
         if self.deadline().is_some_and(|at| at <= now)
             && let Some(last) = self.sent.back_mut()
@@ -206,37 +220,23 @@ impl WriteSequencer {
         next_token: u64,
     ) -> Op {
         self.count += 1;
-        let heartbeat = Heartbeat {
-            name: self.name.clone(),
-            count: self.count,
-            ttl_ms: millis(self.config.ttl),
-            silence: self.config.silence,
-        };
-        let heartbeat = StoredHeartbeat {
-            heartbeat,
-            next_token: Some(next_token),
-        };
+
+        // The session's own comparison comes first, which is where `refused` expects it.
         let mut compares = Vec::with_capacity(request.compares.len() + 1);
         if self.config.defect != Some(Defect::WritesUnguarded) {
-            compares.push(match self.base {
-                Some((revision, _)) => Compare::Unchanged(self.key.clone(), revision),
-                None => Compare::Absent(self.key.clone()),
-            });
+            compares.push(self.heartbeat_unchanged());
         }
         compares.extend(request.compares.iter().cloned());
+
         let mut changes = Vec::with_capacity(request.changes.len() + 1);
         if request.purpose == Purpose::Leave {
             changes.push(Change::Delete(self.key.clone()));
         } else {
-            changes.push(Change::Put(self.key.clone(), write(&heartbeat)));
+            changes.push(self.put_heartbeat(next_token));
         }
         changes.extend(request.changes.iter().cloned());
-        if self.sent.len() >= REMEMBERED {
-            // The list of writes with unknown outcome is full. Keep the oldest write, because only that one
-            // can contain real changes: after an unknown outcome, the member sends only plain heartbeats.
-            self.sent.remove(1);
-        }
-        self.sent.push_back(Sent {
+
+        self.remember(Sent {
             ticket,
             at: now,
             count: self.count,
@@ -247,85 +247,153 @@ impl WriteSequencer {
         Op::Write { compares, changes }
     }
 
+    /// The condition of every write: the heartbeat record is as this session last knew it.
+    fn heartbeat_unchanged(&self) -> Compare {
+        match self.confirmed {
+            Some(confirmed) => Compare::Unchanged(self.key.clone(), confirmed.revision),
+            None => Compare::Absent(self.key.clone()),
+        }
+    }
+
+    fn put_heartbeat(&self, next_token: u64) -> Change {
+        let stored = StoredHeartbeat {
+            heartbeat: Heartbeat {
+                name: self.name.clone(),
+                count: self.count,
+                ttl_ms: millis(self.config.ttl),
+                silence: self.config.silence,
+            },
+            next_token: Some(next_token),
+        };
+        Change::Put(self.key.clone(), write(&stored))
+    }
+
+    fn remember(&mut self, sent: Sent) {
+        if self.sent.len() >= REMEMBERED {
+            // The list of writes with unknown outcome is full. Keep the oldest write, because only that one
+            // can contain real changes: after an unknown outcome, the member sends only plain heartbeats.
+            self.sent.remove(1);
+        }
+        self.sent.push_back(sent);
+    }
+
+    /// Interprets the response to a write, and renews the lease if it shows that a write was applied.
     pub(crate) fn handle_response(
         &mut self,
         now: Duration,
         ticket: Ticket,
         response: Response,
     ) -> Outcome {
-        let Some(at) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
+        let Some(index) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
             return Outcome::Nothing;
         };
+
         match response {
-            Response::Reply(Reply::Written(revision)) => self.applied(now, at, revision),
+            Response::Reply(Reply::Written(revision)) => self.applied(now, index, revision),
             Response::Reply(Reply::Refused { revision, present }) => {
-                self.refused(at, revision, present)
+                self.refused(index, revision, present)
             }
             Response::Reply(Reply::Entries { .. }) => Outcome::Nothing,
             Response::Unknown => {
-                self.sent[at].awaited = false;
+                // Keep the write in the list, because the registry may still apply it.
+                self.sent[index].awaited = false;
                 Outcome::Unknown
             }
-            Response::Failed(why) => {
-                let sent = self.sent.remove(at);
-                sent.map_or(Outcome::Nothing, |s| {
-                    Outcome::Failed(s.request.purpose, why)
-                })
-            }
+            Response::Failed(why) => match self.sent.remove(index) {
+                Some(sent) => Outcome::Failed(sent.request.purpose, why),
+                None => Outcome::Nothing,
+            },
         }
     }
 
-    fn applied(&mut self, now: Duration, at: usize, revision: Revision) -> Outcome {
-        let Some(sent) = self.sent.remove(at) else {
+    /// Renews the lease, because the write at `index` in `sent` was applied at `revision`.
+    fn applied(&mut self, now: Duration, index: usize, revision: Revision) -> Outcome {
+        let Some(sent) = self.sent.remove(index) else {
             return Outcome::Nothing;
         };
+        // Revisions decrease only if the registry has lost writes.
         if revision < sent.latest {
             return Outcome::SessionEnded { went_back: true };
         }
-        self.base = Some((revision, sent.count));
+
+        self.confirmed = Some(ConfirmedHeartbeat {
+            revision,
+            count: sent.count,
+        });
         self.latest = self.latest.max(revision);
+
+        // Other members may see the heartbeat, and start to time its TTL, long before the response arrives
+        // here. They cannot see it before it was sent, so the lease counts from then.
         let counts_from_response = self.config.defect == Some(Defect::NoMargin);
         self.renewed = if counts_from_response { now } else { sent.at };
+
         // Forget the other pending writes. They can no longer be applied, because each is conditional on the
         // heartbeat record that this write has replaced.
         self.sent.clear();
         Outcome::Applied(sent.request, revision)
     }
 
-    fn refused(&mut self, at: usize, now: Revision, present: Vec<Option<Entry>>) -> Outcome {
-        let Some(sent) = self.sent.remove(at) else {
+    /// Finds out why the write at `index` in `sent` was refused. `present` holds the current entry of each
+    /// key that the write compared, starting with the session's heartbeat.
+    fn refused(
+        &mut self,
+        index: usize,
+        revision: Revision,
+        present: Vec<Option<Entry>>,
+    ) -> Outcome {
+        let Some(sent) = self.sent.remove(index) else {
             return Outcome::Nothing;
         };
         if self.config.defect == Some(Defect::WritesUnguarded) {
-            return Outcome::Refused(sent.request, now, present);
+            return Outcome::Refused(sent.request, revision, present);
         }
+
+        self.latest = self.latest.max(revision);
+        if revision < sent.latest {
+            return Outcome::SessionEnded { went_back: true };
+        }
+
         let mut present = present.into_iter();
-        let own = present.next().flatten();
-        let went_back = now < sent.latest;
-        self.latest = self.latest.max(now);
-        match (self.base, own) {
-            (Some((base, _)), Some(own)) if own.revision == base && !went_back => {
-                Outcome::Refused(sent.request, now, present.collect())
+        let heartbeat = present.next().flatten();
+        let found = heartbeat.as_ref().map(|entry| entry.revision);
+        let expected = self.confirmed.map(|confirmed| confirmed.revision);
+        if found == expected {
+            // The heartbeat is intact, so one of the request's own comparisons failed.
+            return Outcome::Refused(sent.request, revision, present.collect());
+        }
+
+        match heartbeat {
+            Some(heartbeat) => self.heartbeat_changed(&heartbeat),
+            // The heartbeat was deleted, which is how other members evict this one.
+            None => Outcome::SessionEnded { went_back: false },
+        }
+    }
+
+    /// Handles a stored heartbeat that is not the confirmed one. Only this session writes that record, so
+    /// either a write with unknown outcome was applied, or the registry has gone back to an older heartbeat.
+    fn heartbeat_changed(&mut self, stored: &Entry) -> Outcome {
+        let count = read::<Heartbeat>(&stored.value).map_or(0, |heartbeat| heartbeat.count);
+        let confirmed_count = self.confirmed.map_or(0, |confirmed| confirmed.count);
+        if count <= confirmed_count {
+            return Outcome::SessionEnded { went_back: true };
+        }
+
+        // The sequence number identifies the write that was applied. The others no longer can be.
+        let index = self.sent.iter().position(|sent| sent.count == count);
+        let applied = index.and_then(|index| self.sent.remove(index));
+        self.sent.clear();
+        self.confirmed = Some(ConfirmedHeartbeat {
+            revision: stored.revision,
+            count,
+        });
+
+        match applied {
+            Some(sent) => {
+                self.renewed = sent.at;
+                Outcome::Applied(sent.request, stored.revision)
             }
-            (None, None) if !went_back => Outcome::Refused(sent.request, now, present.collect()),
-            (base, Some(own)) if !went_back => {
-                let count = read::<Heartbeat>(&own.value).map_or(0, |heartbeat| heartbeat.count);
-                if count <= base.map_or(0, |(_, count)| count) {
-                    return Outcome::SessionEnded { went_back: true };
-                }
-                let applied = self.sent.iter().position(|sent| sent.count == count);
-                let applied = applied.and_then(|at| self.sent.remove(at));
-                self.base = Some((own.revision, count));
-                self.sent.clear();
-                match applied {
-                    Some(sent) => {
-                        self.renewed = sent.at;
-                        Outcome::Applied(sent.request, own.revision)
-                    }
-                    None => Outcome::AppliedEarlier,
-                }
-            }
-            _ => Outcome::SessionEnded { went_back },
+            // The time at which that write was sent is forgotten, so it cannot renew the lease.
+            None => Outcome::AppliedEarlier,
         }
     }
 }
