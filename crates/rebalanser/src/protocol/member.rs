@@ -97,6 +97,15 @@ enum Phase {
     Gone,
 }
 
+/// Why a session ends although the member was not asked to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SessionEnd {
+    /// The session's heartbeat record is gone.
+    Evicted,
+    /// The registry was wiped, was restored from a backup, or has failed over to a stale replica.
+    RegistryLostWrites,
+}
+
 impl Member {
     /// Creates a member that joins its group as soon as the registry responds.
     pub fn new(config: Config, boot_info: BootInfo) -> Result<Self, ConfigError> {
@@ -126,6 +135,7 @@ impl Member {
         let config = config.checked()?;
         let timing = Timing::new(&config, options.failover);
         let keys = Keys::new(&config.group);
+
         let mut boot_info = boot_info;
         let session = random_session_id(&mut boot_info);
         let name = config
@@ -140,6 +150,7 @@ impl Member {
             timing.write_timeout,
             Duration::ZERO,
         );
+
         let mut member = Self {
             config,
             options,
@@ -173,6 +184,8 @@ impl Member {
             tickets: 0,
             outputs: VecDeque::new(),
         };
+
+        // Queue the first read of the registry.
         member.advance();
         Ok(member)
     }
@@ -184,6 +197,7 @@ impl Member {
         if self.phase == Phase::Gone {
             return;
         }
+
         match input {
             Input::Tick => {}
             Input::Answered(ticket, response) => self.handle_response(ticket, response),
@@ -191,7 +205,9 @@ impl Member {
             Input::Gap => self.watch_ended(),
             Input::Prepared(name) => self.prepared(&name),
             Input::Stopped(name, token) => self.stopped(&name, token, End::Unreported),
-            Input::Leave => self.leaving = self.leaving.or(Some(self.now.long)),
+            Input::Leave => {
+                self.leaving.get_or_insert(self.now.long);
+            }
         }
         self.advance();
     }
@@ -202,6 +218,7 @@ impl Member {
         if self.phase == Phase::Gone {
             return;
         }
+
         match request {
             Request::Failed(name, token) => self.stopped(&name, token, End::Failed),
             Request::Completed(name, token) => self.stopped(&name, token, End::Completed),
@@ -226,12 +243,13 @@ impl Member {
         if self.phase == Phase::Gone {
             return None;
         }
+
         let next = [
             self.sequencer.deadline(),
             Some(self.sync_due()),
             self.phase_due(),
             self.lease_due(),
-            self.work.next(self.now.long),
+            self.work.deadline(self.now.long),
             self.write_due(),
             self.heartbeat_read_due(),
         ];
@@ -298,13 +316,17 @@ impl Member {
         self.stage.round()
     }
 
+    /// Does everything that the last input, or the passing of time, has made due.
     fn advance(&mut self) {
         self.sequencer.tick(self.now.long);
         self.sync_view();
         self.enforce_lease();
+
+        // Reconciling depends on the step of a barrier's round, and may also complete that step.
         self.follow_round();
         self.reconcile();
         self.follow_round();
+
         self.write();
         self.read_heartbeats();
         self.end_without_registry();
@@ -322,10 +344,10 @@ impl Member {
     /// Logs a registry error, rate-limited because errors may occur many times a second.
     fn log_error(&mut self, why: String) {
         let now = self.now.long;
-        if self
+        let is_due = self
             .error_logged_at
-            .is_none_or(|at| now >= at + ERROR_LOG_INTERVAL)
-        {
+            .is_none_or(|at| now >= at + ERROR_LOG_INTERVAL);
+        if is_due {
             self.error_logged_at = Some(now);
             self.log(LogEvent::Trouble(why));
         }
@@ -340,20 +362,28 @@ impl Member {
         self.sequencer.until().saturating_sub(margin)
     }
 
-    /// Ends the session: all work stops, and no resource is acquired for a TTL.
-    fn end_session(&mut self, went_back: bool) {
+    /// Ends the session: all work stops, and no resource is acquired for a TTL. The member then joins again
+    /// with a new session.
+    fn end_session(&mut self, cause: SessionEnd) {
+        let went_back = cause == SessionEnd::RegistryLostWrites;
         let rests = self.config.ttl;
         if self.phase == Phase::Present {
             self.previous_deadline = self.sequencer.until();
             self.log(LogEvent::Lost { went_back, rests });
         }
+
         self.renew_session_id();
         if self.config.name.is_none() {
             self.name = self.session.to_string().into();
         }
         self.begin_session(self.now.long + rests);
-        (self.loss).session_ended(std::mem::take(&mut self.view), went_back);
+
+        // Read the registry afresh. The old view is kept only to find out what the registry has lost.
+        let old_view = std::mem::take(&mut self.view);
+        self.loss.session_ended(old_view, cause);
         self.sync = ViewSync::default();
+
+        // The new session holds no locks, so this stops all running work.
         self.mark_all_dirty();
         self.reconcile();
     }
@@ -364,6 +394,7 @@ impl Member {
         self.session = random_session_id(&mut self.boot_info);
     }
 
+    /// Resets the state that belongs to one session. The new session joins no earlier than `after`.
     fn begin_session(&mut self, after: Duration) {
         let name = self.name.clone();
         let config = self.config.clone();
@@ -375,6 +406,7 @@ impl Member {
             self.timing.write_timeout,
             self.now.long,
         );
+
         self.failures.reset();
         self.rejections = Rejections::default();
         self.heartbeats = Heartbeats::default();
@@ -384,6 +416,7 @@ impl Member {
         self.phase = Phase::Joining { after };
     }
 
+    /// When the member may join, or when a leaving member stops waiting for an orderly handover.
     fn phase_due(&self) -> Option<Duration> {
         let joins = match self.phase {
             Phase::Joining { after } => Some(after),
@@ -394,6 +427,7 @@ impl Member {
         due.filter(|at| *at > self.now.long).min()
     }
 
+    /// Passes a response to the part that sent the request: the view, the heartbeat reader or the sequencer.
     fn handle_response(&mut self, ticket: Ticket, response: Response) {
         let Some(response) = self.sync_response(ticket, response) else {
             return;
@@ -401,20 +435,26 @@ impl Member {
         if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
-            // If the registry is unreachable, the error arrives after the write has timed out. By then the
-            // sequencer has forgotten the ticket and will not report the error, so log it here.
-            if let Response::Failed(why) = &response
-                && !self.sequencer.knows(ticket)
-            {
-                self.log_error(why.clone());
-            }
-            let outcome = self
-                .sequencer
-                .handle_response(self.now.long, ticket, response);
-            self.handle_outcome(outcome);
-            if !self.sequencer.has_unknown_outcome() {
-                self.work.outcome_known();
-            }
+            self.handle_write_response(ticket, response);
+        }
+    }
+
+    fn handle_write_response(&mut self, ticket: Ticket, response: Response) {
+        // If the registry is unreachable, the error arrives after the write has timed out. By then the
+        // sequencer has forgotten the ticket and will not report the error, so log it here.
+        if let Response::Failed(why) = &response
+            && !self.sequencer.knows(ticket)
+        {
+            self.log_error(why.clone());
+        }
+
+        let outcome = self
+            .sequencer
+            .handle_response(self.now.long, ticket, response);
+        self.handle_outcome(outcome);
+
+        if !self.sequencer.has_unknown_outcome() {
+            self.work.outcome_known();
         }
     }
 
@@ -440,20 +480,25 @@ impl Member {
 
     /// Lets a leaving member finish even if it cannot reach the registry, once all its work has stopped.
     fn end_without_registry(&mut self) {
-        let Some(since) = self.leaving.filter(|_| self.work.is_idle()) else {
+        let Some(leaving_since) = self.leaving else {
             return;
         };
+        if !self.work.is_idle() {
+            return;
+        }
+
         let now = self.now.long;
-        let gone = match self.phase {
+        let may_end = match self.phase {
             Phase::Gone => return,
             Phase::Joining { .. } => {
-                let is_unknown =
+                let has_written_nothing =
                     !self.sequencer.has_unknown_outcome() && !self.sequencer.has_heartbeat();
-                is_unknown || now >= since + self.config.ttl / 2
+                has_written_nothing || now >= leaving_since + self.config.ttl / 2
             }
+            // Keep trying to leave properly for as long as the lease lasts.
             Phase::Present => now >= self.sequencer.until(),
         };
-        if gone {
+        if may_end {
             self.end(Ending::Left);
         }
     }
@@ -463,16 +508,18 @@ impl Member {
     fn enforce_lease(&mut self) {
         let may_work = self.may_work();
         if self.phase == Phase::Present && self.work.set_may_work(may_work) {
-            let silent = self.now.long.saturating_sub(self.sequencer.renewed());
-            self.log(if may_work {
-                LogEvent::Heard
+            if may_work {
+                self.log(LogEvent::Heard);
             } else {
-                LogEvent::Silent(silent)
-            });
+                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed());
+                self.log(LogEvent::Silent(silent_for));
+            }
+            // `reconcile` then stops or restarts the work on each resource.
             self.mark_all_dirty();
         }
-        let over = self.now.long >= self.works_until();
-        if over && self.config.silence == Silence::Exit && !self.work.is_idle() {
+
+        let has_expired = self.now.long >= self.works_until();
+        if has_expired && self.config.silence == Silence::Exit && !self.work.is_idle() {
             self.outputs.push_back(Output::Exit);
         }
     }
@@ -485,9 +532,12 @@ impl Member {
         }
     }
 
+    /// When [`Self::enforce_lease`] must next act on running work.
     fn lease_due(&self) -> Option<Duration> {
-        (!self.work.is_idle())
-            .then(|| [self.stops_at(), self.works_until()])?
+        if self.work.is_idle() {
+            return None;
+        }
+        [self.stops_at(), self.works_until()]
             .into_iter()
             .find(|at| *at > self.now.long)
     }

@@ -330,20 +330,18 @@ impl Member {
         Some(write)
     }
 
-    /// Handles the outcome of a write of assignments. `changes` is the number of keys written. If it is
-    /// `None`, the write was rejected, and the plan is computed again.
-    pub(super) fn planned(&mut self, changes: Option<usize>) {
-        match changes {
-            Some(written) => {
-                let rounds = usize::from(self.config.strategy != Strategy::Handover);
-                let written = (written - rounds).min(self.coordinator.unwritten.len());
-                self.coordinator.unwritten.drain(..written);
-            }
-            None => {
-                self.coordinator.unwritten.clear();
-                self.coordinator.due = Some(self.now.long);
-            }
-        }
+    /// Takes the assignments of an applied write, which changed `keys_written` keys, off the queue.
+    pub(super) fn plan_batch_written(&mut self, keys_written: usize) {
+        // With a barrier strategy, one of the keys is the round.
+        let round_keys = usize::from(self.config.strategy != Strategy::Handover);
+        let assignments = (keys_written - round_keys).min(self.coordinator.unwritten.len());
+        self.coordinator.unwritten.drain(..assignments);
+    }
+
+    /// Discards the rest of the plan after a rejected write, so that it is computed again.
+    pub(super) fn plan_batch_rejected(&mut self) {
+        self.coordinator.unwritten.clear();
+        self.coordinator.due = Some(self.now.long);
     }
 
     /// Whether this member is leaving and must release all its resources now, without waiting for a new plan.

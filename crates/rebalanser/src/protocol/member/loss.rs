@@ -9,16 +9,24 @@ use std::collections::BTreeMap;
 
 use registry::{Change, Revision};
 
-use super::Member;
 use super::writes::BatchBudget;
+use super::{Member, SessionEnd};
 use crate::protocol::View;
 use crate::protocol::record::{self, Name, RecordId, Resource};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 
+#[derive(Debug)]
+struct EndedSession {
+    /// The session's last view.
+    view: View,
+    /// Whether the registry is already known to have lost writes.
+    went_back: bool,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Loss {
-    /// The last view of an ended session, until the next snapshot, and whether lost writes ended the session.
-    previous: Option<(View, bool)>,
+    /// The first session that has ended since the last snapshot.
+    previous: Option<EndedSession>,
     /// The missing resources that are not recorded yet.
     unwritten: BTreeMap<Name, Resource>,
     /// The largest token that this member had seen when it last detected a loss.
@@ -30,41 +38,64 @@ impl Loss {
         self.token
     }
 
-    pub(super) fn session_ended(&mut self, view: View, went_back: bool) {
-        self.previous.get_or_insert((view, false)).1 |= went_back;
+    pub(super) fn session_ended(&mut self, view: View, cause: SessionEnd) {
+        let previous = self.previous.get_or_insert(EndedSession {
+            view,
+            went_back: false,
+        });
+        previous.went_back |= cause == SessionEnd::RegistryLostWrites;
     }
 
     /// Compares a snapshot with the earlier view. `current` is the view of this session, of which the snapshot
     /// must include everything up to the revision `known`.
     pub(super) fn compare(&mut self, current: &View, known: Revision, snapshot: &View) {
-        let previous = self.previous.take();
-        let (old, known, went_back) = match &previous {
-            Some((view, went_back)) => (view, Revision(u64::MAX), *went_back),
-            None => (current, known, false),
-        };
-        let mut locks = old.locks.iter().filter(|(_, seen)| seen.revision <= known);
-        let token = |name| snapshot.locks.get(name).map(|seen| seen.value.token);
-        if !went_back
-            && locks.all(|(name, seen)| token(name).unwrap_or(snapshot.floor()) >= seen.value.token)
-        {
-            return;
+        if let Some(ended) = self.previous.take() {
+            // The snapshot was requested after that session had ended, so it must include all of its view.
+            if ended.went_back || has_lower_token(&ended.view, Revision(u64::MAX), snapshot) {
+                self.record(&ended.view, snapshot);
+            }
+        } else if has_lower_token(current, known, snapshot) {
+            self.record(current, snapshot);
         }
-        let tokens = old.locks.values().map(|seen| seen.value.token);
-        self.token = tokens.fold(self.token.max(old.floor()), u64::max);
-        let listed = old.lost.iter().chain(&old.resources);
-        let missing = listed.filter(|(name, _)| !snapshot.resources.contains_key(*name));
-        (self.unwritten).extend(missing.map(|(name, seen)| (name.clone(), seen.value.clone())));
+    }
+
+    /// Remembers the largest token of the `old` view, and those of its resources that `snapshot` lacks.
+    fn record(&mut self, old: &View, snapshot: &View) {
+        self.token = self.token.max(old.largest_token());
+
+        for (name, seen) in old.lost.iter().chain(&old.resources) {
+            if !snapshot.resources.contains_key(name) {
+                self.unwritten.insert(name.clone(), seen.value.clone());
+            }
+        }
     }
 }
 
+/// Whether `snapshot` has a lower token than the `old` view for any lock that was written up to `known`.
+fn has_lower_token(old: &View, known: Revision, snapshot: &View) -> bool {
+    old.locks
+        .iter()
+        .filter(|(_, lock)| lock.revision <= known)
+        .any(|(name, old_lock)| {
+            let token = match snapshot.locks.get(name) {
+                Some(lock) => lock.value.token,
+                None => snapshot.floor(),
+            };
+            token < old_lock.value.token
+        })
+}
+
 impl Member {
+    /// Records the resources that the registry has lost, unless they were added again or are already recorded.
     pub(super) fn loss_report(&mut self) -> Option<WriteRequest> {
         // A declared list restores itself.
         if self.options.resources.is_some() {
             self.loss.unwritten.clear();
         }
+
         let view = &self.view;
         let is_known = |name| view.resources.contains_key(name) || view.lost.contains_key(name);
+
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         let mut done = Vec::new();
@@ -77,9 +108,14 @@ impl Member {
             if !budget.try_add(&key) {
                 break;
             }
-            (write.compares).push(self.unchanged(&RecordId::Resource(name.clone()), None));
-            (write.changes).push(Change::Put(key, record::write(resource)));
+            write
+                .compares
+                .push(self.unchanged(&RecordId::Resource(name.clone()), None));
+            write
+                .changes
+                .push(Change::Put(key, record::write(resource)));
         }
+
         for name in done {
             self.loss.unwritten.remove(&name);
         }

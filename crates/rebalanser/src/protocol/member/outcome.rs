@@ -3,8 +3,8 @@
 use registry::{Change, Compare, Entry, Revision};
 
 use super::rejections::Rejection;
-use super::{Member, Phase};
-use crate::protocol::record::{Lock, Name, RecordId, read};
+use super::{Member, Phase, SessionEnd};
+use crate::protocol::record::{Lock, Name, RecordId, SessionId, read};
 use crate::protocol::sequencer::{Outcome, Purpose, WriteRequest};
 use crate::protocol::view::ReplanTrigger;
 use crate::protocol::{Defect, Ending, LogEvent, Output};
@@ -19,37 +19,48 @@ impl Member {
                 self.handle_conflict(&write, revision, present)
             }
             Outcome::AppliedEarlier => {
-                self.applied(true);
-                self.renewed();
+                self.record_success(&Purpose::Heartbeat);
+                self.announce_lease();
             }
+            // A member that is leaving and has stopped its work has no reason to join again.
             Outcome::SessionEnded { .. } if self.leaving.is_some() && self.work.is_idle() => {
                 self.end(Ending::Left);
             }
-            Outcome::SessionEnded { went_back } => self.end_session(went_back),
-            Outcome::Failed(purpose, why) => {
-                self.retry_at = self.now.long + self.timing.retry_delay;
-                // If the batch size is already 1, the failed write tried to acquire a single lock. Postpone
-                // that lock for a TTL, so that it does not keep other locks from being acquired.
-                if let Purpose::Acquire(names) = &purpose
-                    && self.rejections.batch(self.now.long) == 1
-                {
-                    self.work
-                        .hold_back(&names[0], self.now.long + self.config.ttl);
-                    self.mark_dirty(&self.keys.lock(&names[0]));
-                }
-                self.rejections
-                    .rejected(Rejection::Error, self.now.long, self.config.ttl);
-                self.discard_plan(&purpose);
-                self.log_error(why);
+            Outcome::SessionEnded { went_back: true } => {
+                self.end_session(SessionEnd::RegistryLostWrites)
             }
+            Outcome::SessionEnded { went_back: false } => self.end_session(SessionEnd::Evicted),
+            Outcome::Failed(purpose, why) => self.handle_error(&purpose, why),
         }
     }
 
-    fn applied(&mut self, is_heartbeat: bool) {
-        if self
-            .rejections
-            .applied(is_heartbeat, self.now.long, self.config.ttl)
+    /// Handles a write that the registry answered with an error, and did not apply.
+    fn handle_error(&mut self, purpose: &Purpose, why: String) {
+        let now = self.now.long;
+        self.retry_at = now + self.timing.retry_delay;
+
+        // If the batch size is already 1, the failed write tried to acquire a single lock. Postpone
+        // that lock for a TTL, so that it does not keep other locks from being acquired.
+        if let Purpose::Acquire(names) = purpose
+            && self.rejections.batch(now) == 1
         {
+            self.work.hold_back(&names[0], now + self.config.ttl);
+            self.mark_dirty(&self.keys.lock(&names[0]));
+        }
+
+        self.rejections
+            .rejected(Rejection::Error, now, self.config.ttl);
+        self.discard_plan(purpose);
+        self.log_error(why);
+    }
+
+    /// Updates the backoff after an applied write, and warns if only heartbeats get through.
+    fn record_success(&mut self, purpose: &Purpose) {
+        let is_heartbeat = *purpose == Purpose::Heartbeat;
+        let others_time_out = self
+            .rejections
+            .applied(is_heartbeat, self.now.long, self.config.ttl);
+        if others_time_out {
             self.log_error(
                 "the registry confirms heartbeats, but larger writes keep timing out; \
                  reducing the batch size"
@@ -58,7 +69,8 @@ impl Member {
         }
     }
 
-    fn renewed(&mut self) {
+    /// Tells running work when the lease now ends.
+    fn announce_lease(&mut self) {
         // Extend the deadline of running work only if this session has joined. Until then, any running work
         // belongs to an earlier session, and must stop by that session's deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
@@ -71,49 +83,31 @@ impl Member {
         self.phase = Phase::Present;
         self.work.set_may_work(true);
         self.log(LogEvent::Joined(self.session));
+
         let settings = self.view.charter.as_ref();
         if settings.is_some_and(|settings| !settings.value.open) {
             self.log(LogEvent::Closed(self.config.ttl));
         }
+
         self.mark_all_dirty();
         self.schedule_plan(ReplanTrigger::Gain);
     }
 
     fn handle_applied(&mut self, write: WriteRequest, revision: Revision) {
+        // Log first, while the view still shows the previous holders.
         self.log_lock_changes(&write);
-        self.applied(write.purpose == Purpose::Heartbeat);
-        let count = write.changes.len();
-        let mut trigger = ReplanTrigger::Nothing;
-        // Update the view now, without waiting for the watch to deliver this write.
-        for change in write.changes {
-            if let Change::Put(key, value) = change {
-                self.mark_dirty(&key);
-                let entry = Entry {
-                    key,
-                    value,
-                    revision,
-                };
-                self.expect_event(&entry);
-                let caused =
-                    self.view
-                        .apply_response(&self.keys, &entry.key, Some(&entry), revision);
-                trigger = trigger.max(caused);
-            }
-        }
-        self.schedule_plan(trigger);
-        self.renewed();
+        self.record_success(&write.purpose);
+
+        let keys_written = write.changes.len();
+        self.apply_own_changes(write.changes, revision);
+        self.announce_lease();
+
         match write.purpose {
             Purpose::Join => self.joined(),
-            Purpose::Evict(sessions) => {
-                for session in sessions {
-                    let name = self.heartbeats.get(session).map(|last| last.name.clone());
-                    self.heartbeats.forget(session);
-                    self.log(LogEvent::Evicted(name.unwrap_or_default(), session));
-                }
-            }
+            Purpose::Evict(sessions) => self.evicted(sessions),
             Purpose::Report(marks) => self.failures.written(&marks),
             Purpose::Lead => self.became_coordinator(),
-            Purpose::Plan => self.planned(Some(count)),
+            Purpose::Plan => self.plan_batch_written(keys_written),
             Purpose::Leave => self.end(Ending::Left),
             Purpose::Heartbeat
             | Purpose::Acquire(_)
@@ -126,11 +120,43 @@ impl Member {
         }
     }
 
+    /// Puts the records of an applied write into the view, without waiting for the watch to deliver them.
+    fn apply_own_changes(&mut self, changes: Vec<Change>, revision: Revision) {
+        let mut trigger = ReplanTrigger::Nothing;
+        for change in changes {
+            let Change::Put(key, value) = change else {
+                continue;
+            };
+            self.mark_dirty(&key);
+
+            let entry = Entry {
+                key,
+                value,
+                revision,
+            };
+            self.expect_event(&entry);
+            let caused = self
+                .view
+                .apply_response(&self.keys, &entry.key, Some(&entry), revision);
+            trigger = trigger.max(caused);
+        }
+        self.schedule_plan(trigger);
+    }
+
+    fn evicted(&mut self, sessions: Vec<SessionId>) {
+        for session in sessions {
+            let name = self.heartbeats.get(session).map(|last| last.name.clone());
+            self.heartbeats.forget(session);
+            self.log(LogEvent::Evicted(name.unwrap_or_default(), session));
+        }
+    }
+
     /// Logs the resources that a write acquired or released.
     fn log_lock_changes(&mut self, write: &WriteRequest) {
         let (Purpose::Acquire(names) | Purpose::Release(names)) = &write.purpose else {
             return;
         };
+
         for (name, change) in names.iter().zip(&write.changes) {
             let Change::Put(_, value) = change else {
                 continue;
@@ -138,6 +164,7 @@ impl Member {
             let Some(lock) = read::<Lock>(value) else {
                 continue;
             };
+
             let log_event = if matches!(write.purpose, Purpose::Acquire(_)) {
                 let from = self.view.locks.get(name).and_then(|seen| seen.value.holder);
                 LogEvent::Took(name.clone(), lock.token, from)
@@ -156,25 +183,24 @@ impl Member {
         revision: Revision,
         present: Vec<Option<Entry>>,
     ) {
-        let mut trigger = ReplanTrigger::Nothing;
-        let mut holders_live = false;
         self.rejections
             .rejected(Rejection::Conflict, self.now.long, self.config.ttl);
+
+        let mut trigger = ReplanTrigger::Nothing;
+        let mut holders_live = false;
         for (compare, entry) in write.compares.iter().zip(present) {
             let key = compare.key();
             self.mark_dirty(key);
-            holders_live |= matches!(compare, Compare::Absent(_))
-                && entry.is_some()
-                && self.keys.session_of(key).is_some();
-            // One write may evict several members, and is refused if any of their heartbeats has changed.
-            // Forget only the changed heartbeats, so that the TTLs of the others keep running.
-            if let (Compare::Unchanged(_, seen), Some(session)) =
-                (compare, self.keys.session_of(key))
-                && entry.as_ref().is_none_or(|entry| entry.revision != *seen)
-            {
-                self.heartbeats.forget(session);
+
+            if let Some(session) = self.keys.session_of(key) {
+                // The key is a heartbeat. An acquisition requires that of the last holder to be absent.
+                holders_live |= matches!(compare, Compare::Absent(_)) && entry.is_some();
+                self.forget_changed_heartbeat(session, compare, entry.as_ref());
             }
-            entry.iter().for_each(|entry| self.expect_event(entry));
+
+            if let Some(entry) = &entry {
+                self.expect_event(entry);
+            }
             let caused = self
                 .view
                 .apply_response(&self.keys, key, entry.as_ref(), revision);
@@ -182,12 +208,30 @@ impl Member {
         }
         self.schedule_plan(trigger);
         self.discard_plan(&write.purpose);
+
         if let Purpose::Acquire(names) = &write.purpose {
             if self.config.defect == Some(Defect::RejectionEndsSession) {
-                self.end_session(false);
+                self.end_session(SessionEnd::Evicted);
                 return;
             }
             self.reconsider(names, holders_live);
+        }
+    }
+
+    /// Forgets a session's heartbeat if it has changed since this member read it.
+    ///
+    /// One write may evict several members, and is refused if any of their heartbeats has changed. Only the
+    /// changed heartbeats are forgotten, so that the TTLs of the others keep running.
+    fn forget_changed_heartbeat(
+        &mut self,
+        session: SessionId,
+        compare: &Compare,
+        stored: Option<&Entry>,
+    ) {
+        if let Compare::Unchanged(_, expected) = compare
+            && stored.is_none_or(|entry| entry.revision != *expected)
+        {
+            self.heartbeats.forget(session);
         }
     }
 
@@ -206,7 +250,7 @@ impl Member {
 
     fn discard_plan(&mut self, purpose: &Purpose) {
         if *purpose == Purpose::Plan {
-            self.planned(None);
+            self.plan_batch_rejected();
         }
     }
 }

@@ -2,6 +2,20 @@
 //!
 //! A resource is re-evaluated whenever anything about it changes, and the next action is derived
 //! from the current view.
+//!
+//! The plan says who should own a resource, and the lock says who may work on it. A handover brings the lock
+//! into line with the plan:
+//!
+//! 1. The coordinator assigns the resource to the next owner.
+//! 2. If the next owner uses preparation, it prepares and then writes a `Ready` record (`prepare`).
+//! 3. The holder asks its work to stop. If the next owner prepares, the holder first waits for that record,
+//!    for at most `prepare_budget` (`must_stop_now`).
+//! 4. Once the work has ended or was abandoned, the holder writes the next owner and a larger fencing token
+//!    into the lock (`releases` in `writes.rs`).
+//! 5. The next owner sees that it holds the lock, and starts the work (`start_or_renew_token`).
+//!
+//! If the lock is free, or its holder was evicted, the next owner acquires it with a write of its own
+//! (`acquire_or_prepare`).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -96,7 +110,8 @@ impl Work {
         changed
     }
 
-    pub(super) fn next(&self, now: Duration) -> Option<Duration> {
+    /// When the next timer fires, or the delay of releases ends.
+    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let timers = self.timers.first().map(|(at, _)| *at);
         let batches_releases = self.batches_releases.filter(|at| *at > now);
         timers.into_iter().chain(batches_releases).min()
@@ -104,13 +119,15 @@ impl Work {
 
     /// Whether to delay a write briefly in order to batch releases.
     pub(super) fn batches_releases(&mut self, now: Duration) -> bool {
-        let mut pending = self.pending.values();
-        if !pending.any(|needed| matches!(needed, PendingWrite::Release(_)))
-            || !self.stops_something()
-        {
+        let has_releases = self
+            .pending
+            .values()
+            .any(|needed| matches!(needed, PendingWrite::Release(_)));
+        if !has_releases || !self.stops_something() {
             self.batches_releases = None;
             return false;
         }
+
         let until = *self
             .batches_releases
             .get_or_insert(now + RELEASE_BATCH_DELAY);
@@ -165,8 +182,9 @@ impl Member {
 
     /// Re-evaluates the resources that the view shows on this member.
     pub(super) fn mark_own_dirty(&mut self) {
-        let own = self.view.held_by(self.session);
-        (self.work.dirty).extend(own.chain(self.view.share_of(&self.name)).cloned());
+        let held = self.view.held_by(self.session);
+        let assigned = self.view.share_of(&self.name);
+        self.work.dirty.extend(held.chain(assigned).cloned());
     }
 
     /// Re-evaluates the resource to which a changed key belongs.
@@ -185,132 +203,173 @@ impl Member {
         }
     }
 
+    /// Re-evaluates every resource that has changed, or whose timer has fired.
     pub(super) fn reconcile(&mut self) {
         self.work.wake(self.now.long);
+
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
-            let known = self.work.runs.keys().chain(self.work.pending.keys());
+            let active = self.work.runs.keys().chain(self.work.pending.keys());
             // After an eviction, the view no longer shows the resources whose work had just ended here.
-            let known = known.chain(self.work.started.keys());
-            self.work.dirty.extend(known.cloned());
+            let started = self.work.started.keys();
+            self.work.dirty.extend(active.chain(started).cloned());
         }
+
         for name in std::mem::take(&mut self.work.dirty) {
             self.reconcile_one(&name);
         }
     }
 
+    /// Takes the next step in the lifecycle of one resource.
     fn reconcile_one(&mut self, name: &Name) {
         self.work.pending.remove(name);
         self.review_lock(name);
-        let held = self.holds(name);
         let planned_owner = self.planned_owner(name);
+
+        // Work that is running or stopping returns early, so its lock is never released before it has ended
+        // or was abandoned.
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
                 self.review_running(name, since);
-                // A restore raises the tokens of held locks, because larger ones may have been in use.
-                if !held
-                    || self.view.locks[name].value.token > token
-                    || !self.may_work()
-                    || self.must_stop_now(name, planned_owner)
-                    || self.review_progress(name)
-                {
-                    self.stop(name, token);
-                }
+                self.stop_if_needed(name, token, planned_owner);
                 return;
             }
-            Some(Run::Stopping { token, since })
-                if !self.abandon_if_overdue(name, token, since) =>
-            {
-                if self.missed_deadline(name).is_some() {
-                    self.hangs_on(name);
+            Some(Run::Stopping { token, since }) => {
+                let is_abandoned = self.abandon_if_overdue(name, token, since);
+                if !is_abandoned {
+                    if self.missed_deadline(name).is_some() {
+                        self.hangs_on(name);
+                    }
+                    return;
                 }
-                return;
             }
             Some(Run::Preparing { target, .. }) => {
-                let planned = self.view.targets.get(name).map(|seen| seen.revision);
-                if held {
-                    self.work.runs.remove(name);
-                } else if planned_owner != PlannedOwner::ThisMember || planned != Some(target) {
-                    self.work.runs.remove(name);
-                    self.outputs.push_back(Output::Aborted(name.clone()));
-                }
+                self.review_preparation(name, target, planned_owner)
             }
-            Some(Run::Stopping { .. }) | None => {}
+            None => {}
         }
-        if !held {
-            self.serving.forget(name);
-            self.work.started.remove(name);
-            self.work.moves.remove(name);
+
+        if !self.holds(name) {
+            self.forget_unheld(name, planned_owner);
         }
-        if !held && planned_owner != PlannedOwner::ThisMember {
+        if let Some(needed) = self.needed_write(name, planned_owner) {
+            self.work.pending.insert(name.clone(), needed);
+        }
+    }
+
+    /// Stops running work that has lost its lock or its lease, must be handed over, or hangs.
+    fn stop_if_needed(&mut self, name: &Name, token: u64, planned_owner: PlannedOwner) {
+        // A restore raises the tokens of held locks, because larger ones may have been in use.
+        let has_lost_lock = !self.holds(name) || self.view.locks[name].value.token > token;
+        if has_lost_lock
+            || !self.may_work()
+            || self.must_stop_now(name, planned_owner)
+            || self.review_progress(name)
+        {
+            self.stop(name, token);
+        }
+    }
+
+    /// Ends a preparation once the lock has arrived, or aborts it if the assignment at `target` has changed.
+    fn review_preparation(&mut self, name: &Name, target: Revision, planned_owner: PlannedOwner) {
+        let current_target = self.view.targets.get(name).map(|seen| seen.revision);
+        if self.holds(name) {
+            self.work.runs.remove(name);
+        } else if planned_owner != PlannedOwner::ThisMember || current_target != Some(target) {
+            self.work.runs.remove(name);
+            self.outputs.push_back(Output::Aborted(name.clone()));
+        }
+    }
+
+    /// Drops the state that is no longer needed for a resource whose lock this member does not hold.
+    fn forget_unheld(&mut self, name: &Name, planned_owner: PlannedOwner) {
+        self.serving.forget(name);
+        self.work.started.remove(name);
+        self.work.moves.remove(name);
+
+        if planned_owner != PlannedOwner::ThisMember {
             self.work.ended.remove(name);
             self.work.held_back.remove(name);
         }
+
         // Check whether the resource has left this member. Use the plan's record instead of `planned_owner`:
         // with a barrier strategy, `planned_owner` is briefly `Other` even for resources that stay here.
-        let target = self.view.targets.get(name).map(|seen| &seen.value.to);
-        if !held && (target != Some(&self.name) || !self.view.resources.contains_key(name)) {
+        let assignee = self.view.targets.get(name).map(|seen| &seen.value.to);
+        if assignee != Some(&self.name) || !self.view.resources.contains_key(name) {
             self.review_departed(name);
-        }
-        if let Some(needed) = self.needed_write(name, held, planned_owner) {
-            self.work.pending.insert(name.clone(), needed);
         }
     }
 
     /// Returns the write that is needed for a resource whose work is not running. If this member already
     /// holds the resource and needs no write, starts the work instead.
-    fn needed_write(
-        &mut self,
-        name: &Name,
-        held: bool,
-        planned_owner: PlannedOwner,
-    ) -> Option<PendingWrite> {
+    fn needed_write(&mut self, name: &Name, planned_owner: PlannedOwner) -> Option<PendingWrite> {
         if self.phase != Phase::Present {
             return None;
         }
-        let fresh = |lock: u64| self.work.started.get(name) != Some(&lock);
+        let held = self.holds(name);
+
         if self.config.defect == Some(Defect::NoPlanRecheck)
             && let Some(token) = self.view.locks.get(name).map(|seen| seen.value.token)
             && held
-            && fresh(token)
+            && self.work.started.get(name) != Some(&token)
             && self.may_start()
         {
             self.start(name, token);
             return None;
         }
+
         match planned_owner {
             PlannedOwner::Other(to) if held => Some(PendingWrite::Release(to)),
             PlannedOwner::ThisMember if held && self.may_start() && !self.is_held_back(name) => {
-                let ignores_unknown = self.config.defect == Some(Defect::StartsAfterUnknownRelease);
-                if self.sequencer.may_have_released(name) && !ignores_unknown {
-                    self.work.awaiting_outcome.insert(name.clone());
-                    return None;
-                }
-                let token = self.view.locks.get(name)?.value.token;
-                let again = self.config.defect == Some(Defect::TokenTwice);
-                let started = self.work.started.get(name);
-                let is_used = started.is_some_and(|started| *started >= token);
-                if (is_used || self.is_stale_token(token)) && !again {
-                    return Some(PendingWrite::Acquire);
-                }
-                self.start(name, token);
-                None
+                self.start_or_renew_token(name)
             }
             PlannedOwner::ThisMember if !held && self.may_acquire() && !self.is_held_back(name) => {
-                let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
-                let trusts = self.config.defect == Some(Defect::TakesFromLiving);
-                match holder.filter(|session| self.view.has_session(*session) && !trusts) {
-                    None if self.is_planned_beyond_limit() || self.may_miss_floor(name) => {
-                        self.work
-                            .hold_back(name, self.now.long + self.config.ttl / 50);
-                        None
-                    }
-                    None => Some(PendingWrite::Acquire),
-                    Some(_) => self.prepare(name),
-                }
+                self.acquire_or_prepare(name)
             }
             _ => None,
         }
+    }
+
+    /// Starts the work on a resource that this member holds, unless the lock first needs a new token.
+    fn start_or_renew_token(&mut self, name: &Name) -> Option<PendingWrite> {
+        // The view may show a lock that a write with unknown outcome has already given away.
+        let ignores_unknown = self.config.defect == Some(Defect::StartsAfterUnknownRelease);
+        if self.sequencer.may_have_released(name) && !ignores_unknown {
+            self.work.awaiting_outcome.insert(name.clone());
+            return None;
+        }
+
+        // Every start needs a token of its own. Acquiring the lock again issues one.
+        let token = self.view.locks.get(name)?.value.token;
+        let is_used = self
+            .work
+            .started
+            .get(name)
+            .is_some_and(|last| *last >= token);
+        let reuses_tokens = self.config.defect == Some(Defect::TokenTwice);
+        if (is_used || self.is_stale_token(token)) && !reuses_tokens {
+            return Some(PendingWrite::Acquire);
+        }
+
+        self.start(name, token);
+        None
+    }
+
+    /// Acquires a resource that is assigned to this member, or prepares for it while another member holds it.
+    fn acquire_or_prepare(&mut self, name: &Name) -> Option<PendingWrite> {
+        let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
+        let has_live_holder = holder.is_some_and(|session| self.view.has_session(session));
+        if has_live_holder && self.config.defect != Some(Defect::TakesFromLiving) {
+            return self.prepare(name);
+        }
+
+        // In both cases, look again shortly, when a new plan or the watch may have caught up.
+        if self.is_planned_beyond_limit() || self.may_miss_floor(name) {
+            self.work
+                .hold_back(name, self.now.long + self.config.ttl / 50);
+            return None;
+        }
+        Some(PendingWrite::Acquire)
     }
 
     /// Whether a fencing token was issued more than a TTL ago, or before a loss. This is rare, because work normally starts
@@ -341,52 +400,67 @@ impl Member {
         lock.is_some_and(|lock| lock.value.holder == Some(self.session))
     }
 
+    /// Who should hold the resource's lock, according to the view.
     fn planned_owner(&self, name: &Name) -> PlannedOwner {
-        if !self.view.resources.contains_key(name) || self.is_emptying() || self.clears_for_round()
-        {
+        let is_removed = !self.view.resources.contains_key(name);
+        if is_removed || self.is_emptying() || self.clears_for_round() {
             return PlannedOwner::Other(None);
         }
+
         let Some(target) = self.view.targets.get(name) else {
-            let is_full = |most| self.view.share_size(&self.name) >= most as usize;
-            return match self.config.most.is_some_and(is_full) {
-                true => PlannedOwner::Other(None),
-                false => PlannedOwner::Unassigned,
+            // A member whose planned share already reaches its limit cannot keep a further resource.
+            let is_full = self
+                .config
+                .most
+                .is_some_and(|most| self.view.share_size(&self.name) >= most as usize);
+            return if is_full {
+                PlannedOwner::Other(None)
+            } else {
+                PlannedOwner::Unassigned
             };
         };
         if target.value.to == self.name {
             return PlannedOwner::ThisMember;
         }
-        let record = self.view.cards.get(&target.value.to);
-        match record.and_then(|record| record.value.life) {
+
+        let assignee = self.view.cards.get(&target.value.to);
+        match assignee.and_then(|record| record.value.life) {
             Some(session) => PlannedOwner::Other(Some(session)),
             None => PlannedOwner::Unassigned,
         }
     }
 
-    /// Whether work on a resource that is no longer assigned to this member must stop now.
+    /// Whether the plan requires running work to stop now. During a handover, the work continues while the
+    /// next owner prepares, for at most `prepare_budget`.
     fn must_stop_now(&mut self, name: &Name, planned_owner: PlannedOwner) -> bool {
-        let PlannedOwner::Other(Some(session)) = planned_owner else {
+        let PlannedOwner::Other(Some(next_owner)) = planned_owner else {
+            // There is no next owner to wait for. Stop only if the lock must be released to nobody.
             self.work.moves.remove(name);
             return planned_owner == PlannedOwner::Other(None);
         };
-        let to = self
-            .view
-            .name_of(session)
-            .and_then(|name| self.view.cards.get(name));
-        if !to.is_some_and(|record| record.value.prepares) {
+        if !self.uses_preparation(next_owner) || self.has_reported_ready(next_owner, name) {
             return true;
         }
-        let target = self.view.targets.get(name).map(|seen| seen.revision.0);
-        let ready = self.view.ready.get(name);
-        if ready
-            .is_some_and(|ready| ready.value.life == session && Some(ready.value.target) == target)
-        {
-            return true;
-        }
-        let since = *self.work.moves.entry(name.clone()).or_insert(self.now.long);
-        let until = since + self.config.prepare_budget;
-        self.work.timers.insert((until, name.clone()));
+
+        let waiting_since = *self.work.moves.entry(name.clone()).or_insert(self.now.long);
+        let until = waiting_since + self.config.prepare_budget;
+        self.work.wake_at(until, name);
         self.now.long >= until
+    }
+
+    fn uses_preparation(&self, session: SessionId) -> bool {
+        self.view
+            .name_of(session)
+            .and_then(|member| self.view.cards.get(member))
+            .is_some_and(|record| record.value.prepares)
+    }
+
+    /// Whether `session` has reported that it is ready for the current assignment of the resource.
+    fn has_reported_ready(&self, session: SessionId, name: &Name) -> bool {
+        let target = self.view.targets.get(name).map(|seen| seen.revision);
+        self.view.ready.get(name).is_some_and(|ready| {
+            ready.value.life == session && Some(Revision(ready.value.target)) == target
+        })
     }
 
     fn is_held_back(&mut self, name: &Name) -> bool {
@@ -399,7 +473,11 @@ impl Member {
     }
 
     fn may_acquire(&self) -> bool {
-        let open = self.view.charter.as_ref().is_some_and(|c| c.value.open);
+        let open = self
+            .view
+            .charter
+            .as_ref()
+            .is_some_and(|settings| settings.value.open);
         open && self.leaving.is_none() && self.may_work() && self.may_acquire_in_round()
     }
 
@@ -414,23 +492,19 @@ impl Member {
             return None;
         }
         let target = self.view.targets.get(name)?.revision;
-        match self.work.runs.get(name) {
-            Some(Run::Preparing { ready, .. }) => {
-                let reported = self.view.ready.get(name);
-                let reported = reported.is_some_and(|reported| {
-                    reported.value.life == self.session && reported.value.target == target.0
-                });
-                (*ready && !reported).then_some(PendingWrite::ReportReady)
-            }
-            _ => {
-                let ready = false;
-                self.work
-                    .runs
-                    .insert(name.clone(), Run::Preparing { target, ready });
-                self.outputs.push_back(Output::Prepare(name.clone()));
-                None
-            }
+
+        if let Some(Run::Preparing { ready, .. }) = self.work.runs.get(name) {
+            let must_report = *ready && !self.has_reported_ready(self.session, name);
+            return must_report.then_some(PendingWrite::ReportReady);
         }
+
+        let run = Run::Preparing {
+            target,
+            ready: false,
+        };
+        self.work.runs.insert(name.clone(), run);
+        self.outputs.push_back(Output::Prepare(name.clone()));
+        None
     }
 
     pub(super) fn prepared(&mut self, name: &Name) {
@@ -448,6 +522,8 @@ impl Member {
             .insert(name.clone(), Run::Running { token, since });
         self.review_running(name, since);
         self.begin_serving(name, token);
+
+        // Renewals are not announced while the member is idle, so announce the lease before the work starts.
         self.outputs
             .push_back(Output::Until(self.sequencer.until()));
         self.outputs.push_back(Output::Start {
@@ -463,11 +539,13 @@ impl Member {
             .runs
             .insert(name.clone(), Run::Stopping { token, since });
         self.work.timers.insert((by, name.clone()));
+
         self.outputs.push_back(Output::Stop {
             resource: name.clone(),
             token,
             by,
         });
+
         if self.config.defect == Some(Defect::ReleasesEarly) {
             self.work.runs.remove(name);
             self.work.dirty.insert(name.clone());
@@ -480,12 +558,15 @@ impl Member {
         if took < self.config.stop_timeout() {
             return false;
         }
+
         match self.config.silence {
+            // Abandon the work. The next owner's larger token lets the resource reject it.
             Silence::Fence => {}
             Silence::Exit => {
                 self.outputs.push_back(Output::Exit);
                 return false;
             }
+            // Keep the lock for as long as the work runs, and look again after a TTL.
             Silence::Wait => {
                 self.hangs_on(name);
                 self.log(LogEvent::Overdue(name.clone(), took));
@@ -494,6 +575,7 @@ impl Member {
                 return false;
             }
         }
+
         self.work.runs.remove(name);
         self.log(LogEvent::Overdue(name.clone(), took));
         self.outputs.push_back(Output::Abandoned {
@@ -503,46 +585,59 @@ impl Member {
         true
     }
 
+    /// Stops work that has noticed by itself that its lease expired.
     pub(super) fn expire(&mut self, name: &Name, token: u64) {
-        if matches!(self.work.runs.get(name), Some(Run::Running { token: of, .. }) if *of == token)
+        if let Some(Run::Running { token: current, .. }) = self.work.runs.get(name)
+            && *current == token
         {
             self.stop(name, token);
         }
     }
 
+    /// Records that work has ended. A report with another token is about an earlier run, and is ignored.
     pub(super) fn stopped(&mut self, name: &Name, token: u64, end: End) {
-        let now = self.now.long;
         match self.work.runs.get(name).copied() {
-            Some(Run::Running { token: of, since }) if of == token => {
-                let ran = now.saturating_sub(since);
-                // Back off before the restart. Each restart needs a write, so work that keeps ending
-                // immediately would flood the registry.
-                let ended = self.work.ended.entry(name.clone()).or_default();
-                if ran >= SHORT_RUN {
-                    *ended = 0;
-                }
-                let wait = Duration::from_millis(100 << (*ended).min(7));
-                *ended += 1;
-                let times = *ended;
-                self.work.hold_back(name, now + wait);
-                if times >= FAILURES {
-                    self.log(LogEvent::Ended(name.clone(), times, wait));
-                }
-                match end {
-                    End::Failed => self.failed(name, ran),
-                    End::Unreported if ran < SHORT_RUN => self.failed(name, ran),
-                    End::Unreported | End::Completed => self.recovered(name),
-                }
+            Some(Run::Running {
+                token: current,
+                since,
+            }) if current == token => {
+                self.ended_by_itself(name, self.now.long.saturating_sub(since), end);
                 if self.config.defect == Some(Defect::EndedStaysEnded) {
                     return;
                 }
             }
-            Some(Run::Stopping { token: of, .. }) if of == token => {
+            Some(Run::Stopping { token: current, .. }) if current == token => {
                 self.work.ended.remove(name);
             }
             _ => return,
         }
+
+        // The next `reconcile` releases the lock or restarts the work.
         self.work.runs.remove(name);
         self.work.dirty.insert(name.clone());
+    }
+
+    /// Handles work that ended after running for `ran`, without being asked to stop.
+    fn ended_by_itself(&mut self, name: &Name, ran: Duration, end: End) {
+        // Back off before the restart. Each restart needs a write, so work that keeps ending
+        // immediately would flood the registry.
+        let ended = self.work.ended.entry(name.clone()).or_default();
+        if ran >= SHORT_RUN {
+            *ended = 0;
+        }
+        let backoff = Duration::from_millis(100 << (*ended).min(7));
+        *ended += 1;
+        let times = *ended;
+        self.work.hold_back(name, self.now.long + backoff);
+
+        if times >= FAILURES {
+            self.log(LogEvent::Ended(name.clone(), times, backoff));
+        }
+
+        match end {
+            End::Failed => self.failed(name, ran),
+            End::Unreported if ran < SHORT_RUN => self.failed(name, ran),
+            End::Unreported | End::Completed => self.recovered(name),
+        }
     }
 }

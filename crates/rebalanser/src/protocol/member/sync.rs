@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use registry::{Entry, Event, Op, Reply, Revision};
 
-use super::Member;
 use super::pending::Pending;
+use super::{Member, SessionEnd};
 use crate::protocol::record::RecordId;
 use crate::protocol::view::{ReplanTrigger, View};
 use crate::protocol::{Defect, Output, Response, Ticket};
@@ -167,7 +167,7 @@ impl Member {
             return;
         };
         if revision < known {
-            self.end_session(true);
+            self.end_session(SessionEnd::RegistryLostWrites);
             return;
         }
         let snapshot = View::of(&self.keys, &entries);
@@ -195,7 +195,7 @@ impl Member {
         let settings = self.keys.at(&RecordId::Settings);
         let is_wipe = |it: &Event| matches!(it, Event::Deleted { key, .. } if *key == settings);
         if self.has_joined() && events.iter().any(is_wipe) {
-            return self.end_session(true);
+            return self.end_session(SessionEnd::RegistryLostWrites);
         }
         let mut strongest = ReplanTrigger::Nothing;
         for event in events {

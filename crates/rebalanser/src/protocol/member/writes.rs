@@ -7,6 +7,7 @@ use registry::{Change, Compare, Key, Revision};
 use super::reconcile::PendingWrite;
 use super::rejections::Rejection;
 use super::{Member, Phase};
+use crate::protocol::heartbeats::LastHeartbeat;
 use crate::protocol::record::{
     self, GroupSettings, Lock, MemberRecord, Name, Ready, RecordId, Round, SessionId, StoredLock,
     StoredMemberRecord, Traits, VERSION, millis,
@@ -31,6 +32,7 @@ impl BatchBudget {
         }
     }
 
+    /// Counts one more key, and returns whether the write still has room for it.
     pub(super) fn try_add(&mut self, key: &Key) -> bool {
         self.keys += 1;
         // Estimate the size: a key occurs in up to two comparisons and one change.
@@ -61,6 +63,7 @@ const SOURCES: [Source; 14] = [
 ];
 
 impl Member {
+    /// Sends the next write, unless the previous one is still awaited or has only just failed.
     pub(super) fn write(&mut self) {
         if !self.sequencer.is_free() || self.now.long < self.retry_at {
             return;
@@ -68,32 +71,38 @@ impl Member {
         let Some(write) = self.next_write() else {
             return;
         };
+
         let ticket = self.ticket();
         let token = self.next_token(0);
         let op = self.sequencer.write(self.now.long, ticket, write, token);
         self.outputs.push_back(Output::Submit(ticket, op));
     }
 
+    /// When the passing of time next requires a write.
     pub(super) fn write_due(&self) -> Option<Duration> {
         if !self.sequencer.is_free() || self.phase == Phase::Gone {
             return None;
         }
         let now = self.now.long;
-        // A joining member that has not written a heartbeat yet is waiting either to retry a failed write or
-        // for the response to a read. Only the retry needs a timer.
-        if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
-            return Some(self.retry_at).filter(|at| *at > now);
-        }
         if self.retry_at > now {
             return Some(self.retry_at);
         }
-        let delayed = self.rejections.deadline(now);
+        // A joining member that has not written a heartbeat yet, and has no failed write to retry, is
+        // waiting for the response to a read. That needs no timer.
+        if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
+            return None;
+        }
+
         // A task may be overdue only because its write is delayed after rejections. In that case, wake up when
         // the delay ends instead of immediately.
-        let list = self.declared.deadline().filter(|_| self.has_joined());
-        let tasks = self.lead_due().into_iter().chain(list);
-        let tasks = tasks.filter(|at| *at > now || delayed.is_none());
-        tasks.chain(delayed).chain([self.heartbeat_due()]).min()
+        let delay_ends = self.rejections.deadline(now);
+        let declaration_due = self.declared.deadline().filter(|_| self.has_joined());
+        let tasks = [self.lead_due(), declaration_due]
+            .into_iter()
+            .flatten()
+            .filter(|due| *due > now || delay_ends.is_none());
+
+        tasks.chain(delay_ends).chain([self.heartbeat_due()]).min()
     }
 
     fn next_write(&mut self) -> Option<WriteRequest> {
@@ -102,6 +111,9 @@ impl Member {
             Phase::Present => {}
             Phase::Gone => return None,
         }
+
+        // A plain heartbeat settles an unknown outcome. If it is applied, the earlier write no longer can
+        // be. If the earlier write was applied, the heartbeat is refused, and the response shows that.
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
@@ -111,12 +123,14 @@ impl Member {
         if self.work.batches_releases(self.now.long) {
             return None;
         }
+
         self.first_of(&SOURCES)
     }
 
     /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
     /// back to a heartbeat if one is due.
     fn first_of(&mut self, sources: &[Source]) -> Option<WriteRequest> {
+        // A rejected write does not renew the lease, so a heartbeat takes priority after one.
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
             Some(Rejection::Conflict) => self.due_heartbeat(),
@@ -125,8 +139,10 @@ impl Member {
         if heartbeat.is_some() {
             return heartbeat;
         }
+
         let first = self.rejections.next_kind();
-        for kind in (first..first + sources.len()).map(|kind| kind % sources.len()) {
+        for offset in 0..sources.len() {
+            let kind = (first + offset) % sources.len();
             if self.rejections.allows(kind, self.now.long)
                 && let Some(write) = sources[kind](self)
             {
@@ -134,6 +150,7 @@ impl Member {
                 return Some(write);
             }
         }
+
         self.due_heartbeat()
     }
 
@@ -196,31 +213,27 @@ impl Member {
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
+
+        // A member that leaves before it has joined only needs to delete its heartbeat.
+        let has_heartbeat = self.sequencer.has_heartbeat();
         if self.leaving.is_some() {
-            return self
-                .sequencer
-                .has_heartbeat()
-                .then(|| WriteRequest::new(Purpose::Leave));
+            return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
         }
-        if self.now.long < after {
-            return if self.sequencer.has_heartbeat() {
-                self.due_heartbeat()
-            } else {
-                Some(WriteRequest::new(Purpose::Heartbeat))
-            };
+
+        // Only send heartbeats until the member may join and has read the group's state.
+        let must_wait = self.now.long < after;
+        if must_wait || !self.sync.watching {
+            if has_heartbeat {
+                return self.due_heartbeat();
+            }
+            return must_wait.then(|| WriteRequest::new(Purpose::Heartbeat));
         }
-        if !self.sync.watching {
-            return self
-                .sequencer
-                .has_heartbeat()
-                .then(|| self.due_heartbeat())
-                .flatten();
-        }
+
         if let Some(ending) = self.incompatibility() {
             self.end(ending);
             return None;
         }
-        if !self.sequencer.has_heartbeat() && self.config.defect != Some(Defect::JoinsAtOnce) {
+        if !has_heartbeat && self.config.defect != Some(Defect::JoinsAtOnce) {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
         self.first_of(&[|member| member.join()])
@@ -243,40 +256,40 @@ impl Member {
     /// Joins the group, if the name is free or its previous holder is silent.
     fn join(&self) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
-        let seen = self
-            .view
-            .cards
-            .get(&self.name)
-            .map(|record| record.revision);
+        let revision = self.view.cards.get(&self.name).map(|seen| seen.revision);
+        let value = record::write(&self.member_record());
         let mut write = WriteRequest {
             purpose: Purpose::Join,
-            compares: vec![self.unchanged(&id, seen)],
-            changes: vec![Change::Put(
-                self.keys.at(&id),
-                record::write(&self.member_record()),
-            )],
+            compares: vec![self.unchanged(&id, revision)],
+            changes: vec![Change::Put(self.keys.at(&id), value)],
         };
-        if let Some(session) = self.name_holder() {
-            let key = self.keys.heartbeat(session);
-            if let Some(last) = self.heartbeats.get(session) {
-                let is_silent = self.now.short >= last.since + last.ttl;
-                if self.waits_for(session) || !(is_silent || self.has_ended(session)) {
+
+        // If another session has this name, the same write evicts it.
+        if let Some(holder) = self.name_holder() {
+            let key = self.keys.heartbeat(holder);
+            if let Some(last) = self.heartbeats.get(holder) {
+                if !self.may_take_name_from(holder, last) {
                     return None;
                 }
-                let revision = last.revision;
                 write
                     .compares
-                    .push(Compare::Unchanged(key.clone(), revision));
+                    .push(Compare::Unchanged(key.clone(), last.revision));
                 write.changes.push(Change::Delete(key));
             } else {
                 write.compares.push(Compare::Absent(key));
             }
         }
+
         if let Some(creation) = self.settings_creation() {
             write.compares.extend(creation.compares);
             write.changes.extend(creation.changes);
         }
         Some(write)
+    }
+
+    fn may_take_name_from(&self, holder: SessionId, last: &LastHeartbeat) -> bool {
+        let is_silent = self.now.short >= last.since + last.ttl;
+        !self.waits_for(holder) && (is_silent || self.has_ended(holder))
     }
 
     /// Creates the settings of a new group, or of one that was deleted while this member joined.
@@ -295,52 +308,70 @@ impl Member {
         })
     }
 
-    /// Leaves the group once all resources can be released.
+    /// Leaves the group once all resources are released. Until then, announces that this member is leaving,
+    /// so that the coordinator can plan their handover.
     fn leave(&mut self) -> Option<WriteRequest> {
         self.leaving?;
-        let early = self.config.defect == Some(Defect::LeavesBeforeStopping);
-        let has = self.view.held_by(self.session).next().is_some();
-        let is_assigned = self.view.share_of(&self.name).next().is_some();
-        let empty = self.work.is_idle() && !has && (!is_assigned || self.is_emptying());
-        let id = RecordId::Member(self.name.clone());
         let record = self.view.cards.get(&self.name)?;
-        if !empty && !early {
-            if record.value.leaving {
-                return None;
-            }
-            return self.record_update(Purpose::AnnounceLeave);
+
+        let leaves_early = self.config.defect == Some(Defect::LeavesBeforeStopping);
+        if self.has_handed_over_everything() || leaves_early {
+            let id = RecordId::Member(self.name.clone());
+            return Some(WriteRequest {
+                purpose: Purpose::Leave,
+                compares: vec![self.unchanged(&id, Some(record.revision))],
+                changes: self.departure_changes(&self.name, &record.value),
+            });
         }
-        Some(WriteRequest {
-            purpose: Purpose::Leave,
-            compares: vec![self.unchanged(&id, Some(record.revision))],
-            changes: self.departure_changes(&self.name, &record.value),
-        })
+
+        let is_announced = record.value.leaving;
+        if is_announced {
+            return None;
+        }
+        self.record_update(Purpose::AnnounceLeave)
+    }
+
+    /// Whether a leaving member runs no work, holds no lock, and need not wait for a new plan.
+    fn has_handed_over_everything(&self) -> bool {
+        let holds_locks = self.view.held_by(self.session).next().is_some();
+        let is_assigned = self.view.share_of(&self.name).next().is_some();
+        self.work.is_idle() && !holds_locks && (!is_assigned || self.is_emptying())
     }
 
     /// The changes that remove a departed member's record, or keep it for the grace period.
     fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
         let key = self.keys.at(&RecordId::Member(name.clone()));
-        if record.grace_ms == 0 {
-            // A randomly generated name is never used again, so delete its drain record too.
-            let is_generated = record
-                .life
-                .is_some_and(|session| session.to_string() == **name);
-            let drain = (is_generated && self.view.drained.contains(name))
-                .then(|| self.keys.at(&RecordId::Drain(name.clone())));
-            return [key].into_iter().chain(drain).map(Change::Delete).collect();
+        if record.grace_ms > 0 {
+            // A record without a session marks the member as absent, and reserves its resources.
+            let absent = MemberRecord {
+                life: None,
+                leaving: false,
+                ..record.clone()
+            };
+            return vec![Change::Put(key, record::write(&absent))];
         }
-        let away = MemberRecord {
-            life: None,
-            leaving: false,
-            ..record.clone()
-        };
-        vec![Change::Put(key, record::write(&away))]
+
+        let mut changes = vec![Change::Delete(key)];
+        // A randomly generated name is never used again, so delete its drain record too.
+        let is_generated = record
+            .life
+            .is_some_and(|session| session.to_string() == **name);
+        if is_generated && self.view.drained.contains(name) {
+            changes.push(Change::Delete(self.keys.at(&RecordId::Drain(name.clone()))));
+        }
+        changes
     }
 
-    fn pending_batch(&self, of: impl Fn(&PendingWrite) -> bool) -> Vec<(Name, PendingWrite)> {
+    /// As many of the pending writes that match `is_wanted` as fit into one write.
+    fn pending_batch(
+        &self,
+        is_wanted: impl Fn(&PendingWrite) -> bool,
+    ) -> Vec<(Name, PendingWrite)> {
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
-        let pending = self.work.pending.iter().filter(|(_, needed)| of(needed));
-        pending
+        self.work
+            .pending
+            .iter()
+            .filter(|(_, needed)| is_wanted(needed))
             .take_while(|(name, _)| budget.try_add(&self.keys.at(&RecordId::Lock((*name).clone()))))
             .map(|(name, needed)| (name.clone(), *needed))
             .collect()
@@ -357,95 +388,123 @@ impl Member {
         self.boot_info.wall_micros.saturating_add(micros)
     }
 
+    /// Gives up the locks of resources that must leave this member, and whose work has stopped.
     fn releases(&self) -> Option<WriteRequest> {
         let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
+
         for (name, needed) in releases {
             let lock = self.view.locks.get(&name)?;
-            let to = match needed {
+            let next_holder = match needed {
                 // Normally the lock passes directly to the next owner. With the `Wait` policy, release it to
                 // nobody instead: if the next owner is already dead, it would keep the lock forever.
                 PendingWrite::Release(to) if self.config.silence != Silence::Wait => to,
                 _ => None,
             };
-            let last = lock.value.token;
             // Give the next owner a new token now, so that it can start without a write of its own.
-            let token = to.map_or(last, |_| self.next_token(last));
-            let id = RecordId::Lock(name.clone());
+            let token = match next_holder {
+                Some(_) => self.next_token(lock.value.token),
+                None => lock.value.token,
+            };
+            let released = Lock {
+                holder: next_holder,
+                token,
+                restarts: 0,
+            };
+
+            let id = RecordId::Lock(name);
             write
                 .compares
                 .push(self.unchanged(&id, Some(lock.revision)));
-            let lock = record::write(&Lock {
-                holder: to,
-                token,
-                restarts: 0,
-            });
-            write.changes.push(Change::Put(self.keys.at(&id), lock));
+            write
+                .changes
+                .push(Change::Put(self.keys.at(&id), record::write(&released)));
         }
         (!write.changes.is_empty()).then_some(write)
     }
 
+    /// Takes locks with new fencing tokens. Each lock is new, free, left by a member that is gone, or already
+    /// held by this member, which needs a new token to restart the work.
     fn acquisitions(&self) -> Option<WriteRequest> {
         let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
-        let unseen = self.config.defect == Some(Defect::TakesUnseen);
         let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
+
         for (name, _) in acquisitions {
-            let lock = self.view.locks.get(&name);
             let id = RecordId::Lock(name.clone());
-            if !unseen {
-                write
-                    .compares
-                    .push(self.unchanged(&id, lock.map(|lock| lock.revision)));
+            let lock = self.view.locks.get(&name);
+            if self.config.defect != Some(Defect::TakesUnseen) {
+                let revision = lock.map(|lock| lock.revision);
+                write.compares.push(self.unchanged(&id, revision));
             }
-            let holder = lock.and_then(|lock| lock.value.holder);
-            if let Some(holder) = holder.filter(|session| *session != self.session) {
-                let gone = Compare::Absent(self.keys.heartbeat(holder));
-                let trusts = self.config.defect == Some(Defect::TakesFromLiving);
-                if !trusts {
-                    write.compare(gone);
-                }
+
+            // The view may be stale, so the registry must confirm that the last holder is gone.
+            if let Some(holder) = lock.and_then(|lock| lock.value.holder)
+                && holder != self.session
+                && self.config.defect != Some(Defect::TakesFromLiving)
+            {
+                write.compare(Compare::Absent(self.keys.heartbeat(holder)));
             }
+
+            // A new lock starts above the floor. The floor in the view is recent enough only if the resource
+            // has not been removed and added again since; see `collect.rs`.
             if lock.is_none() {
-                let seen = self.view.resources.get(&name)?.revision;
-                write.compare(self.unchanged(&RecordId::Resource(name.clone()), Some(seen)));
+                let revision = self.view.resources.get(&name)?.revision;
+                write.compare(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
             }
-            let last = lock.map_or(self.view.floor(), |lock| lock.value.token);
-            let token = self.next_token(last);
-            let lock = record::write(&StoredLock {
-                lock: Lock {
-                    holder: Some(self.session),
-                    token,
-                    restarts: self.work.restarts(&name),
-                },
-                // A job that has completed stays served between its runs.
-                started: self.has_completed(&name) && self.serving.is_started(&name),
-            });
-            write.changes.push(Change::Put(self.keys.at(&id), lock));
+
+            let last_token = lock.map_or(self.view.floor(), |lock| lock.value.token);
+            let acquired = self.own_lock(&name, self.next_token(last_token));
+            write
+                .changes
+                .push(Change::Put(self.keys.at(&id), record::write(&acquired)));
         }
         (!write.changes.is_empty()).then_some(write)
+    }
+
+    fn own_lock(&self, name: &Name, token: u64) -> StoredLock {
+        StoredLock {
+            lock: Lock {
+                holder: Some(self.session),
+                token,
+                restarts: self.work.restarts(name),
+            },
+            // A job that has completed stays served between its runs.
+            started: self.has_completed(name) && self.serving.is_started(name),
+        }
     }
 
     /// Reports that the member has prepared for resources, or has stopped all work for a barrier.
     fn progress_report(&self) -> Option<WriteRequest> {
         if self.must_report_stopped() {
-            let key = self.keys.at(&RecordId::Stopped(self.name.clone()));
-            let number = self.round();
-            let mut write = WriteRequest::new(Purpose::Stopped);
-            write
-                .changes
-                .push(Change::Put(key, record::write(&Round { number })));
-            return Some(write);
+            Some(self.stopped_report())
+        } else {
+            self.ready_report()
         }
+    }
+
+    fn stopped_report(&self) -> WriteRequest {
+        let key = self.keys.at(&RecordId::Stopped(self.name.clone()));
+        let round = Round {
+            number: self.round(),
+        };
+
+        let mut write = WriteRequest::new(Purpose::Stopped);
+        write.changes.push(Change::Put(key, record::write(&round)));
+        write
+    }
+
+    /// Tells the holders of incoming resources that this member has prepared, so that they stop their work.
+    fn ready_report(&self) -> Option<WriteRequest> {
         let mut write = WriteRequest::new(Purpose::Ready);
         for (name, _) in self.pending_batch(|needed| *needed == PendingWrite::ReportReady) {
-            let target = self.view.targets.get(&name)?.revision.0;
-            let session = self.session;
-            let key = self.keys.at(&RecordId::Ready(name));
-            let ready = record::write(&Ready {
-                life: session,
+            // The report names the assignment, so that it does not count for a later handover.
+            let Revision(target) = self.view.targets.get(&name)?.revision;
+            let ready = Ready {
+                life: self.session,
                 target,
-            });
-            write.changes.push(Change::Put(key, ready));
+            };
+            let key = self.keys.at(&RecordId::Ready(name));
+            write.changes.push(Change::Put(key, record::write(&ready)));
         }
         (!write.changes.is_empty()).then_some(write)
     }
@@ -455,38 +514,50 @@ impl Member {
         if !self.is_watcher() {
             return None;
         }
+
         // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
         let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
-        let mut sessions = Vec::new();
         let mut write = WriteRequest::new(Purpose::Heartbeat);
+        let mut sessions = Vec::new();
         for (session, last) in self.heartbeats.silent(self.now.short) {
             // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
             // work: it never joined, or its first heartbeat was applied after it had left.
-            if session == self.session
-                || (last.silence == Silence::Wait && self.view.has_session(session))
-            {
+            let is_waited_for = last.silence == Silence::Wait && self.view.has_session(session);
+            if session == self.session || is_waited_for {
                 continue;
             }
-            let id = RecordId::Member(last.name.clone());
-            if !budget.try_add(&self.keys.at(&id)) {
+            if !budget.try_add(&self.keys.at(&RecordId::Member(last.name.clone()))) {
                 break;
             }
-            let record = self.view.cards.get(&last.name);
-            let key = self.keys.heartbeat(session);
-            if self.config.defect != Some(Defect::EvictsUnseen) {
-                write.compare(Compare::Unchanged(key.clone(), last.revision));
-            }
-            write.changes.push(Change::Delete(key));
-            write.compare(self.unchanged(&id, record.map(|record| record.revision)));
-            if let Some(record) = record.filter(|record| record.value.life == Some(session)) {
-                write
-                    .changes
-                    .extend(self.departure_changes(&last.name, &record.value));
-            }
+            self.add_eviction(&mut write, session, last);
             sessions.push(session);
         }
+
         write.purpose = Purpose::Evict(sessions);
         (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Adds the eviction of one session to `write`. Without its heartbeat, all further writes of that session
+    /// are refused, and other members may acquire its locks.
+    fn add_eviction(&self, write: &mut WriteRequest, session: SessionId, last: &LastHeartbeat) {
+        // The eviction is refused if the session has renewed its lease after all.
+        let key = self.keys.heartbeat(session);
+        if self.config.defect != Some(Defect::EvictsUnseen) {
+            write.compare(Compare::Unchanged(key.clone(), last.revision));
+        }
+        write.changes.push(Change::Delete(key));
+
+        // Remove the member record only if it belongs to this session, and not to another with the same name.
+        let id = RecordId::Member(last.name.clone());
+        let record = self.view.cards.get(&last.name);
+        write.compare(self.unchanged(&id, record.map(|record| record.revision)));
+        if let Some(record) = record
+            && record.value.life == Some(session)
+        {
+            write
+                .changes
+                .extend(self.departure_changes(&last.name, &record.value));
+        }
     }
 }
 
