@@ -33,17 +33,22 @@ impl Heartbeats {
     pub(crate) fn handle_read(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
         let before = std::mem::take(&mut self.seen);
         self.read_at = now;
+
         for entry in entries {
-            let (Some(session), Some(heartbeat)) =
-                (keys.session_of(&entry.key), read::<Heartbeat>(&entry.value))
-            else {
+            let Some(session) = keys.session_of(&entry.key) else {
                 continue;
             };
-            let known = before
-                .get(&session)
-                .filter(|s| s.revision == entry.revision);
+            let Some(heartbeat) = read::<Heartbeat>(&entry.value) else {
+                continue;
+            };
+
+            // The TTL keeps running while the revision stays the same, and restarts when it changes.
+            let since = match before.get(&session) {
+                Some(last) if last.revision == entry.revision => last.since,
+                _ => now,
+            };
             let last = LastHeartbeat {
-                since: known.map_or(now, |last| last.since),
+                since,
                 name: heartbeat.name,
                 revision: entry.revision,
                 ttl: Duration::from_millis(heartbeat.ttl_ms),
@@ -68,6 +73,10 @@ impl Heartbeats {
 
     pub(crate) fn get(&self, session: SessionId) -> Option<&LastHeartbeat> {
         self.seen.get(&session)
+    }
+
+    pub(crate) fn revision(&self, session: SessionId) -> Option<Revision> {
+        self.get(session).map(|last| last.revision)
     }
 
     /// Whether a session had missed a heartbeat as of the last read. Heartbeats are due every third of a TTL
@@ -97,7 +106,7 @@ impl Heartbeats {
     }
 
     /// The next time at which some heartbeat will have been unchanged for its whole TTL.
-    pub(crate) fn next(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn next_expiry(&self, now: Duration) -> Option<Duration> {
         let ends = self.seen.values().map(|last| last.since + last.ttl);
         ends.filter(|end| *end > now).min()
     }

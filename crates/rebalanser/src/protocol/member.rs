@@ -22,6 +22,8 @@ mod writes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use registry::Revision;
+
 use super::heartbeats::Heartbeats;
 use super::record::{Keys, Name, SessionId};
 use super::sequencer::WriteSequencer;
@@ -95,6 +97,26 @@ enum Phase {
     Present,
     /// The member has left permanently.
     Gone,
+}
+
+/// A revision of a record, and since when this member has seen the record at that revision.
+#[derive(Clone, Copy, Debug)]
+struct FirstSeen {
+    revision: Revision,
+    since: Duration,
+}
+
+impl FirstSeen {
+    /// Keeps the `earlier` observation if the record still has the same revision, and otherwise starts anew.
+    fn observe(earlier: Option<Self>, revision: Revision, now: Duration) -> Self {
+        match earlier {
+            Some(earlier) if earlier.revision == revision => earlier,
+            _ => Self {
+                revision,
+                since: now,
+            },
+        }
+    }
 }
 
 /// Why a session ends although the member was not asked to leave.

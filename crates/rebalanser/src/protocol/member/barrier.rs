@@ -7,7 +7,7 @@
 use super::{Member, Phase};
 use crate::protocol::{Defect, Strategy};
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Stage {
     round: u64,
     step: Step,
@@ -70,59 +70,51 @@ impl Member {
     }
 
     fn all_have_reported(&self) -> bool {
-        let mut present = self
-            .view
+        self.view
             .cards
             .iter()
-            .filter(|(_, c)| c.value.life.is_some());
-        present.all(|(name, _)| self.has_reported(name))
+            .filter(|(_, record)| record.value.life.is_some())
+            .all(|(name, _)| self.has_reported(name))
     }
 
+    /// Enters the round that the view shows, or advances to the next step of the current round.
     pub(super) fn follow_round(&mut self) {
         if !self.has_rounds() || self.phase != Phase::Present {
             return;
         }
-        let round = self.view.round.as_ref().map_or(0, |seen| seen.value.number);
-        let before = (self.stage.round, self.stage.step);
+
         // Any change of the round number starts a new round. The number can also decrease, if the registry
         // was restored from a backup.
-        if round != self.stage.round {
-            self.stage = Stage {
-                round,
-                step: Step::Clearing,
-            };
+        let round = self.view.round.as_ref().map_or(0, |seen| seen.value.number);
+        let step = if round == self.stage.round {
+            self.next_step()
         } else {
-            self.stage.step = self.next_step();
-        }
-        if before != (self.stage.round, self.stage.step) {
+            Step::Clearing
+        };
+
+        let stage = Stage { round, step };
+        if stage != self.stage {
+            self.stage = stage;
             self.mark_all_dirty();
         }
     }
 
     fn next_step(&self) -> Step {
         match self.stage.step {
-            Step::Clearing if self.is_cleared() => {
-                let together = self.config.strategy == Strategy::GlobalBarrier;
-                if together && !self.all_have_reported() {
-                    Step::Clearing
-                } else {
-                    Step::Acquiring
-                }
-            }
-            Step::Acquiring => {
-                let mut share = self.view.share_of(&self.name);
-                let held = |name| {
-                    let lock = self.view.locks.get(name);
-                    let held = lock.is_some_and(|lock| lock.value.holder == Some(self.session));
-                    held || !self.view.resources.contains_key(name)
-                };
-                if share.all(held) {
-                    Step::Working
-                } else {
-                    Step::Acquiring
-                }
-            }
+            Step::Clearing if self.is_cleared() && !self.waits_for_others() => Step::Acquiring,
+            Step::Acquiring if self.holds_whole_share() => Step::Working,
             step => step,
         }
+    }
+
+    fn waits_for_others(&self) -> bool {
+        self.config.strategy == Strategy::GlobalBarrier && !self.all_have_reported()
+    }
+
+    /// Whether this member holds every resource that is assigned to it and still exists.
+    fn holds_whole_share(&self) -> bool {
+        self.view
+            .share_of(&self.name)
+            .all(|name| self.holds(name) || !self.view.resources.contains_key(name))
     }
 }

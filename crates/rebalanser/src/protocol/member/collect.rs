@@ -15,9 +15,9 @@ use registry::{Change, Compare};
 
 use super::Member;
 use super::writes::BatchBudget;
-use crate::protocol::record::{self, Floor, Lock, RecordId};
+use crate::protocol::Defect;
+use crate::protocol::record::{self, Floor, Name, RecordId};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
-use crate::protocol::{Defect, Versioned};
 
 /// How long after a change the scan for unused keys starts. A scan visits all keys, so the delay lets one
 /// scan cover many changes.
@@ -38,25 +38,32 @@ impl Collector {
         self.scan.get_or_insert(now + SCAN_DELAY);
     }
 
+    /// Returns whether a scan should start now, and unschedules it if so. A scan waits until the results of
+    /// the previous one are used up.
+    fn take_due_scan(&mut self, now: Duration) -> bool {
+        self.queue.is_empty() && self.scan.take_if(|at| *at <= now).is_some()
+    }
+
     pub(super) const fn deadline(&self) -> Option<Duration> {
         self.scan
     }
 }
 
 impl Member {
+    /// Deletes the next batch of unused keys.
     pub(super) fn collection(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
         }
         let now = self.now.long;
-        let collector = &mut self.coordinator.collector;
-        if collector.queue.is_empty() && collector.scan.take_if(|at| *at <= now).is_some() {
+        if self.coordinator.collector.take_due_scan(now) {
             self.coordinator.collector.queue = self.garbage();
         }
+
         // A full batch allows two comparisons per key. Deleting a lock takes three, so shrink the batch.
         let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
-        let mut floor = 0;
+        let mut largest_token = 0;
         while let Some(id) = self.coordinator.collector.queue.pop_front() {
             if !self.is_garbage(&id) {
                 continue;
@@ -65,60 +72,80 @@ impl Member {
                 self.coordinator.collector.queue.push_front(id);
                 break;
             }
-            floor = floor.max(self.delete(&id, &mut write));
+            let token = self.delete(&id, &mut write);
+            largest_token = largest_token.max(token);
         }
-        if floor > self.view.floor() && self.config.defect != Some(Defect::FloorStays) {
-            let seen = self.view.floor.as_ref().map(|seen| seen.revision);
-            write.compare(self.unchanged(&RecordId::Floor, seen));
-            let value = record::write(&Floor { token: floor });
-            write
-                .changes
-                .push(Change::Put(self.keys.at(&RecordId::Floor), value));
-        }
+
+        self.raise_floor(largest_token, &mut write);
         if write.changes.is_empty() {
             return None;
         }
+
         // Schedule another scan, which finds these keys again if the write is not applied.
         self.coordinator.collector.schedule(now);
         Some(write)
     }
 
+    /// Makes `write` save `token` as the group's floor, unless the floor is already that high.
+    fn raise_floor(&self, token: u64, write: &mut WriteRequest) {
+        if token <= self.view.floor() || self.config.defect == Some(Defect::FloorStays) {
+            return;
+        }
+
+        let revision = self.view.floor.as_ref().map(|seen| seen.revision);
+        write.compare(self.unchanged(&RecordId::Floor, revision));
+        let key = self.keys.at(&RecordId::Floor);
+        write
+            .changes
+            .push(Change::Put(key, record::write(&Floor { token })));
+    }
+
+    /// Scans the view for unused keys.
     fn garbage(&self) -> VecDeque<RecordId> {
         let view = &self.view;
+        let locks = view.locks.keys().cloned().map(RecordId::Lock);
+        let ready = view.ready.keys().cloned().map(RecordId::Ready);
+        let stopped = view.stopped.keys().cloned().map(RecordId::Stopped);
+        let lost = view.lost.keys().cloned().map(RecordId::Lost);
         let failing = view.failing.iter().flat_map(|(name, marks)| {
             marks
                 .keys()
                 .map(|session| RecordId::Failing(*session, name.clone()))
         });
-        let drained = view.drained_at.iter();
-        let mut drained: Vec<_> = drained
-            .filter(|(name, _)| !view.cards.contains_key(*name))
-            .collect();
-        drained.sort_by_key(|(_, revision)| Reverse(**revision));
-        let drained = drained.into_iter().skip(DRAINED_KEPT);
-        (view.locks.keys().cloned().map(RecordId::Lock))
-            .chain(view.ready.keys().cloned().map(RecordId::Ready))
-            .chain(view.stopped.keys().cloned().map(RecordId::Stopped))
-            .chain(view.lost.keys().cloned().map(RecordId::Lost))
+
+        locks
+            .chain(ready)
+            .chain(stopped)
+            .chain(lost)
             .chain(failing)
-            .chain(drained.map(|(name, _)| RecordId::Drain(name.clone())))
+            .chain(self.surplus_drains())
             .filter(|id| self.is_garbage(id))
             .collect()
+    }
+
+    /// The drain records of absent members, except for the newest [`DRAINED_KEPT`].
+    fn surplus_drains(&self) -> impl Iterator<Item = RecordId> {
+        let mut absent: Vec<_> = self
+            .view
+            .drained_at
+            .iter()
+            .filter(|(name, _)| !self.view.cards.contains_key(*name))
+            .collect();
+        absent.sort_by_key(|(_, revision)| Reverse(**revision));
+        absent
+            .into_iter()
+            .skip(DRAINED_KEPT)
+            .map(|(name, _)| RecordId::Drain(name.clone()))
     }
 
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
+            // Delete no lock while a member of version 0.1.0 is present. That version ignores the `Floor`
+            // record of deleted tokens, so it could recreate a deleted lock with an old token.
             RecordId::Lock(name) => {
-                let is_free = |lock: &Versioned<Lock>| {
-                    lock.value
-                        .holder
-                        .is_none_or(|session| !view.has_session(session))
-                };
-                // Delete no lock while a member of version 0.1.0 is present. That version ignores the `Floor`
-                // record of deleted tokens, so it could recreate a deleted lock with an old token.
                 !view.resources.contains_key(name)
-                    && view.locks.get(name).is_some_and(is_free)
+                    && self.has_free_lock(name)
                     && view.all_read_floor()
             }
             RecordId::Lost(name) => view.resources.contains_key(name) || view.is_list_agreed(),
@@ -129,9 +156,21 @@ impl Member {
         }
     }
 
+    /// Whether the resource has a lock that no present member holds.
+    fn has_free_lock(&self, name: &Name) -> bool {
+        let Some(lock) = self.view.locks.get(name) else {
+            return false;
+        };
+        lock.value
+            .holder
+            .is_none_or(|session| !self.view.has_session(session))
+    }
+
     /// Adds the deletion of one key to `write`. Returns its fencing token if it is a lock, and 0 otherwise.
     fn delete(&self, id: &RecordId, write: &mut WriteRequest) -> u64 {
         write.changes.push(Change::Delete(self.keys.at(id)));
+
+        // The view may be stale. Where it matters, the registry must confirm that the key is still unused.
         match id {
             RecordId::Lock(name) => {
                 let lock = &self.view.locks[name];

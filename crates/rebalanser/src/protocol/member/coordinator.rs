@@ -6,15 +6,16 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use registry::{Change, Compare, Revision};
+use registry::{Change, Compare};
 
 use super::collect::Collector;
 use super::delay::RebalanceDelay;
 use super::heartbeat_reader::{LEAD_INTERVAL, WATCHERS};
 use super::sync::LEAD_INTERVAL_MAX;
 use super::writes::BatchBudget;
-use super::{Member, Phase};
-use crate::protocol::record::{self, MemberRecord, Name, RecordId, Round, SessionId, Target};
+use super::{FirstSeen, Member, Phase};
+use crate::protocol::plan::Assignments;
+use crate::protocol::record::{self, MemberRecord, Name, RecordId, Round, Target};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::view::{ReplanTrigger, Versioned};
 use crate::protocol::{LogEvent, Strategy};
@@ -28,17 +29,17 @@ pub(super) struct Coordinator {
     due: Option<Duration>,
     /// The time at which this member noticed that the group has no coordinator.
     vacant: Option<Duration>,
-    /// The assignments of the last plan that are not yet written.
+    /// The assignments of the last plan that are not yet written: each resource with its new owner, if any.
     unwritten: VecDeque<(Name, Option<Name>)>,
     /// Whether some moves of the last plan are waiting to start, because of the `moves_at_once` limit.
     waits: bool,
     /// When the last write of the coordinator record was sent.
     renewed: Duration,
     /// For each absent member, the revision of its record and the time at which that revision was first seen.
-    absent: BTreeMap<Name, (Revision, Duration)>,
+    absent: BTreeMap<Name, FirstSeen>,
     /// While a new group is closed to work (the startup delay), this holds the revision of the group's
     /// settings and the time at which that revision was first seen.
-    closed: Option<(Revision, Duration)>,
+    closed: Option<FirstSeen>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
     delay: RebalanceDelay,
@@ -55,8 +56,10 @@ impl Member {
         if trigger > ReplanTrigger::Lock {
             self.schedule_comparison();
         }
+
         let at = match trigger {
             ReplanTrigger::Nothing => return,
+            // A changed lock matters only if it may have finished a move that others are waiting for.
             ReplanTrigger::Lock if !self.coordinator.waits => return,
             ReplanTrigger::Loss => now,
             ReplanTrigger::Lock => now + self.config.debounce / 10,
@@ -71,7 +74,10 @@ impl Member {
             return self.candidacy();
         }
         self.coordinator.vacant = None;
-        (self.now.long >= self.renewal_due()).then(|| self.renewal())?
+        if self.now.long < self.renewal_due() {
+            return None;
+        }
+        self.renewal()
     }
 
     /// Ends the startup delay of a new group, and removes absent members whose grace period has ended.
@@ -83,38 +89,49 @@ impl Member {
     }
 
     fn renewal_due(&self) -> Duration {
-        let interval = match self.view.cards.len() > WATCHERS {
-            true => self.timing.heartbeat.min(LEAD_INTERVAL),
-            false => self.timing.heartbeat.min(LEAD_INTERVAL_MAX),
+        // In a larger group, the members that read no heartbeats rely on this record to notice a failure.
+        let longest = if self.view.cards.len() > WATCHERS {
+            LEAD_INTERVAL
+        } else {
+            LEAD_INTERVAL_MAX
         };
-        self.coordinator.renewed + interval
+        self.coordinator.renewed + self.timing.heartbeat.min(longest)
     }
 
+    /// When the coordinator's next task is due or, on another member, its candidacy.
     pub(super) fn lead_due(&self) -> Option<Duration> {
         if self.phase != Phase::Present {
             return None;
         }
+        let coordinator = &self.coordinator;
         if !self.is_coordinator() {
-            let vacant = self.coordinator.vacant?;
-            return Some(vacant + STAGGER * u32::try_from(self.rank()).unwrap_or(u32::MAX));
+            return Some(self.candidacy_due(coordinator.vacant?));
         }
-        let closed = self.coordinator.closed.map(|(_, at)| at + self.config.ttl);
-        let absent = self
-            .coordinator
+
+        let opening = coordinator
+            .closed
+            .map(|closed| closed.since + self.config.ttl);
+        let grace_ends = coordinator
             .absent
             .iter()
-            .filter_map(|(name, (_, since))| {
-                let record = self.view.cards.get(name)?;
-                Some(*since + Duration::from_millis(record.value.grace_ms))
-            });
-        let renewal = Some(self.renewal_due());
-        let due = [
-            self.coordinator.due,
-            closed,
-            renewal,
-            self.coordinator.collector.deadline(),
+            .filter_map(|(name, absence)| self.grace_ends(name, absence));
+        let tasks = [
+            coordinator.due,
+            opening,
+            Some(self.renewal_due()),
+            coordinator.collector.deadline(),
         ];
-        due.into_iter().flatten().chain(absent).min()
+        tasks.into_iter().flatten().chain(grace_ends).min()
+    }
+
+    fn candidacy_due(&self, vacant_since: Duration) -> Duration {
+        let rank = u32::try_from(self.rank()).unwrap_or(u32::MAX);
+        vacant_since + STAGGER * rank
+    }
+
+    fn grace_ends(&self, member: &Name, absence: &FirstSeen) -> Option<Duration> {
+        let record = self.view.cards.get(member)?;
+        Some(absence.since + Duration::from_millis(record.value.grace_ms))
     }
 
     /// Tries to become coordinator if there is none. The member first waits [`STAGGER`] for each member that
@@ -122,30 +139,36 @@ impl Member {
     /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes the old
     /// coordinator's writes fail.
     fn candidacy(&mut self) -> Option<WriteRequest> {
-        let lead = self.view.lead.clone();
-        let holder = lead.as_ref().map(|lead| lead.value.life);
-        let living = holder.filter(|session| self.view.has_session(*session));
-        if (living.is_some() && !self.is_leaderless()) || self.leaving.is_some() {
+        let lead = self.view.lead.as_ref();
+        let incumbent = lead.map(|lead| lead.value.life);
+        let is_present = incumbent.is_some_and(|session| self.view.has_session(session));
+        let is_responsive = is_present && !self.is_leaderless();
+        if is_responsive || self.leaving.is_some() {
             self.coordinator.vacant = None;
             return None;
         }
-        let since = *self.coordinator.vacant.get_or_insert(self.now.long);
-        let rank = u32::try_from(self.rank()).unwrap_or(u32::MAX);
-        if self.now.long < since + STAGGER * rank {
+
+        let vacant_since = *self.coordinator.vacant.get_or_insert(self.now.long);
+        if self.now.long < self.candidacy_due(vacant_since) {
             return None;
         }
-        let epoch = lead.as_ref().map_or(0, |lead| lead.value.epoch) + 1;
-        let mut compares = vec![self.unchanged(&RecordId::Lead, lead.map(|lead| lead.revision))];
-        let gone = holder.filter(|_| living.is_none());
-        compares.extend(gone.map(|session| Compare::Absent(self.keys.heartbeat(session))));
+
+        let revision = lead.map(|lead| lead.revision);
+        let mut compares = vec![self.unchanged(&RecordId::Lead, revision)];
+        // The view may be stale, so the registry must confirm that the old coordinator is gone.
+        if let Some(session) = incumbent
+            && !is_present
+        {
+            compares.push(Compare::Absent(self.keys.heartbeat(session)));
+        }
+        let epoch = lead.map_or(0, |lead| lead.value.epoch) + 1;
         Some(self.lead_record(epoch, compares))
     }
 
     fn lead_record(&self, epoch: u64, compares: Vec<Compare>) -> WriteRequest {
-        let session = self.session;
         let value = record::write(&record::Lead {
             epoch,
-            life: session,
+            life: self.session,
         });
         WriteRequest {
             purpose: Purpose::Lead,
@@ -161,11 +184,13 @@ impl Member {
         Some(self.lead_record(lead.value.epoch, compares))
     }
 
+    /// Handles an applied write of the coordinator record, which either begins an epoch or renews it.
     pub(super) fn became_coordinator(&mut self) {
         let Some(epoch) = self.view.lead.as_ref().map(|lead| lead.value.epoch) else {
             return;
         };
         self.coordinator.renewed = self.sequencer.renewed();
+
         if self.coordinator.epoch != Some(epoch) {
             self.coordinator.epoch = Some(epoch);
             self.coordinator.due = Some(self.now.long);
@@ -176,20 +201,23 @@ impl Member {
 
     /// Ends a new group's startup delay, one TTL after this member first saw the group's settings.
     fn open_group(&mut self) -> Option<WriteRequest> {
-        let settings = self.view.charter.clone().filter(|c| !c.value.open);
-        let Some(Versioned { value, revision }) = settings else {
+        let closed_settings = self
+            .view
+            .charter
+            .clone()
+            .filter(|settings| !settings.value.open);
+        let Some(Versioned { value, revision }) = closed_settings else {
             self.coordinator.closed = None;
             return self.settings_creation();
         };
+
         let now = self.now.long;
-        let known = self.coordinator.closed.filter(|(at, _)| *at == revision);
-        let (_, since) = *self
-            .coordinator
-            .closed
-            .insert(known.unwrap_or((revision, now)));
-        if now < since + self.config.ttl {
+        let closed = FirstSeen::observe(self.coordinator.closed, revision, now);
+        self.coordinator.closed = Some(closed);
+        if now < closed.since + self.config.ttl {
             return None;
         }
+
         let open = record::GroupSettings {
             open: true,
             ..value
@@ -204,29 +232,34 @@ impl Member {
 
     /// Removes a member that has been absent for longer than its grace period.
     fn remove_absent(&mut self) -> Option<WriteRequest> {
-        let now = self.now.long;
-        let cards = self.view.cards.iter();
-        let absent = cards.filter(|(_, record)| record.value.life.is_none());
-        let before = std::mem::take(&mut self.coordinator.absent);
-        let since = |name: &Name, revision| {
-            let known = before.get(name).filter(|(at, _)| *at == revision);
-            known.copied().unwrap_or((revision, now))
-        };
-        self.coordinator.absent = absent
-            .map(|(name, record)| (name.clone(), since(name, record.revision)))
-            .collect();
-        let (name, (revision, _)) = self.coordinator.absent.iter().find(|(name, (_, since))| {
-            let grace = self.view.cards[*name].value.grace_ms;
-            now >= *since + Duration::from_millis(grace)
+        self.track_absences();
+
+        let (name, absence) = self.coordinator.absent.iter().find(|(name, absence)| {
+            self.grace_ends(name, absence)
+                .is_some_and(|end| self.now.long >= end)
         })?;
+
         let id = RecordId::Member(name.clone());
         Some(WriteRequest {
             purpose: Purpose::Housekeeping,
-            compares: vec![self.unchanged(&id, Some(*revision))],
+            compares: vec![self.unchanged(&id, Some(absence.revision))],
             changes: vec![Change::Delete(self.keys.at(&id))],
         })
     }
 
+    /// Notes since when each member record has had no session. A rewritten record restarts the grace period.
+    fn track_absences(&mut self) {
+        let before = std::mem::take(&mut self.coordinator.absent);
+        for (name, record) in &self.view.cards {
+            if record.value.life.is_none() {
+                let absence =
+                    FirstSeen::observe(before.get(name).copied(), record.revision, self.now.long);
+                self.coordinator.absent.insert(name.clone(), absence);
+            }
+        }
+    }
+
+    /// Computes a plan if one is due, and returns the next write of its assignments.
     pub(super) fn planning(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -242,92 +275,119 @@ impl Member {
 
     /// Computes the changed assignments, which are then written in batches.
     fn compute_plan(&mut self) {
-        let current = self.view.plan();
-        let now = self.now.long;
+        // While rebalancing is delayed, move nothing only to even out the load. Plan again when the delay ends.
         let delay = self.options.rebalance_delay;
-        self.coordinator.due = self.coordinator.delay.until(now, delay, &self.view);
-        let next = match self.coordinator.due {
+        let delayed_until = self
+            .coordinator
+            .delay
+            .until(self.now.long, delay, &self.view);
+        self.coordinator.due = delayed_until;
+        let next = match delayed_until {
             Some(_) => self.view.next_plan_in_place(),
             None => self.view.next_plan(),
         };
+
+        let current = self.view.plan();
         self.coordinator.unwritten.clear();
-        self.coordinator.waits = false;
-        let mut moving = self.moves_in_progress();
-        let mut moved = 0;
-        for (name, to) in &next {
-            let owner = current.get(name).filter(|owner| *owner != to);
-            if owner.is_none() && current.contains_key(name) {
-                continue;
-            }
-            let alive = owner.and_then(|owner| self.view.cards.get(owner));
-            if alive.is_some_and(|record| record.value.life.is_some()) {
-                if moving >= self.config.moves_at_once as usize {
-                    self.coordinator.waits = true;
-                    continue;
-                }
-                moving += 1;
-                moved += 1;
-            }
-            self.coordinator
-                .unwritten
-                .push_back((name.clone(), Some(to.clone())));
+        let moved = self.queue_assignments(&current, &next);
+        for name in current.keys().filter(|name| !next.contains_key(*name)) {
+            self.coordinator.unwritten.push_back((name.clone(), None));
         }
-        let gone = current.keys().filter(|name| !next.contains_key(*name));
-        self.coordinator
-            .unwritten
-            .extend(gone.map(|name| (name.clone(), None)));
+
         let changed = self.coordinator.unwritten.len();
         if changed > 0 {
             self.log(LogEvent::Planned { changed, moved });
         }
     }
 
+    /// Queues the assignments of `next` that differ from `current`, and returns how many of them take a
+    /// resource from a live member. Only such moves count toward the limit `moves_at_once`.
+    fn queue_assignments(&mut self, current: &Assignments, next: &Assignments) -> usize {
+        self.coordinator.waits = false;
+        let in_progress = self.moves_in_progress();
+        let mut moved = 0;
+
+        for (name, next_owner) in next {
+            let owner = current.get(name);
+            if owner == Some(next_owner) {
+                continue;
+            }
+
+            let owner_record = owner.and_then(|owner| self.view.cards.get(owner));
+            let has_live_owner = owner_record.is_some_and(|record| record.value.life.is_some());
+            if has_live_owner {
+                if in_progress + moved >= self.config.moves_at_once as usize {
+                    self.coordinator.waits = true;
+                    continue;
+                }
+                moved += 1;
+            }
+            self.coordinator
+                .unwritten
+                .push_back((name.clone(), Some(next_owner.clone())));
+        }
+        moved
+    }
+
     /// How many resources are held by a live member but assigned to another.
     fn moves_in_progress(&self) -> usize {
-        let moves = |(name, lock): &(&Name, &Versioned<record::Lock>)| {
-            let holder = lock
-                .value
-                .holder
-                .and_then(|session| self.view.name_of(session));
-            let target = self.view.targets.get(*name).map(|seen| &seen.value.to);
-            holder.is_some() && target.is_some() && holder != target
+        let is_moving = |name: &Name, lock: &record::Lock| {
+            let holder = lock.holder.and_then(|session| self.view.name_of(session));
+            let assignee = self.view.targets.get(name).map(|seen| &seen.value.to);
+            holder.is_some() && assignee.is_some() && holder != assignee
         };
-        self.view.locks.iter().filter(moves).count()
+        self.view
+            .locks
+            .iter()
+            .filter(|(name, lock)| is_moving(name, &lock.value))
+            .count()
     }
 
     /// The write that stores the next batch of changed assignments.
-    fn next_plan_batch(&mut self) -> Option<WriteRequest> {
+    fn next_plan_batch(&self) -> Option<WriteRequest> {
+        // The write is refused if another member has become the coordinator.
         let lead = self.view.lead.as_ref()?.revision;
-        let mut write = WriteRequest {
-            purpose: Purpose::Plan,
-            compares: vec![self.unchanged(&RecordId::Lead, Some(lead))],
-            changes: Vec::new(),
-        };
+        let mut write = WriteRequest::new(Purpose::Plan);
+        write
+            .compares
+            .push(self.unchanged(&RecordId::Lead, Some(lead)));
+
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
-        for (name, to) in &self.coordinator.unwritten {
+        for (name, owner) in &self.coordinator.unwritten {
             let id = RecordId::Target(name.clone());
             let key = self.keys.at(&id);
             if !budget.try_add(&key) {
                 break;
             }
+
             let revision = self.view.targets.get(name).map(|seen| seen.revision);
             write.compares.push(self.unchanged(&id, revision));
-            write.changes.push(match to {
-                Some(to) => Change::Put(key, record::write(&Target { to: to.clone() })),
+            write.changes.push(match owner {
+                Some(owner) => Change::Put(key, record::write(&Target { to: owner.clone() })),
                 None => Change::Delete(key),
             });
         }
+
         if self.config.strategy != Strategy::Handover {
-            let number = self.view.round.as_ref().map_or(0, |seen| seen.value.number) + 1;
-            // A coordinator with a stale view would reuse a number for which members have already stopped.
-            let seen = self.view.round.as_ref().map(|seen| seen.revision);
-            write.compares.push(self.unchanged(&RecordId::Round, seen));
-            let round = record::write(&Round { number });
-            write
-                .changes
-                .push(Change::Put(self.keys.at(&RecordId::Round), round));
+            self.add_next_round(&mut write);
         }
         Some(write)
+    }
+
+    /// Makes `write` start a new round of the barrier, for which all members stop their work.
+    fn add_next_round(&self, write: &mut WriteRequest) {
+        let current = self.view.round.as_ref();
+        // A coordinator with a stale view would reuse a number for which members have already stopped.
+        let revision = current.map(|round| round.revision);
+        write
+            .compares
+            .push(self.unchanged(&RecordId::Round, revision));
+
+        let number = current.map_or(0, |round| round.value.number) + 1;
+        let key = self.keys.at(&RecordId::Round);
+        write
+            .changes
+            .push(Change::Put(key, record::write(&Round { number })));
     }
 
     /// Takes the assignments of an applied write, which changed `keys_written` keys, off the queue.
@@ -346,20 +406,26 @@ impl Member {
 
     /// Whether this member is leaving and must release all its resources now, without waiting for a new plan.
     pub(super) fn is_emptying(&self) -> bool {
-        let Some(since) = self.leaving else {
+        let Some(leaving_since) = self.leaving else {
             return false;
         };
-        let takes = |(name, seen): (&Name, &Versioned<MemberRecord>)| {
-            let record = &seen.value;
-            record
-                .life
-                .is_some_and(|session: SessionId| session != self.session)
-                && !record.leaving
-                && !self.view.drained.contains(name)
+
+        // A member with a grace period keeps its assignments, so no plan will move its resources.
+        let expects_handover =
+            self.config.strategy == Strategy::Handover && self.config.grace.is_zero();
+        let has_waited_enough = self.now.long >= leaving_since + self.config.ttl / 2;
+        !expects_handover || has_waited_enough || !self.has_successor()
+    }
+
+    /// Whether another member is present that may be given this member's resources.
+    fn has_successor(&self) -> bool {
+        let may_take_over = |name: &Name, record: &MemberRecord| {
+            let is_other_session = record.life.is_some_and(|session| session != self.session);
+            is_other_session && !record.leaving && !self.view.drained.contains(name)
         };
-        self.config.strategy != Strategy::Handover
-            || !self.config.grace.is_zero()
-            || self.now.long >= since + self.config.ttl / 2
-            || !self.view.cards.iter().any(takes)
+        self.view
+            .cards
+            .iter()
+            .any(|(name, record)| may_take_over(name, &record.value))
     }
 }

@@ -43,54 +43,64 @@ impl Member {
         }
     }
 
+    /// The next write that brings this member's record, or the group's resources, into line with its list.
     pub(super) fn declaration(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
         let list = self.options.resources.clone()?;
-        let is_due =
-            self.declared.queue.is_empty() && self.declared.scan.take_if(|at| *at <= now).is_some();
-        if !is_due && self.declared.queue.is_empty() {
-            return None;
+        // With nothing queued, there is work only if a comparison is due.
+        if self.declared.queue.is_empty() {
+            self.declared.scan.take_if(|at| *at <= now)?;
         }
+
         // The others must see the new hash before the new resources, or they would remove them again.
         let write = if self.view.declaration(self.session) != Some(list.digest()) {
-            self.record_update(Purpose::Housekeeping)
+            self.record_update(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
-            self.corrections(&list, is_due)
+            self.corrections(&list)?
         } else {
+            // Another member maintains this list.
             self.declared.queue.clear();
-            None
-        }?;
+            return None;
+        };
+
         // The next comparison finds the same differences if the write is not applied.
         self.schedule_comparison();
         Some(write)
     }
 
-    fn corrections(&mut self, list: &ResourceList, scans: bool) -> Option<WriteRequest> {
+    /// Adds, reweights or removes the next batch of resources that differ from `list`.
+    fn corrections(&mut self, list: &ResourceList) -> Option<WriteRequest> {
         let view = &self.view;
         let weights = list.weights();
         let is_agreed =
             view.is_list_agreed() || self.config.defect == Some(Defect::EnforcesOwnList);
-        let differs = |name: &&Name| match view.resources.get(*name) {
-            None => weights.contains_key(*name),
-            // A record that the watch has not reached may come from a member that is not in the view yet.
+        let needs_correction = |name: &Name| match view.resources.get(name) {
+            None => weights.contains_key(name),
             Some(seen) => {
-                is_agreed
-                    && seen.revision <= view.synced_revision()
-                    && weights.get(*name) != Some(&seen.value.weight)
+                // A record that the watch has not reached may come from a member that is not in the view yet.
+                let is_synced = seen.revision <= view.synced_revision();
+                is_agreed && is_synced && weights.get(name) != Some(&seen.value.weight)
             }
         };
-        if scans {
-            let extra = view
+
+        // Compare the whole list only once the previous differences are used up.
+        if self.declared.queue.is_empty() {
+            let undeclared = view
                 .resources
                 .keys()
-                .filter(|it| !weights.contains_key(*it));
-            let all = weights.keys().chain(extra);
-            self.declared.queue = all.filter(differs).cloned().collect();
+                .filter(|name| !weights.contains_key(*name));
+            self.declared.queue = weights
+                .keys()
+                .chain(undeclared)
+                .filter(|name| needs_correction(name))
+                .cloned()
+                .collect();
         }
+
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         while let Some(name) = self.declared.queue.pop_front() {
-            if !differs(&&name) {
+            if !needs_correction(&name) {
                 continue;
             }
             let id = RecordId::Resource(name.clone());
@@ -99,8 +109,9 @@ impl Member {
                 self.declared.queue.push_front(name);
                 break;
             }
-            let seen = view.resources.get(&name).map(|seen| seen.revision);
-            write.compares.push(self.unchanged(&id, seen));
+
+            let revision = view.resources.get(&name).map(|seen| seen.revision);
+            write.compares.push(self.unchanged(&id, revision));
             write.changes.push(match weights.get(&name) {
                 Some(&weight) => Change::Put(key, record::write(&Resource { weight })),
                 None => Change::Delete(key),

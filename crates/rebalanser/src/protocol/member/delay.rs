@@ -12,13 +12,19 @@ use crate::protocol::{SessionId, View};
 /// cannot prevent rebalancing.
 const EXTENSIONS: u32 = 10;
 
+#[derive(Clone, Copy, Debug)]
+struct Period {
+    began: Duration,
+    ends: Duration,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct RebalanceDelay {
     members: Vec<SessionId>,
     /// The revision of the group's settings, which `Group::rebalance` rewrites.
     settings: Option<Revision>,
-    /// When the current delay began, and when it ends.
-    period: Option<(Duration, Duration)>,
+    /// The current delay.
+    period: Option<Period>,
 }
 
 impl RebalanceDelay {
@@ -29,20 +35,32 @@ impl RebalanceDelay {
         delay: Duration,
         view: &View,
     ) -> Option<Duration> {
-        if !view.ranks().eq(self.members.iter().copied()) {
+        let members_changed = !view.ranks().eq(self.members.iter().copied());
+        if members_changed {
             self.members = view.ranks().collect();
-            let began = self.period.map_or(now, |(began, _)| began);
-            let latest = began.saturating_add(delay.saturating_mul(EXTENSIONS));
-            self.period = Some((began, now.saturating_add(delay).min(latest)));
+            self.begin_or_extend(now, delay);
         }
+
         let settings = view.charter.as_ref().map(|seen| seen.revision);
         let before = std::mem::replace(&mut self.settings, settings);
         let is_requested = before.is_some() && before != settings;
+
         // Nothing needs to stay in place in a group that is just starting.
-        let mut sessions = view.cards.values().map(|seen| seen.value.life);
-        let is_idle = sessions.all(|it| it.is_some_and(|it| view.held_by(it).next().is_none()));
+        let holds_nothing = |session| view.held_by(session).next().is_none();
+        let is_idle = view
+            .cards
+            .values()
+            .all(|record| record.value.life.is_some_and(holds_nothing));
+
         self.period
-            .take_if(|(_, until)| *until <= now || is_requested || is_idle);
-        self.period.map(|(_, until)| until)
+            .take_if(|period| period.ends <= now || is_requested || is_idle);
+        self.period.map(|period| period.ends)
+    }
+
+    fn begin_or_extend(&mut self, now: Duration, delay: Duration) {
+        let began = self.period.map_or(now, |period| period.began);
+        let latest_end = began.saturating_add(delay.saturating_mul(EXTENSIONS));
+        let ends = now.saturating_add(delay).min(latest_end);
+        self.period = Some(Period { began, ends });
     }
 }

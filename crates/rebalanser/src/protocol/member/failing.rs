@@ -86,7 +86,9 @@ impl Failures {
     }
 
     pub(super) fn has_hung(&self, name: &Name) -> bool {
-        (self.streaks.get(name)).is_some_and(|streak| !streak.detection.is_zero())
+        self.streaks
+            .get(name)
+            .is_some_and(|streak| !streak.detection.is_zero())
     }
 
     pub(super) fn has_streak(&self, name: &Name) -> bool {
@@ -106,9 +108,10 @@ impl Failures {
     fn backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
         if let Some(retried) = self.retried.take() {
             let failed_again = now < retried.expires + LONG_RUN * (FAILURES + 1);
-            self.doublings = match failed_again {
-                true => (retried.doublings + 1).clamp(self.doublings, DOUBLINGS),
-                false => 0,
+            self.doublings = if failed_again {
+                (retried.doublings + 1).clamp(self.doublings, DOUBLINGS)
+            } else {
+                0
             };
         }
         ttl * (BACKOFF_TTLS << self.doublings)
@@ -119,43 +122,60 @@ impl Member {
     /// Counts a failure of work that ran for `ran`.
     pub(super) fn failed(&mut self, name: &Name, ran: Duration) {
         self.failures.total += 1;
+
         let streak = self.failures.streaks.entry(name.clone()).or_default();
         if ran >= LONG_RUN {
             *streak = Streak::default();
         }
         streak.count += 1;
         streak.longest_run = streak.longest_run.max(ran);
+
         let count = streak.count;
-        if count < FAILURES {
-            return;
+        if count >= FAILURES {
+            self.mark_failing(name, count);
         }
-        // Ask the coordinator to move the resource after `FAILURES` failures, plus two more for each other
-        // member that has already given the resource up. Each failure lengthens the delay before the next
-        // restart, so a resource that fails on every member moves less and less often.
-        let others = self.view.released_by(name);
-        let others = others.into_iter().filter(|member| **member != self.name);
-        let release = (count - FAILURES) as usize >= 2 * others.count();
+    }
+
+    /// Marks a resource whose work has failed `count` times in a row, and restarts its backoff.
+    fn mark_failing(&mut self, name: &Name, count: u32) {
         let before = self.failures.mark(name);
-        let mark = Failing {
-            release: release || before.is_some_and(|mark| mark.release),
+        let was_released = before.is_some_and(|record| record.release);
+        let record = Failing {
+            release: was_released || self.should_move(name, count),
         };
+
         let backoff = self.failures.backoff(self.now.long, self.config.ttl);
-        let timed = Mark {
-            record: mark,
+        let mark = Mark {
+            record,
             expires: self.now.long + backoff,
             doublings: self.failures.doublings,
         };
-        self.failures.marks.insert(name.clone(), timed);
-        if before == Some(mark) {
+        self.failures.marks.insert(name.clone(), mark);
+        if before == Some(record) {
             return;
         }
+
         self.failures.unwritten.insert(name.clone());
-        if mark.release {
+        if record.release {
             self.log(LogEvent::Trouble(format!(
                 "work on {name} failed {count} times in a row on this member; moving it \
                      to another member for {backoff:?} if one is available"
             )));
         }
+    }
+
+    /// Whether to ask the coordinator to move a resource whose work has failed `count` times in a row.
+    ///
+    /// That takes [`FAILURES`] failures, plus two more for each other member that has already given the
+    /// resource up. Each failure lengthens the delay before the next restart, so a resource that fails on
+    /// every member moves less and less often.
+    fn should_move(&self, name: &Name, count: u32) -> bool {
+        let released_by = self.view.released_by(name);
+        let others = released_by
+            .into_iter()
+            .filter(|member| **member != self.name)
+            .count();
+        count as usize >= FAILURES as usize + 2 * others
     }
 
     /// Clears the failures of work that reported success, or has run long enough.
@@ -170,13 +190,16 @@ impl Member {
         if self.failures.mark(name).is_none() {
             return;
         }
+
         // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
-        let healthy = since + (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
-        let healthy = healthy + streak.detection;
-        if self.now.long < healthy {
-            return self.work.wake_at(healthy, name);
+        let probation = (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
+        let healthy_at = since + probation + streak.detection;
+        if self.now.long < healthy_at {
+            self.work.wake_at(healthy_at, name);
+            return;
         }
+
         // Delete the record but keep the count of failures: the work may only be taking longer to fail.
         self.failures.unmark(name);
     }
@@ -187,15 +210,18 @@ impl Member {
         let Some(mark) = self.failures.marks.get(name).copied() else {
             return;
         };
+
         if self.view.resources.contains_key(name) {
             if self.now.long < mark.expires {
-                return self.work.wake_at(mark.expires, name);
+                self.work.wake_at(mark.expires, name);
+                return;
             }
             self.failures.retried = Some(mark);
         }
         self.failures.unmark(name);
     }
 
+    /// Writes or deletes the next batch of [`Failing`] records that have changed.
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
         let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
         let mut marks = Vec::new();
@@ -205,6 +231,7 @@ impl Member {
             if !budget.try_add(&key) {
                 break;
             }
+
             let mark = self.failures.mark(name);
             changes.push(match mark {
                 Some(mark) => Change::Put(key, record::write(&mark)),
@@ -212,6 +239,7 @@ impl Member {
             });
             marks.push((name.clone(), mark));
         }
+
         (!changes.is_empty()).then(|| WriteRequest {
             changes,
             ..WriteRequest::new(Purpose::Report(marks))

@@ -10,7 +10,7 @@ use std::time::Duration;
 use registry::{Op, Reply, Revision};
 
 use super::pending::Pending;
-use super::{Member, Phase};
+use super::{FirstSeen, Member, Phase};
 use crate::protocol::record::SessionId;
 use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
 
@@ -30,7 +30,7 @@ pub(super) struct HeartbeatReader {
     /// The session in the last `NameTaken` log event, so that each name conflict is logged only once.
     taken: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
-    lead: Option<(Revision, Duration)>,
+    lead: Option<FirstSeen>,
 }
 
 impl HeartbeatReader {
@@ -54,10 +54,14 @@ impl Member {
     /// The members that rank before this one: the coordinator, and those with a lower session id. The rank
     /// decides who reads heartbeats and who becomes coordinator.
     fn predecessors(&self) -> impl Iterator<Item = SessionId> {
-        let lead = self.view.lead.as_ref().map(|lead| lead.value.life);
-        let before = move |session: &SessionId| *session < self.session || Some(*session) == lead;
-        let all = (lead != Some(self.session)).then(|| self.view.ranks().filter(before));
-        all.into_iter().flatten()
+        let coordinator = self.view.lead.as_ref().map(|lead| lead.value.life);
+        let ranks_before =
+            move |session: &SessionId| *session < self.session || Some(*session) == coordinator;
+
+        // Nobody ranks before the coordinator.
+        let is_follower = coordinator != Some(self.session);
+        let predecessors = is_follower.then(|| self.view.ranks().filter(ranks_before));
+        predecessors.into_iter().flatten()
     }
 
     pub(super) fn rank(&self) -> usize {
@@ -76,8 +80,9 @@ impl Member {
     }
 
     pub(super) fn leaderless_from(&self) -> Duration {
-        let observed = self.reader.lead.map(|(_, since)| since);
-        observed.map_or(Duration::ZERO, |since| since + self.config.ttl * 2)
+        self.reader
+            .lead
+            .map_or(Duration::ZERO, |lead| lead.since + self.config.ttl * 2)
     }
 
     /// Whether this member reads the others' heartbeats continuously, and evicts those that stop.
@@ -89,94 +94,114 @@ impl Member {
         }
     }
 
+    /// When the heartbeats should be read next, if at all.
     fn next_read(&self) -> Option<Duration> {
-        let last = self.reader.last;
+        let last_read = self.reader.last;
         if self.is_watcher() {
-            return Some(last.map_or(Duration::ZERO, |last| last + self.read_interval()));
+            return Some(last_read.map_or(Duration::ZERO, |last| last + self.read_interval()));
         }
         if self.phase != Phase::Present {
             return None;
         }
-        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
-        // treating its record as late. That version is recognized by not setting `reads_floor`.
-        let is_current = self.view.reads_floor(self.view.lead.as_ref()?.value.life);
-        let late = self.reader.lead?.1
-            + if is_current {
-                LEAD_LATE
-            } else {
-                self.config.ttl / 2
-            };
-        let Some(last) = last.filter(|last| *last >= late) else {
-            return Some(late);
+
+        // The other members begin to read only once the coordinator's record is late.
+        let late_at = self.lead_late_at()?;
+        let Some(last_read) = last_read.filter(|last| *last >= late_at) else {
+            return Some(late_at);
         };
+
         // The coordinator has not rewritten its record in time, so all members read the heartbeats. The more
         // live members rank before this one, the less often it reads. Without that rule, each of n members
         // would read n heartbeats every second after a registry outage.
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
         let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
-        Some(last + (self.read_interval() * tier).min(longest))
+        Some(last_read + (self.read_interval() * tier).min(longest))
     }
 
+    /// When the coordinator's record counts as late, unless it is rewritten first.
+    fn lead_late_at(&self) -> Option<Duration> {
+        let coordinator = self.view.lead.as_ref()?.value.life;
+        // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
+        // treating its record as late. That version is recognized by not setting `reads_floor`.
+        let patience = if self.view.reads_floor(coordinator) {
+            LEAD_LATE
+        } else {
+            self.config.ttl / 2
+        };
+        Some(self.reader.lead?.since + patience)
+    }
+
+    /// Sends a read of all heartbeats if one is due.
     pub(super) fn read_heartbeats(&mut self) {
         let now = self.now.long;
-        let lead = self.view.lead.as_ref().map(|lead| lead.revision);
-        if let Some(revision) = lead.filter(|at| self.reader.lead.is_none_or(|(old, _)| old != *at))
-        {
-            self.reader.lead = Some((revision, now));
+        if let Some(lead) = &self.view.lead {
+            self.reader.lead = Some(FirstSeen::observe(self.reader.lead, lead.revision, now));
         }
-        let timeout = self.reader.pending.timeout();
-        if timeout.is_some_and(|at| now < at) || self.next_read().is_none_or(|at| now < at) {
+
+        let awaits_response = self.reader.pending.timeout().is_some_and(|at| now < at);
+        if awaits_response || self.next_read().is_none_or(|due| now < due) {
             return;
         }
+
         let ticket = self.ticket();
-        self.reader
-            .pending
-            .send(ticket, now + self.config.ttl / 5, ());
+        let timeout = now + self.config.ttl / 5;
+        self.reader.pending.send(ticket, timeout, ());
         self.reader.last = Some(now);
         let prefix = self.keys.heartbeats();
         self.outputs
             .push_back(Output::Submit(ticket, Op::Read { prefix }));
     }
 
+    /// When the next read is due or, on a watcher, when another member's TTL runs out, if that is earlier.
     pub(super) fn heartbeat_read_due(&self) -> Option<Duration> {
-        let timeout = self.reader.pending.timeout();
-        let next = self.next_read()?.max(timeout.unwrap_or_default());
-        // Heartbeat timeouts are measured on `now.short`, so convert them to `now.long`, which deadlines use.
-        let silent = self
-            .heartbeats
-            .next(self.now.short)
-            .filter(|_| self.is_watcher());
-        let silent = silent.map(|at| self.now.long + (at - self.now.short));
-        Some(silent.map_or(next, |silent| silent.min(next)))
+        let timeout = self.reader.pending.timeout().unwrap_or_default();
+        let read_due = self.next_read()?.max(timeout);
+
+        if let Some(expiry) = self.heartbeats.next_expiry(self.now.short)
+            && self.is_watcher()
+        {
+            // Heartbeat timeouts are measured on `now.short`, so convert them to `now.long`, which deadlines use.
+            let expiry = self.now.long + (expiry - self.now.short);
+            return Some(expiry.min(read_due));
+        }
+        Some(read_due)
     }
 
+    /// Handles the response to a read of all heartbeats.
     pub(super) fn handle_read(&mut self, ticket: Ticket, response: Response) {
-        let succeeded = matches!(response, Response::Reply(_));
-        self.reader.pending.finish(ticket, succeeded);
+        self.reader.pending.finish(ticket, &response);
         let Response::Reply(Reply::Entries { entries, .. }) = response else {
             return;
         };
-        let before = self
-            .name_holder()
-            .and_then(|session| self.heartbeats.get(session).cloned());
+
+        let name_holder = self.name_holder();
+        let holder_revision = name_holder.and_then(|session| self.heartbeats.revision(session));
+
         self.heartbeats
             .handle_read(&self.keys, self.now.short, &entries);
         if !self.own_writes_succeed() && self.config.defect != Some(Defect::EvictsAfterSilence) {
             self.heartbeats.restart_ttls(self.now.short);
         }
-        let Some(session) = self.name_holder() else {
-            return;
-        };
-        let after = self.heartbeats.get(session);
-        let heartbeats = before.is_some_and(|b| after.is_some_and(|a| a.revision != b.revision));
-        if heartbeats && self.reader.taken != Some(session) {
-            self.reader.taken = Some(session);
-            self.log(LogEvent::NameTaken(self.name.clone(), session));
+
+        if let Some(holder) = name_holder {
+            self.log_name_conflict(holder, holder_revision);
         }
-        if self.heartbeats.has_stalled(session) && self.waits_for(session) {
+    }
+
+    /// Explains why this member cannot take its name from `holder`, whose heartbeat had the revision `before`
+    /// until the last read.
+    fn log_name_conflict(&mut self, holder: SessionId, before: Option<Revision>) {
+        let after = self.heartbeats.revision(holder);
+        let is_alive = before.is_some() && after.is_some() && before != after;
+        if is_alive && self.reader.taken != Some(holder) {
+            self.reader.taken = Some(holder);
+            self.log(LogEvent::NameTaken(self.name.clone(), holder));
+        }
+
+        if self.heartbeats.has_stalled(holder) && self.waits_for(holder) {
             let name = &self.name;
             self.log_error(format!(
-                "the name {name} belongs to an unresponsive member ({session}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
+                "the name {name} belongs to an unresponsive member ({holder}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
             ));
         }
     }

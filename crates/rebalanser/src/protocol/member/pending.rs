@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::protocol::Ticket;
+use crate::protocol::{Response, Ticket};
 
 /// How many attempts of a read are remembered. A new attempt starts every fifth of a TTL, so eight attempts
 /// are enough to accept a response that is more than a TTL late.
@@ -41,13 +41,15 @@ impl<T> Pending<T> {
     }
 
     /// Ends one attempt and returns the data stored with it. If it succeeded, all other attempts end too.
-    pub(super) fn finish(&mut self, ticket: Ticket, succeeded: bool) -> Option<T> {
-        let at = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
-        let (_, note) = self.attempts.remove(at)?;
-        if succeeded {
+    pub(super) fn finish(&mut self, ticket: Ticket, response: &Response) -> Option<T> {
+        let index = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
+        let (_, note) = self.attempts.remove(index)?;
+        if matches!(response, Response::Reply(_)) {
             self.attempts.clear();
         }
-        if at >= self.attempts.len() {
+
+        let has_later_attempt = index < self.attempts.len();
+        if !has_later_attempt {
             self.timeout = None;
         }
         Some(note)

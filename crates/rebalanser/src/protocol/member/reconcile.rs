@@ -395,7 +395,8 @@ impl Member {
         resource.is_none_or(|resource| resource.revision > self.view.synced_revision())
     }
 
-    fn holds(&self, name: &Name) -> bool {
+    /// Whether the resource's lock names this session.
+    pub(super) fn holds(&self, name: &Name) -> bool {
         let lock = self.view.locks.get(name);
         lock.is_some_and(|lock| lock.value.holder == Some(self.session))
     }

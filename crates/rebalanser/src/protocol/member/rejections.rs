@@ -25,6 +25,21 @@ pub(super) enum Rejection {
     Error,
 }
 
+/// The delay of a kind of write that was rejected.
+#[derive(Clone, Copy, Debug)]
+struct Backoff {
+    /// The number of consecutive rejections.
+    count: u32,
+    retry_at: Duration,
+}
+
+/// A smaller batch size, which applies for a while after an error.
+#[derive(Clone, Copy, Debug)]
+struct ReducedBatch {
+    size: usize,
+    until: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     /// The kind of the last write sent, not counting plain heartbeats.
@@ -32,15 +47,15 @@ pub(super) struct Rejections {
     next_kind: Kind,
     /// The most recent rejection; cleared when a write is applied.
     last: Option<Rejection>,
-    /// For each kind of write, its number of consecutive rejections and the earliest time to retry.
-    delays: BTreeMap<Kind, (u32, Duration)>,
-    /// The reduced batch size after an error, and the time until which it applies.
-    batch: Option<(usize, Duration)>,
+    delays: BTreeMap<Kind, Backoff>,
+    batch: Option<ReducedBatch>,
 }
 
 impl Rejections {
     pub(super) fn allows(&self, kind: Kind, now: Duration) -> bool {
-        self.delays.get(&kind).is_none_or(|(_, at)| now >= *at)
+        self.delays
+            .get(&kind)
+            .is_none_or(|backoff| now >= backoff.retry_at)
     }
 
     pub(super) const fn sent(&mut self, kind: Kind) {
@@ -56,14 +71,17 @@ impl Rejections {
         self.last
     }
 
+    /// How many resources or members one write may cover.
     pub(super) fn batch(&self, now: Duration) -> usize {
-        let reduced = self.batch.filter(|(_, until)| now < *until);
-        reduced.map_or(BATCH, |(size, _)| size)
+        match self.batch {
+            Some(reduced) if now < reduced.until => reduced.size,
+            _ => BATCH,
+        }
     }
 
     /// When the next delayed kind of write is allowed again.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
-        let ends = self.delays.values().map(|(_, at)| *at);
+        let ends = self.delays.values().map(|backoff| backoff.retry_at);
         ends.filter(|at| *at > now).min()
     }
 
@@ -79,26 +97,43 @@ impl Rejections {
             self.delays.remove(&kind);
         }
         self.last = None;
-        let delay = sent.and_then(|kind| self.delays.get(&kind));
-        delay.is_some_and(|(count, _)| *count > IMMEDIATE_RETRIES)
+
+        let backoff = sent.and_then(|kind| self.delays.get(&kind));
+        backoff.is_some_and(|backoff| backoff.count > IMMEDIATE_RETRIES)
     }
 
+    /// Records that the last write was rejected, and delays its kind if that keeps happening.
     pub(super) fn rejected(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
         self.last = Some(rejection);
         let Some(kind) = self.sent.take() else {
             return;
         };
+
         // Halve the batch size after an error. A registry outage halves the size only once: after the first
         // error the member sends only heartbeats, and a rejected heartbeat returns early above.
         if rejection == Rejection::Error {
-            self.batch = Some(((self.batch(now) / 2).max(1), now + ttl * 3));
+            self.batch = Some(ReducedBatch {
+                size: (self.batch(now) / 2).max(1),
+                until: now + ttl * 3,
+            });
         }
-        let recent = self.delays.get(&kind).filter(|(_, at)| now < *at + ttl);
-        let count = recent.map_or(0, |(count, _)| *count).saturating_add(1);
+
+        // Earlier rejections no longer count once their delay has been over for a TTL.
+        let recent = self
+            .delays
+            .get(&kind)
+            .filter(|backoff| now < backoff.retry_at + ttl);
+        let count = recent.map_or(0, |backoff| backoff.count).saturating_add(1);
         let delay = match count.saturating_sub(IMMEDIATE_RETRIES) {
             0 => Duration::ZERO,
-            over => (ttl / 1_000 * (1 << over.min(7))).min(LONGEST_DELAY),
+            doublings => (ttl / 1_000 * (1 << doublings.min(7))).min(LONGEST_DELAY),
         };
-        self.delays.insert(kind, (count, now + delay));
+        self.delays.insert(
+            kind,
+            Backoff {
+                count,
+                retry_at: now + delay,
+            },
+        );
     }
 }

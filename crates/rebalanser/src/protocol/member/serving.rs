@@ -46,6 +46,15 @@ struct Run {
     timer: Duration,
 }
 
+/// Describes work that has missed its progress deadline.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Hang {
+    /// The configured progress deadline.
+    deadline: Duration,
+    /// For how long the work had made progress.
+    ran: Duration,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Serving {
     runs: BTreeMap<Name, Run>,
@@ -70,11 +79,15 @@ impl Serving {
     }
 
     pub(super) fn is_hanging(&self, name: &str) -> bool {
-        (self.runs.get(name)).is_some_and(|run| run.state == State::Hanging)
+        self.runs
+            .get(name)
+            .is_some_and(|run| run.state == State::Hanging)
     }
 
     pub(super) fn is_started(&self, name: &str) -> bool {
-        (self.runs.get(name)).is_some_and(|run| run.state == State::Started)
+        self.runs
+            .get(name)
+            .is_some_and(|run| run.state == State::Started)
     }
 
     pub(super) fn completed(&mut self, name: &Name) {
@@ -89,6 +102,7 @@ impl Serving {
 }
 
 impl Member {
+    /// Begins to track work that is being started.
     pub(super) fn begin_serving(&mut self, name: &Name, token: u64) {
         let run = Run {
             token,
@@ -98,7 +112,10 @@ impl Member {
             timer: Duration::ZERO,
         };
         self.serving.runs.insert(name.clone(), run);
+        // New work cannot be late yet, so this only sets the timer for its progress deadline.
         self.missed_deadline(name);
+
+        // The lock still says `started` from the last run. Correct that if this run is not acknowledged in time.
         if self.view.is_started(name) {
             self.work.wake_at(self.now.long + RESTART_TIMEOUT, name);
         }
@@ -107,6 +124,7 @@ impl Member {
         }
     }
 
+    /// Handles the application's report that the work has started.
     pub(super) fn acknowledged(&mut self, name: &Name, token: u64) {
         let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
         let state = match self.options.progress_interval() {
@@ -115,8 +133,10 @@ impl Member {
             }
             _ => State::Started,
         };
-        let run = self.serving.run(name, token);
-        if let Some(run) = run.filter(|run| run.state == State::Unacknowledged) {
+
+        if let Some(run) = self.serving.run(name, token)
+            && run.state == State::Unacknowledged
+        {
             run.state = state;
             self.review_lock(name);
         }
@@ -161,85 +181,114 @@ impl Member {
         }
     }
 
-    /// If the work has missed its progress deadline, returns that deadline and for how long the work had made
-    /// progress. Otherwise sets a timer.
-    pub(super) fn missed_deadline(&mut self, name: &Name) -> Option<(Duration, Duration)> {
-        let deadline = self.options.progress_deadline;
-        let deadline = deadline.filter(|_| self.config.defect != Some(Defect::IgnoresHangs))?;
-        let now = self.now.long;
+    /// Returns the hang if the work has missed its progress deadline. Otherwise sets a timer for that deadline.
+    pub(super) fn missed_deadline(&mut self, name: &Name) -> Option<Hang> {
+        let deadline = self.options.progress_deadline?;
+        if self.config.defect == Some(Defect::IgnoresHangs) {
+            return None;
+        }
         let run = self.serving.runs.get_mut(name)?;
+
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
-        let due = run.progress.saturating_add(allowed);
-        // A longer pause ends the lease. Without this limit, repeated pauses would hide a hang forever.
-        let due = (self.serving.catches_up).clamp(due, due.saturating_add(self.config.ttl));
+        let normally_due = run.progress.saturating_add(allowed);
+        // A pause of this process postpones the deadline, but by at most a TTL, because a longer pause ends the
+        // lease. Without this limit, repeated pauses would hide a hang forever.
+        let latest_due = normally_due.saturating_add(self.config.ttl);
+        let due = self.serving.catches_up.clamp(normally_due, latest_due);
+
+        let now = self.now.long;
+        if now >= due {
+            let ran = run.progress.saturating_sub(run.since);
+            return Some(Hang { deadline, ran });
+        }
+
         // Keep one timer per run, however often the work reports progress.
-        if now < due && run.timer <= now && due < Duration::MAX {
+        if run.timer <= now && due < Duration::MAX {
             run.timer = due;
             self.work.wake_at(due, name);
         }
-        (now >= due).then(|| (deadline, run.progress.saturating_sub(run.since)))
+        None
     }
 
     /// Returns whether running work has missed its progress deadline, and counts that as a failure.
     pub(super) fn review_progress(&mut self, name: &Name) -> bool {
-        let Some((deadline, ran)) = self.missed_deadline(name) else {
+        let Some(Hang { deadline, ran }) = self.missed_deadline(name) else {
             return false;
         };
+
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
             "work on {name} has reported no progress for {deadline:?}; restarting it"
         )));
         self.failed(name, ran);
         self.failures.hung(name, deadline);
+
         // If the resource must move now, give the coordinator time to plan that before the next start.
-        (self.work).hold_back(
-            name,
-            self.now.long + self.config.debounce + self.config.ttl / 10,
-        );
+        let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
+        self.work.hold_back(name, restart_at);
         self.hangs_on(name);
         true
     }
 
-    /// Checks whether the resource's lock shows the state of its work.
+    /// Queues a write of the resource's lock if the lock does not show the state of its work.
     pub(super) fn review_lock(&mut self, name: &Name) {
-        let lock = self.view.locks.get(name).map(|seen| &seen.value);
-        let token = lock.filter(|it| it.holder == Some(self.session));
-        let run = token.and_then(|lock| self.serving.run(name, lock.token));
-        let is_outdated = run.is_some_and(|run| match run.state {
-            State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
-            State::Started => !self.view.is_started(name),
-            State::Unacknowledged | State::Unproven(_) | State::Hanging => {
-                self.view.is_started(name)
-            }
-        });
-        if is_outdated {
+        if self.is_lock_outdated(name) {
             self.serving.unwritten.insert(name.clone());
         } else {
             self.serving.unwritten.remove(name);
         }
     }
 
+    fn is_lock_outdated(&self, name: &Name) -> bool {
+        let Some(lock) = self.view.locks.get(name).map(|seen| &seen.value) else {
+            return false;
+        };
+        if lock.holder != Some(self.session) {
+            return false;
+        }
+        let Some(run) = self
+            .serving
+            .runs
+            .get(name)
+            .filter(|run| run.token == lock.token)
+        else {
+            return false;
+        };
+
+        let shows_started = self.view.is_started(name);
+        match run.state {
+            State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
+            State::Started => !shows_started,
+            State::Unacknowledged | State::Unproven(_) | State::Hanging => shows_started,
+        }
+    }
+
+    /// Updates `started` in the next batch of locks that do not show the state of their work.
     pub(super) fn acknowledgements(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
-        if !self.serving.unwritten.is_empty()
-            && !self.work.pending.is_empty()
-            && now < *self.serving.yields_since.get_or_insert(now) + YIELDS_FOR
-        {
-            return None;
+        let competes_with_handover =
+            !self.serving.unwritten.is_empty() && !self.work.pending.is_empty();
+        if competes_with_handover {
+            let yields_since = *self.serving.yields_since.get_or_insert(now);
+            if now < yields_since + YIELDS_FOR {
+                return None;
+            }
         }
+
         let mut budget = BatchBudget::new(self.rejections.batch(now));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         for name in &self.serving.unwritten {
+            // The view may have lost the lock since the resource was last reviewed.
+            if !self.holds(name) {
+                continue;
+            }
             let id = RecordId::Lock(name.clone());
             let key = self.keys.at(&id);
-            // The view may have lost the lock since the resource was last reviewed.
-            let seen = self.view.locks.get(name);
-            let Some(seen) = seen.filter(|it| it.value.holder == Some(self.session)) else {
-                continue;
-            };
             if !budget.try_add(&key) {
                 break;
             }
+
+            let seen = &self.view.locks[name];
             let lock = StoredLock {
                 lock: seen.value.clone(),
                 started: self.serving.is_started(name),
@@ -249,6 +298,7 @@ impl Member {
                 .push(self.unchanged(&id, Some(seen.revision)));
             write.changes.push(Change::Put(key, record::write(&lock)));
         }
+
         if write.changes.is_empty() {
             self.serving.yields_since = None;
             return None;

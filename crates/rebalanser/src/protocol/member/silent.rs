@@ -3,7 +3,7 @@
 //! Such a member is never evicted. The record stops the plan from assigning it new resources, and
 //! lets all members count its resources as unserved. The silent member keeps its locks.
 
-use registry::{Change, Compare};
+use registry::{Change, Compare, Revision};
 
 use super::Member;
 use crate::protocol::Silence;
@@ -15,38 +15,55 @@ impl Member {
         if !self.is_watcher() {
             return None;
         }
-        let mut write = WriteRequest::new(Purpose::Housekeeping);
-        let has_resumed = |session: SessionId, mark: &Silent| {
-            let heartbeat = self.heartbeats.get(session);
-            !self.view.has_session(session)
-                || heartbeat.is_some_and(|heartbeat| heartbeat.revision.0 > mark.beat)
+        self.unmark_silent().or_else(|| self.mark_silent())
+    }
+
+    /// Deletes the record of one session that has resumed its heartbeats or has left the group.
+    fn unmark_silent(&self) -> Option<WriteRequest> {
+        let is_outdated = |session: SessionId, mark: &Silent| {
+            let has_resumed = self
+                .heartbeats
+                .revision(session)
+                .is_some_and(|revision| revision > Revision(mark.beat));
+            has_resumed || !self.view.has_session(session)
         };
-        let mut marks = self.view.silent.iter();
-        if let Some((session, mark)) =
-            marks.find(|(session, mark)| has_resumed(**session, &mark.value))
-        {
-            let id = RecordId::Silent(*session);
-            write.compare(self.unchanged(&id, Some(mark.revision)));
-            write.changes.push(Change::Delete(self.keys.at(&id)));
-            return Some(write);
-        }
+        let (session, mark) = self
+            .view
+            .silent
+            .iter()
+            .find(|(session, mark)| is_outdated(**session, &mark.value))?;
+
+        let id = RecordId::Silent(*session);
+        Some(WriteRequest {
+            purpose: Purpose::Housekeeping,
+            compares: vec![self.unchanged(&id, Some(mark.revision))],
+            changes: vec![Change::Delete(self.keys.at(&id))],
+        })
+    }
+
+    /// Records one session as silent, provided that its heartbeat is still unchanged.
+    fn mark_silent(&self) -> Option<WriteRequest> {
         let (session, last) = self
             .heartbeats
             .silent(self.now.short)
             .find(|(session, last)| {
-                let is_new =
+                let is_unmarked =
                     self.view.has_session(*session) && !self.view.silent.contains_key(session);
-                last.silence == Silence::Wait && *session != self.session && is_new
+                last.silence == Silence::Wait && *session != self.session && is_unmarked
             })?;
+
         let id = RecordId::Silent(session);
-        let heartbeat = last.revision.0;
-        write.compare(Compare::Unchanged(
-            self.keys.heartbeat(session),
-            last.revision,
-        ));
-        write.compare(self.unchanged(&id, None));
-        let value = record::write(&Silent { beat: heartbeat });
-        write.changes.push(Change::Put(self.keys.at(&id), value));
-        Some(write)
+        let Revision(beat) = last.revision;
+        Some(WriteRequest {
+            purpose: Purpose::Housekeeping,
+            compares: vec![
+                Compare::Unchanged(self.keys.heartbeat(session), last.revision),
+                self.unchanged(&id, None),
+            ],
+            changes: vec![Change::Put(
+                self.keys.at(&id),
+                record::write(&Silent { beat }),
+            )],
+        })
     }
 }

@@ -12,7 +12,7 @@ use super::pending::Pending;
 use super::{Member, SessionEnd};
 use crate::protocol::record::RecordId;
 use crate::protocol::view::{ReplanTrigger, View};
-use crate::protocol::{Defect, Output, Response, Ticket};
+use crate::protocol::{Defect, Output, Response, SessionId, Ticket};
 
 /// The longest time between two writes of the coordinator's record.
 pub(super) const LEAD_INTERVAL_MAX: Duration = Duration::from_secs(3);
@@ -26,12 +26,22 @@ const POLL_PER_KEY: Duration = Duration::from_micros(5);
 /// delays watches too, and polling must not keep it overloaded.
 const POLL_PAUSE: u32 = 5;
 
+/// How far the watch is behind the writes that responses have revealed.
+#[derive(Clone, Copy, Debug)]
+struct Lag {
+    /// The latest write that the watch has yet to deliver.
+    revision: Revision,
+    /// Since when the member has been waiting for it without any event.
+    since: Duration,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct ViewSync {
     /// Whether the view has been read, and the watch that follows that read has not ended.
     pub(super) watching: bool,
     /// The full reads in flight, each with the latest revision that was known when it was sent.
     pending: Pending<Revision>,
+    /// The earliest time for the next full read, after a failed one.
     not_before: Duration,
     /// When the last full read was sent.
     sent: Duration,
@@ -43,8 +53,7 @@ pub(super) struct ViewSync {
     last_active: Duration,
     /// The reads of the coordinator's record that test the watch.
     probes: Pending<()>,
-    /// The latest write that the watch has yet to deliver, and since when it has been waiting without events.
-    behind: Option<(Revision, Duration)>,
+    behind: Option<Lag>,
     /// How many watches in a row have ended without an event.
     gaps: u8,
     is_polling: bool,
@@ -60,27 +69,46 @@ impl Member {
     /// Sends the reads that are due.
     pub(super) fn sync_view(&mut self) {
         let now = self.now.long;
-        self.sync.is_polling |= self.stalls_at().is_some_and(|at| at <= now);
+        if self.stalls_at().is_some_and(|at| at <= now) {
+            self.sync.is_polling = true;
+        }
+
         let timeout = now + self.config.ttl / 5;
         if self.full_read_due() <= now {
-            let ticket = self.ticket();
-            let prefix = self.keys.shared();
-            self.sync.sent = now;
-            (self.sync.pending).send(ticket, timeout, self.view.synced_revision());
-            self.outputs
-                .push_back(Output::Submit(ticket, Op::Read { prefix }));
+            self.send_full_read(timeout);
         }
         if self.probe_due().is_some_and(|at| at <= now) {
-            let ticket = self.ticket();
-            let prefix = self.keys.at(&RecordId::Lead);
-            self.sync.probes.send(ticket, timeout, ());
-            self.sync.last_active = now;
-            self.outputs
-                .push_back(Output::Submit(ticket, Op::Read { prefix }));
+            self.send_probe(timeout);
         }
+
+        // A read in flight may still return locks that were deleted after it was sent, so the view must
+        // remember those deletions.
         let oldest_read = self.sync.pending.oldest().copied();
         self.view
             .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
+    }
+
+    fn send_full_read(&mut self, timeout: Duration) {
+        let ticket = self.ticket();
+        self.sync.sent = self.now.long;
+        self.sync
+            .pending
+            .send(ticket, timeout, self.view.synced_revision());
+
+        let prefix = self.keys.shared();
+        self.outputs
+            .push_back(Output::Submit(ticket, Op::Read { prefix }));
+    }
+
+    /// Tests a quiet watch by reading the coordinator's record.
+    fn send_probe(&mut self, timeout: Duration) {
+        let ticket = self.ticket();
+        self.sync.probes.send(ticket, timeout, ());
+        self.sync.last_active = self.now.long;
+
+        let prefix = self.keys.at(&RecordId::Lead);
+        self.outputs
+            .push_back(Output::Submit(ticket, Op::Read { prefix }));
     }
 
     pub(super) fn sync_due(&self) -> Duration {
@@ -91,23 +119,39 @@ impl Member {
     /// When to read all watched keys. Even a working watch may miss events after the registry is restored
     /// from a backup, so they are also read while the coordinator is silent, and periodically.
     fn full_read_due(&self) -> Duration {
-        let sync = &self.sync;
-        let ttl = self.config.ttl;
-        let due = if sync.is_polling {
-            let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
-            let paced = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
-            let paced = paced.max(sync.took * POLL_PAUSE);
-            sync.read + paced.clamp(self.read_interval(), ttl * 2)
-        } else if sync.watching {
-            // The period differs between members, to spread the reads.
-            let stagger = u32::try_from(self.session.0 % 5).expect("below 5");
-            let leaderless = (sync.read + ttl * 2).max(self.leaderless_from());
-            leaderless.min(sync.read + ttl * (6 + stagger))
+        let due = if self.sync.is_polling {
+            self.sync.read + self.poll_interval()
+        } else if self.sync.watching {
+            self.refresh_due()
         } else {
             Duration::ZERO
         };
-        due.max(sync.not_before)
-            .max(sync.pending.timeout().unwrap_or_default())
+
+        let timeout = self.sync.pending.timeout().unwrap_or_default();
+        due.max(self.sync.not_before).max(timeout)
+    }
+
+    fn poll_interval(&self) -> Duration {
+        // Each member reads about three keys per resource: its record, its assignment and its lock.
+        let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
+        let for_size = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
+        let for_slowness = self.sync.took * POLL_PAUSE;
+        for_size
+            .max(for_slowness)
+            .clamp(self.read_interval(), self.config.ttl * 2)
+    }
+
+    /// When to read all keys although the watch seems to work.
+    fn refresh_due(&self) -> Duration {
+        let ttl = self.config.ttl;
+        let while_leaderless = (self.sync.read + ttl * 2).max(self.leaderless_from());
+
+        // The period differs between members, to spread the reads.
+        let SessionId(random) = self.session;
+        let stagger = u32::try_from(random % 5).expect("below 5");
+        let periodic = self.sync.read + ttl * (6 + stagger);
+
+        while_leaderless.min(periodic)
     }
 
     fn trusts_watch(&self) -> bool {
@@ -115,13 +159,16 @@ impl Member {
     }
 
     fn probe_due(&self) -> Option<Duration> {
-        (self.trusts_watch() && self.sync.behind.is_none())
-            .then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
+        let needs_test = self.trusts_watch() && self.sync.behind.is_none();
+        needs_test.then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
     }
 
+    /// When a watch that is behind counts as stalled, unless it delivers an event first.
     fn stalls_at(&self) -> Option<Duration> {
-        let (_, since) = self.sync.behind.filter(|_| self.trusts_watch())?;
-        Some(since + BEHIND_MAX.min(self.config.ttl / 2))
+        if !self.trusts_watch() {
+            return None;
+        }
+        Some(self.sync.behind?.since + BEHIND_MAX.min(self.config.ttl / 2))
     }
 
     /// Notes an entry from a response, which the watch must deliver too.
@@ -130,31 +177,44 @@ impl Member {
             && self.keys.is_shared(&entry.key)
             && self.config.defect != Some(Defect::TrustsWatch)
         {
-            let (latest, _) = (self.sync.behind).get_or_insert((entry.revision, self.now.long));
-            *latest = entry.revision.max(*latest);
+            let lag = self.sync.behind.get_or_insert(Lag {
+                revision: entry.revision,
+                since: self.now.long,
+            });
+            lag.revision = lag.revision.max(entry.revision);
         }
     }
 
     fn view_advanced(&mut self) {
         let now = self.now.long;
         let synced = self.view.synced_revision();
-        let behind = self.sync.behind.filter(|(latest, _)| *latest > synced);
-        self.sync.behind = behind.map(|(latest, _)| (latest, now));
+
+        // A watch that is still behind has at least made progress, so its wait starts again.
+        self.sync.behind = match self.sync.behind {
+            Some(lag) if lag.revision > synced => Some(Lag { since: now, ..lag }),
+            _ => None,
+        };
         self.sync.last_active = now;
         self.sequencer.observe_revision(synced);
     }
 
     /// Handles the response to a read of this module, and returns any other response.
     pub(super) fn sync_response(&mut self, ticket: Ticket, response: Response) -> Option<Response> {
-        let succeeded = matches!(response, Response::Reply(_));
-        if let Some(known) = self.sync.pending.finish(ticket, succeeded) {
+        if let Some(known) = self.sync.pending.finish(ticket, &response) {
             self.apply_snapshot(response, known);
-        } else if self.sync.probes.finish(ticket, succeeded).is_none() {
-            return Some(response);
-        } else if let Response::Reply(Reply::Entries { entries, .. }) = response {
-            entries.iter().for_each(|entry| self.expect_event(entry));
+            return None;
         }
-        None
+
+        if self.sync.probes.finish(ticket, &response).is_some() {
+            if let Response::Reply(Reply::Entries { entries, .. }) = response {
+                for entry in &entries {
+                    self.expect_event(entry);
+                }
+            }
+            return None;
+        }
+
+        Some(response)
     }
 
     /// Applies a snapshot of all watched keys. It must be at least as recent as the revision `known`.
@@ -170,39 +230,49 @@ impl Member {
             self.end_session(SessionEnd::RegistryLostWrites);
             return;
         }
+
         let snapshot = View::of(&self.keys, &entries);
         self.loss.compare(&self.view, known, &snapshot);
         // No event reports the resources that the snapshot takes away from this member.
         self.mark_own_dirty();
         self.view.apply_snapshot(snapshot, revision);
         self.view_advanced();
+        self.sync.read = self.now.long;
+        self.sync.took = self.now.long.saturating_sub(self.sync.sent);
+
+        // Start a watch even while polling, because only a new watch can show that watches work again.
         self.sync.watching = true;
-        let sent = self.sync.sent;
-        (self.sync.read, self.sync.took) = (self.now.long, self.now.long.saturating_sub(sent));
-        // Also while polling, because only a new watch can show that watches work again.
         let prefix = self.keys.shared();
         self.outputs.push_back(Output::Watch(prefix, revision));
+
         self.mark_all_dirty();
         self.schedule_plan(ReplanTrigger::Gain);
     }
 
+    /// Applies the events that the watch has delivered to the view.
     pub(super) fn apply_events(&mut self, events: &[Event]) {
         // Ignore late events from a watch that has ended: the registry may have been replaced since.
         if !self.sync.watching || events.is_empty() {
             return;
         }
+
         // Nothing deletes the settings of a group that has members, except a wipe such as `etcdctl del`.
         let settings = self.keys.at(&RecordId::Settings);
-        let is_wipe = |it: &Event| matches!(it, Event::Deleted { key, .. } if *key == settings);
+        let is_wipe =
+            |event: &Event| matches!(event, Event::Deleted { key, .. } if *key == settings);
         if self.has_joined() && events.iter().any(is_wipe) {
             return self.end_session(SessionEnd::RegistryLostWrites);
         }
+
         let mut strongest = ReplanTrigger::Nothing;
         for event in events {
             strongest = strongest.max(self.view.apply_event(&self.keys, event));
             self.mark_dirty(event.key());
         }
-        (self.sync.gaps, self.sync.is_polling) = (0, false);
+
+        // The events show that the watch works.
+        self.sync.gaps = 0;
+        self.sync.is_polling = false;
         self.view_advanced();
         self.schedule_plan(strongest);
     }
