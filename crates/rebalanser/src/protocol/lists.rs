@@ -13,7 +13,8 @@ impl View {
     /// [`Group::with_resources`](crate::Group::with_resources).
     #[must_use]
     pub fn is_declared(&self) -> bool {
-        self.ranks().any(|it| self.declaration(it).is_some())
+        self.ranks()
+            .any(|session| self.declaration(session).is_some())
     }
 
     /// Whether all members declare the same list.
@@ -25,8 +26,9 @@ impl View {
 
     /// The responsive member that maintains the list with this hash.
     pub(crate) fn first_to_declare(&self, digest: u64) -> Option<SessionId> {
-        self.ranks()
-            .find(|it| self.declaration(*it) == Some(digest) && !self.silent.contains_key(it))
+        self.ranks().find(|session| {
+            self.declaration(*session) == Some(digest) && !self.silent.contains_key(session)
+        })
     }
 
     /// Returns a warning if the members declare different lists, or if only some declare one.
@@ -35,6 +37,7 @@ impl View {
         if !self.is_declared() || self.is_list_agreed() {
             return None;
         }
+
         let mut by_list = BTreeMap::<_, Vec<&Name>>::new();
         for (name, seen) in &self.cards {
             if let Some(session) = seen.value.life {
@@ -42,11 +45,12 @@ impl View {
                 by_list.entry(list).or_default().push(name);
             }
         }
-        let describe = |(list, names): (&Option<u64>, &Vec<&Name>)| {
-            let list = list.map_or("no list".to_owned(), |it| format!("list {:08x}", it >> 32));
-            format!("{list}: {}", examples(names.iter().copied()))
-        };
-        let lists = Vec::from_iter(by_list.iter().take(NAMED).map(describe)).join("; ");
+
+        let descriptions = by_list
+            .iter()
+            .take(NAMED)
+            .map(|(digest, members)| describe_list(*digest, members));
+        let lists = Vec::from_iter(descriptions).join("; ");
         Some(format!(
             "the members declare different lists of resources ({lists}); no resource is removed \
              until all members declare the same list"
@@ -56,7 +60,10 @@ impl View {
     /// Returns the resources that vanished when the registry was wiped or restored, with their weights. Adding
     /// or removing a resource takes it off this list.
     pub fn lost(&self) -> impl Iterator<Item = (&Name, u32)> {
-        let missing = (self.lost.iter()).filter(|(name, _)| !self.resources.contains_key(*name));
+        let missing = self
+            .lost
+            .iter()
+            .filter(|(name, _)| !self.resources.contains_key(*name));
         missing.map(|(name, seen)| (name, seen.value.weight))
     }
 
@@ -72,6 +79,15 @@ impl View {
             )
         });
         lost.into_iter().chain(self.list_conflict()).collect()
+    }
+}
+
+/// Names a list by the first half of its hash, and some of the members that declare it.
+fn describe_list(digest: Option<u64>, members: &[&Name]) -> String {
+    let members = examples(members.iter().copied());
+    match digest {
+        Some(digest) => format!("list {:08x}: {members}", digest >> 32),
+        None => format!("no list: {members}"),
     }
 }
 

@@ -99,26 +99,29 @@ impl View {
     pub(crate) fn apply_snapshot(&mut self, snapshot: Self, revision: Revision) {
         let old = std::mem::replace(self, snapshot);
         self.synced_revision = revision;
-        let newer = |at: &Revision| *at > revision;
-        for (name, at) in old.deleted_locks.into_iter().filter(|(_, at)| newer(at)) {
-            self.remove(&RecordId::Lock(name), at);
+
+        // While the read was in flight, responses and events may have delivered later writes.
+        for (name, deleted_at) in old.deleted_locks {
+            if deleted_at > revision {
+                self.remove(&RecordId::Lock(name), deleted_at);
+            }
         }
-        for (name, record) in old.locks.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            let started = is_started(&old.unstarted, &name, &record.value);
-            self.put_lock(name, record, started);
+        for (name, lock) in newer_than(old.locks, revision) {
+            let started = is_started(&old.unstarted, &name, &lock.value);
+            self.put_lock(name, lock, started);
         }
-        for (name, record) in old.targets.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            self.put_target(name, record);
+        for (name, target) in newer_than(old.targets, revision) {
+            self.put_target(name, target);
         }
-        for (name, record) in old.cards.into_iter().filter(|(_, s)| newer(&s.revision)) {
-            let session = record.value.life.and_then(|it| old.sessions.get(&it));
-            self.put_member(
-                name,
-                record,
-                session.map_or_else(Traits::default, |it| it.1),
-            );
+        for (name, record) in newer_than(old.cards, revision) {
+            let session = record
+                .value
+                .life
+                .and_then(|session| old.sessions.get(&session));
+            let traits = session.map_or_else(Traits::default, |(_, traits)| *traits);
+            self.put_member(name, record, traits);
         }
-        if let Some(round) = old.round.filter(|record| newer(&record.revision)) {
+        if let Some(round) = old.round.filter(|round| round.revision > revision) {
             replace(&mut self.round, round, ReplanTrigger::Nothing);
         }
     }
@@ -150,7 +153,9 @@ impl View {
     }
 
     pub(crate) fn traits(&self, session: SessionId) -> Traits {
-        (self.sessions.get(&session)).map_or_else(Traits::default, |it| it.1)
+        self.sessions
+            .get(&session)
+            .map_or_else(Traits::default, |(_, traits)| *traits)
     }
 
     /// Whether the holder of the resource's lock has acknowledged the start.
@@ -162,7 +167,7 @@ impl View {
     /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
     /// 0.1.0 ignore the floor.
     pub(crate) fn all_read_floor(&self) -> bool {
-        self.sessions.values().all(|(_, it)| it.reads_floor)
+        self.sessions.values().all(|(_, traits)| traits.reads_floor)
     }
 
     /// The latest revision that a full read or a watch event has delivered.
@@ -199,18 +204,29 @@ impl View {
     /// The number of resources that are not [served](Self::is_served), computed without visiting each
     /// resource. A removed resource whose work is still stopping makes the result too low by one.
     pub(crate) fn unserved(&self) -> usize {
-        let held = self
+        let held: usize = self
             .sessions
             .keys()
             .filter(|session| !self.silent.contains_key(session))
-            .filter_map(|session| self.held.get(session));
-        let held: usize = held.map(BTreeSet::len).sum();
-        let fails = |name: &&Name| self.holder(name).is_some() && !self.is_served(name);
-        let unstarted = (self.unstarted.iter()).filter(|(it, _)| self.traits(**it).acknowledges);
-        let unstarted = unstarted.flat_map(|(_, names)| names);
+            .filter_map(|session| self.held.get(session))
+            .map(BTreeSet::len)
+            .sum();
+
+        // A held resource is unserved only if its start is unacknowledged or its work keeps failing.
+        let unstarted = self
+            .unstarted
+            .iter()
+            .filter(|(session, _)| self.traits(**session).acknowledges)
+            .flat_map(|(_, names)| names);
         let suspects = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
-        let failing = suspects.into_iter().filter(fails).count();
-        self.resources.len().saturating_sub(held - failing)
+        let held_but_unserved = suspects
+            .into_iter()
+            .filter(|name| self.holder(name).is_some() && !self.is_served(name))
+            .count();
+
+        self.resources
+            .len()
+            .saturating_sub(held - held_but_unserved)
     }
 
     /// Returns the resources whose locks a session holds.
@@ -240,6 +256,7 @@ impl View {
         if revision <= self.synced_revision {
             return ReplanTrigger::Nothing;
         }
+
         match (entry, keys.parse(key)) {
             (Some(entry), _) => self.put(keys, entry),
             (None, Some(id)) => self.remove(&id, revision),
@@ -252,31 +269,34 @@ impl View {
         let Some(id) = keys.parse(&entry.key) else {
             return ReplanTrigger::Nothing;
         };
+
         match id {
-            RecordId::Member(name) => with(entry, |stored: Versioned<StoredMemberRecord>| {
-                let value = stored.value.record;
-                let revision = stored.revision;
-                self.put_member(name, Versioned { value, revision }, stored.value.traits)
-            }),
-            RecordId::Target(name) => with(entry, |record| self.put_target(name, record)),
-            RecordId::Lock(name) => with(entry, |stored: Versioned<StoredLock>| {
+            RecordId::Member(name) => {
+                with_record(entry, |stored: Versioned<StoredMemberRecord>| {
+                    let value = stored.value.record;
+                    let revision = stored.revision;
+                    self.put_member(name, Versioned { value, revision }, stored.value.traits)
+                })
+            }
+            RecordId::Target(name) => with_record(entry, |record| self.put_target(name, record)),
+            RecordId::Lock(name) => with_record(entry, |stored: Versioned<StoredLock>| {
                 let value = stored.value.lock;
                 let revision = stored.revision;
                 self.put_lock(name, Versioned { value, revision }, stored.value.started)
             }),
-            RecordId::Lost(name) => with(entry, |record| {
+            RecordId::Lost(name) => with_record(entry, |record| {
                 insert(&mut self.lost, name, record);
                 ReplanTrigger::Lock
             }),
-            RecordId::Resource(name) => with(entry, |record| {
+            RecordId::Resource(name) => with_record(entry, |record| {
                 insert(&mut self.resources, name, record);
                 ReplanTrigger::Gain
             }),
-            RecordId::Ready(name) => with(entry, |record| {
+            RecordId::Ready(name) => with_record(entry, |record| {
                 insert(&mut self.ready, name, record);
                 ReplanTrigger::Nothing
             }),
-            RecordId::Stopped(name) => with(entry, |record| {
+            RecordId::Stopped(name) => with_record(entry, |record| {
                 insert(&mut self.stopped, name, record);
                 ReplanTrigger::Nothing
             }),
@@ -285,24 +305,24 @@ impl View {
                 self.drained.insert(name);
                 ReplanTrigger::Loss
             }
-            RecordId::Failing(session, name) => with(entry, |record| {
+            RecordId::Failing(session, name) => with_record(entry, |record| {
                 self.failing
                     .entry(name)
                     .or_default()
                     .insert(session, record);
                 ReplanTrigger::Gain
             }),
-            RecordId::Silent(session) => with(entry, |record| {
+            RecordId::Silent(session) => with_record(entry, |record| {
                 self.silent.insert(session, record);
                 ReplanTrigger::Loss
             }),
-            RecordId::Floor => with(entry, |record| {
+            RecordId::Floor => with_record(entry, |record| {
                 replace(&mut self.floor, record, ReplanTrigger::Nothing)
             }),
-            RecordId::Lead => with(entry, |record| {
+            RecordId::Lead => with_record(entry, |record| {
                 replace(&mut self.lead, record, ReplanTrigger::Nothing)
             }),
-            RecordId::Round => with(entry, |record| {
+            RecordId::Round => with_record(entry, |record| {
                 replace(&mut self.round, record, ReplanTrigger::Nothing)
             }),
             RecordId::Settings => {
@@ -327,49 +347,54 @@ impl View {
         if old.is_some_and(|old| old.revision >= record.revision) {
             return ReplanTrigger::Nothing;
         }
-        let was = old.and_then(|old| old.value.life);
-        let is = record.value.life;
-        if let Some(session) = was {
+
+        let old_session = old.and_then(|old| old.value.life);
+        let new_session = record.value.life;
+        if let Some(session) = old_session {
             self.sessions.remove(&session);
         }
-        if let Some(session) = is {
+        if let Some(session) = new_session {
             self.sessions.insert(session, (name.clone(), traits));
         }
-        let lost = record.value.leaving || (was.is_some() && was != is);
-        self.cards.insert(name, record);
-        if lost {
+
+        let session_ended = old_session.is_some() && old_session != new_session;
+        let trigger = if record.value.leaving || session_ended {
             ReplanTrigger::Loss
         } else {
             ReplanTrigger::Gain
-        }
+        };
+        self.cards.insert(name, record);
+        trigger
     }
 
     fn put_target(&mut self, name: Name, record: Versioned<Target>) -> ReplanTrigger {
-        let to = record.value.to.clone();
-        let (newer, old) = insert(&mut self.targets, name.clone(), record);
-        if newer {
-            if let Some(old) = old {
-                forget(&mut self.shares, &old.value.to, &name);
+        let owner = record.value.to.clone();
+        if let Insertion::Stored { replaced } = insert(&mut self.targets, name.clone(), record) {
+            if let Some(old) = replaced {
+                forget(&mut self.shares, &old.to, &name);
             }
-            self.shares.entry(to).or_default().insert(name);
+            self.shares.entry(owner).or_default().insert(name);
         }
         ReplanTrigger::Nothing
     }
 
     fn put_lock(&mut self, name: Name, record: Versioned<Lock>, started: bool) -> ReplanTrigger {
-        if self.deleted_locks.get(&name) >= Some(&record.revision) {
+        let deleted_at = self.deleted_locks.get(&name);
+        if deleted_at.is_some_and(|deleted_at| *deleted_at >= record.revision) {
             return ReplanTrigger::Nothing;
         }
+
         let holder = record.value.holder;
-        let (newer, old) = insert(&mut self.locks, name.clone(), record);
-        if newer {
-            if let Some(session) = old.and_then(|old| old.value.holder) {
-                forget(&mut self.held, &session, &name);
-                forget(&mut self.unstarted, &session, &name);
+        if let Insertion::Stored { replaced } = insert(&mut self.locks, name.clone(), record) {
+            if let Some(old) = replaced {
+                self.forget_holder(&name, &old);
             }
             if let Some(session) = holder {
                 if !started {
-                    (self.unstarted.entry(session).or_default()).insert(name.clone());
+                    self.unstarted
+                        .entry(session)
+                        .or_default()
+                        .insert(name.clone());
                 }
                 self.held.entry(session).or_default().insert(name);
             }
@@ -377,10 +402,20 @@ impl View {
         ReplanTrigger::Lock
     }
 
+    /// Removes a replaced or deleted lock from the indexes of its holder.
+    fn forget_holder(&mut self, name: &Name, lock: &Lock) {
+        if let Some(session) = lock.holder {
+            forget(&mut self.held, &session, name);
+            forget(&mut self.unstarted, &session, name);
+        }
+    }
+
+    /// Applies the deletion of a key at `revision`.
     fn remove(&mut self, id: &RecordId, revision: Revision) -> ReplanTrigger {
         match id {
             RecordId::Member(name) => {
-                if let Some(session) = take(&mut self.cards, name, revision).and_then(|c| c.life) {
+                let removed = take(&mut self.cards, name, revision);
+                if let Some(session) = removed.and_then(|record| record.life) {
                     self.sessions.remove(&session);
                 }
                 return ReplanTrigger::Loss;
@@ -396,12 +431,10 @@ impl View {
                 return ReplanTrigger::Loss;
             }
             RecordId::Lock(name) => {
-                let at = self.deleted_locks.entry(name.clone()).or_default();
-                *at = revision.max(*at);
-                if let Some(session) = take(&mut self.locks, name, revision).and_then(|l| l.holder)
-                {
-                    forget(&mut self.held, &session, name);
-                    forget(&mut self.unstarted, &session, name);
+                let deleted_at = self.deleted_locks.entry(name.clone()).or_default();
+                *deleted_at = revision.max(*deleted_at);
+                if let Some(lock) = take(&mut self.locks, name, revision) {
+                    self.forget_holder(name, &lock);
                 }
             }
             RecordId::Lost(name) => drop(take(&mut self.lost, name, revision)),
@@ -438,7 +471,8 @@ fn is_started(unstarted: &BTreeMap<SessionId, BTreeSet<Name>>, name: &str, lock:
     of_holder.is_none_or(|names| !names.contains(name))
 }
 
-fn with<T: DeserializeOwned>(
+/// Decodes an entry and passes the record to `put`. Skips an unreadable entry.
+fn with_record<T: DeserializeOwned>(
     entry: &Entry,
     put: impl FnOnce(Versioned<T>) -> ReplanTrigger,
 ) -> ReplanTrigger {
@@ -448,34 +482,50 @@ fn with<T: DeserializeOwned>(
     })
 }
 
-/// Inserts the record unless the stored one is at least as new. Returns (was inserted, replaced record).
-fn insert<T>(
-    records: &mut Records<T>,
-    name: Name,
-    record: Versioned<T>,
-) -> (bool, Option<Versioned<T>>) {
-    let known = records.get(&name).map(|known| known.revision);
-    if known.is_some_and(|known| known >= record.revision) {
-        return (false, None);
-    }
-    (true, records.insert(name, record))
+/// The result of [`insert`].
+enum Insertion<T> {
+    /// The stored record is at least as new, and stays.
+    Outdated,
+    Stored {
+        replaced: Option<T>,
+    },
 }
 
+/// Inserts the record unless the stored one is at least as new.
+fn insert<T>(records: &mut Records<T>, name: Name, record: Versioned<T>) -> Insertion<T> {
+    let known = records.get(&name).map(|known| known.revision);
+    if known.is_some_and(|known| known >= record.revision) {
+        return Insertion::Outdated;
+    }
+    let replaced = records.insert(name, record).map(|old| old.value);
+    Insertion::Stored { replaced }
+}
+
+fn newer_than<T>(
+    records: Records<T>,
+    revision: Revision,
+) -> impl Iterator<Item = (Name, Versioned<T>)> {
+    records
+        .into_iter()
+        .filter(move |(_, record)| record.revision > revision)
+}
+
+/// Stores the record and returns `trigger`, unless the stored one is at least as new.
 fn replace<T>(
-    at: &mut Option<Versioned<T>>,
+    slot: &mut Option<Versioned<T>>,
     record: Versioned<T>,
     trigger: ReplanTrigger,
 ) -> ReplanTrigger {
-    if at
-        .as_ref()
-        .is_some_and(|old| old.revision >= record.revision)
+    if let Some(old) = slot
+        && old.revision >= record.revision
     {
         return ReplanTrigger::Nothing;
     }
-    *at = Some(record);
+    *slot = Some(record);
     trigger
 }
 
+/// Removes a record that was deleted at `revision`, unless it was written again later.
 fn take<T>(records: &mut Records<T>, name: &Name, revision: Revision) -> Option<T> {
     if records.get(name)?.revision > revision {
         return None;
