@@ -29,13 +29,15 @@ pub(crate) fn plan_around(
     let placing = Placing::new(candidates, weights, released);
     let mut best = current.clone();
     let mut lowest = placing.cost(current);
+
     loop {
         let next = step(placing.clone(), balance, candidates, &best);
         let cost = placing.cost(&next);
         if cost >= lowest {
             return best;
         }
-        (best, lowest) = (next, cost);
+        best = next;
+        lowest = cost;
     }
 }
 
@@ -60,57 +62,17 @@ fn step(
     candidates: &[Candidate],
     current: &Assignments,
 ) -> Assignments {
-    let weights = placing.weights;
-    let released = placing.released;
-    let mut nominal = current.clone();
-    for &name in released.keys() {
-        if let Some(first) = placing.first_to_release(name) {
-            nominal.insert(name.clone(), first.clone());
-        }
-    }
-    let balanced = balance(candidates, weights, &nominal);
-    // Members may reach their resource limits, so assign the resources in order of priority. First, resources
-    // that have already moved off a failing member keep their new owner. Next, resources that need not move
-    // keep their current owner.
-    for &name in released.keys() {
-        if let Some(owner) = current
-            .get(name)
-            .filter(|to| placing.eligibility(to) != Eligibility::Out)
-        {
-            placing.offer(name, owner);
-        }
-    }
-    for (name, owner) in current
-        .iter()
-        .filter(|(name, _)| weights.contains_key(*name))
-    {
-        if balanced.get(name).is_none_or(|to| to == owner)
-            && placing.eligibility(owner) != Eligibility::Out
-        {
-            placing.offer(name, owner);
-        }
-    }
-    // Assign resources that have an owner before new ones. If an owned resource were left out of the plan,
-    // its work would keep running, and its owner could exceed its resource limit. Resources of open members
-    // come first, because only their places can be given to other resources.
-    let mut by_priority: [Vec<&Name>; 3] = Default::default();
-    for name in weights.keys() {
-        let priority = match current.get(name).map(|owner| placing.eligibility(owner)) {
-            Some(Eligibility::Open) => 0,
-            Some(_) => 1,
-            None => 2,
-        };
-        by_priority[priority].push(name);
-    }
-    for names in by_priority {
-        for &name in &names {
-            if let Some(to) = balanced
-                .get(name)
-                .filter(|to| placing.eligibility(to) == Eligibility::Open)
-            {
-                placing.offer(name, to);
-            }
-        }
+    let balanced = balance(
+        candidates,
+        placing.weights,
+        &placing.nominal_owners(current),
+    );
+
+    // Members may reach their resource limits, so assign the resources in order of priority.
+    placing.keep_diverted(current);
+    placing.keep_unmoved(current, &balanced);
+    for names in placing.by_priority(current) {
+        placing.follow_balanced(&names, &balanced);
         for name in names {
             placing.find_owner(name, current.get(name));
         }
@@ -127,6 +89,7 @@ struct Load {
     free: u64,
 }
 
+/// A plan under construction. The first assignment of a resource is final.
 #[derive(Clone)]
 struct Placing<'a> {
     weights: &'a Weights,
@@ -149,6 +112,7 @@ impl<'a> Placing<'a> {
             .iter()
             .map(|candidate| (&candidate.name, load(candidate)))
             .collect();
+
         // A resource that failed on a member adds twice its weight to that member's load, so that members
         // with few failures are tried first.
         for (name, members) in released {
@@ -159,6 +123,7 @@ impl<'a> Placing<'a> {
                     .and_modify(|load| load.weight += penalty);
             }
         }
+
         let open = candidates
             .iter()
             .filter(|candidate| candidate.door == Eligibility::Open);
@@ -183,6 +148,69 @@ impl<'a> Placing<'a> {
         members.find(|member| self.eligibility(member) == Eligibility::Open)
     }
 
+    /// The `current` plan, but with each released resource on the member whose load it counts as.
+    fn nominal_owners(&self, current: &Assignments) -> Assignments {
+        let mut nominal = current.clone();
+        for &name in self.released.keys() {
+            if let Some(first) = self.first_to_release(name) {
+                nominal.insert(name.clone(), first.clone());
+            }
+        }
+        nominal
+    }
+
+    /// Lets resources that have already moved off a failing member keep their new owner.
+    fn keep_diverted(&mut self, current: &Assignments) {
+        for &name in self.released.keys() {
+            if let Some(owner) = current.get(name)
+                && self.eligibility(owner) != Eligibility::Out
+            {
+                self.offer(name, owner);
+            }
+        }
+    }
+
+    /// Lets resources that the `balanced` plan does not move keep their current owner.
+    fn keep_unmoved(&mut self, current: &Assignments, balanced: &Assignments) {
+        for (name, owner) in current {
+            let exists = self.weights.contains_key(name);
+            let stays = balanced.get(name).is_none_or(|to| to == owner);
+            if exists && stays && self.eligibility(owner) != Eligibility::Out {
+                self.offer(name, owner);
+            }
+        }
+    }
+
+    /// Groups the resources in the order in which they must be assigned.
+    ///
+    /// Resources that have an owner come before new ones. If an owned resource were left out of the plan, its
+    /// work would keep running, and its owner could exceed its resource limit. Resources of open members come
+    /// first, because only their places can be given to other resources.
+    fn by_priority(&self, current: &Assignments) -> [Vec<&'a Name>; 3] {
+        let mut of_open_members = Vec::new();
+        let mut of_other_members = Vec::new();
+        let mut unowned = Vec::new();
+        for name in self.weights.keys() {
+            match current.get(name).map(|owner| self.eligibility(owner)) {
+                Some(Eligibility::Open) => of_open_members.push(name),
+                Some(_) => of_other_members.push(name),
+                None => unowned.push(name),
+            }
+        }
+        [of_open_members, of_other_members, unowned]
+    }
+
+    /// Offers each of these resources to its owner in the `balanced` plan, if that member may gain resources.
+    fn follow_balanced(&mut self, names: &[&Name], balanced: &Assignments) {
+        for &name in names {
+            if let Some(owner) = balanced.get(name)
+                && self.eligibility(owner) == Eligibility::Open
+            {
+                self.offer(name, owner);
+            }
+        }
+    }
+
     /// Rates a plan. Must be called before any resource is placed.
     fn cost(&self, plan: &Assignments) -> Cost {
         let mut cost = Cost {
@@ -191,21 +219,25 @@ impl<'a> Placing<'a> {
         };
         let mut counts: BTreeMap<&Name, u64> = BTreeMap::new();
         let mut nominal: BTreeMap<&Name, u128> = BTreeMap::new();
+
         for (name, owner) in plan {
             let (Some(&weight), Some(load)) = (self.weights.get(name), self.loads.get(owner))
             else {
                 cost.invalid += 1;
                 continue;
             };
+
             let count = counts.entry(owner).or_default();
             *count += 1;
             cost.invalid += usize::from(*count > load.free);
             cost.unassigned -= 1;
             cost.on_departing += usize::from(load.eligibility == Eligibility::Out);
             cost.on_failing += usize::from(self.has_released(name, owner));
+
             let charged = self.first_to_release(name).unwrap_or(owner);
             *nominal.entry(charged).or_default() += u128::from(weight.max(1));
         }
+
         for (member, load) in nominal {
             // The scale keeps the quotient from rounding to zero for large shares.
             let square = (load * load).saturating_mul(1 << u32::BITS);
@@ -228,9 +260,12 @@ impl<'a> Placing<'a> {
         }
     }
 
+    /// Assigns a resource to `member`, unless it is already assigned or the member is full.
     fn place(&mut self, name: &Name, member: &Name) {
-        let load = self.loads.get_mut(member).filter(|load| load.free > 0);
-        if let Some(load) = load.filter(|_| !self.next.contains_key(name)) {
+        if let Some(load) = self.loads.get_mut(member)
+            && load.free > 0
+            && !self.next.contains_key(name)
+        {
             load.weight += u64::from(self.weights[name].max(1));
             load.free -= 1;
             self.next.insert(name.clone(), member.clone());
@@ -240,37 +275,45 @@ impl<'a> Placing<'a> {
     /// Assigns a resource that is still unassigned. Prefers its current owner, then the least loaded member
     /// on which it has not failed, then any member with capacity.
     fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
-        if let Some(current) =
-            current.filter(|current| self.eligibility(current) != Eligibility::Out)
+        if let Some(owner) = current
+            && self.eligibility(owner) != Eligibility::Out
         {
-            self.offer(name, current);
+            self.offer(name, owner);
         }
         if self.next.contains_key(name) {
             return;
         }
+
         self.takers.retain(|member| self.loads[member].free > 0);
-        let pressure = |member: &&Name| {
-            let load = self.loads[*member];
-            load.weight.saturating_mul(1_000_000) / load.share
-        };
-        let untried = self
-            .takers
-            .iter()
-            .copied()
-            .filter(|to| !self.has_released(name, to));
-        let candidates = [
-            untried.min_by_key(pressure),
-            current,
-            self.takers.first().copied(),
-        ];
+        let untried = self.least_loaded_untried(name);
+        let any_taker = self.takers.first().copied();
+        let mut choices: Vec<&Name> = [untried, current, any_taker]
+            .into_iter()
+            .flatten()
+            .collect();
+
         // If the resource has failed on a member that is drained or leaving, try that member last.
-        let is_stuck =
-            |to: &Name| self.eligibility(to) == Eligibility::Out && self.has_released(name, to);
-        let mut candidates: Vec<&Name> = candidates.into_iter().flatten().collect();
-        candidates.sort_by_key(|to| is_stuck(to));
-        for member in candidates {
+        let is_last_resort = |member: &Name| {
+            self.eligibility(member) == Eligibility::Out && self.has_released(name, member)
+        };
+        choices.sort_by_key(|member| is_last_resort(member));
+
+        // The first of these members that has room gets the resource.
+        for member in choices {
             self.place(name, member);
         }
+    }
+
+    /// The least loaded of the `takers` that has not released the resource.
+    fn least_loaded_untried(&self, name: &Name) -> Option<&'a Name> {
+        self.takers
+            .iter()
+            .copied()
+            .filter(|member| !self.has_released(name, member))
+            .min_by_key(|member| {
+                let load = self.loads[*member];
+                load.weight.saturating_mul(1_000_000) / load.share
+            })
     }
 }
 

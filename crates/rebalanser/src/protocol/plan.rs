@@ -12,6 +12,7 @@ mod spread;
 #[cfg(test)]
 mod stability;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::record::Name;
@@ -62,11 +63,12 @@ pub type Assignments = BTreeMap<Name, Name>;
 pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) -> Assignments {
     let mut planner = Planner::new(candidates, weights, current);
     if planner.open.is_empty() {
-        return planner.shares(candidates, current);
+        return planner.assignments(candidates, current);
     }
-    let mut weighed = weights.values();
-    let first = weighed.next();
-    if weighed.all(|weight| Some(weight) == first) {
+
+    let first_weight = weights.values().next();
+    let has_equal_weights = weights.values().all(|weight| Some(weight) == first_weight);
+    if has_equal_weights {
         planner.even_out();
     } else {
         planner.place_by_weight();
@@ -74,7 +76,8 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
         // moves nothing shows that the next plan, which starts with the same pass, moves nothing either.
         while planner.level() {}
     }
-    spread(weights, current, planner.shares(candidates, current))
+
+    spread(weights, current, planner.assignments(candidates, current))
 }
 
 /// Assigns the resources that have no eligible owner, and moves no others.
@@ -84,7 +87,7 @@ pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments)
     if !planner.open.is_empty() {
         planner.place_by_weight();
     }
-    spread(weights, current, planner.shares(candidates, current))
+    spread(weights, current, planner.assignments(candidates, current))
 }
 
 /// A load divided by a share. The scale exceeds every share, so any change of the load changes the result.
@@ -103,51 +106,68 @@ struct Planner<'a> {
     items: Vec<Item<'a>>,
     /// The candidates that may gain resources.
     open: Vec<usize>,
+    /// For each candidate, its relative share of the load.
     share: Vec<u64>,
+    /// For each candidate, its maximum number of resources.
     most: Vec<usize>,
     /// For each candidate, its resources as indices into `items`.
     has: Vec<Vec<usize>>,
+    /// For each candidate, the total weight of its resources.
     load: Vec<u64>,
+    /// The resources that need an owner, as indices into `items`.
     orphans: Vec<usize>,
 }
 
+/// A candidate's claim to one of the resources that are left when all quotas are rounded down.
+struct Claim {
+    /// The candidate's position in [`Planner::open`].
+    slot: usize,
+    /// The numerator of the fraction that was rounded off.
+    remainder: u128,
+    /// Whether the candidate already has more resources than its rounded quota.
+    has_extra: bool,
+}
+
 impl<'a> Planner<'a> {
+    /// Starts from the `current` plan. A resource becomes an orphan if its owner cannot keep it.
     fn new(candidates: &[Candidate], weights: &'a Weights, current: &Assignments) -> Self {
-        let places: BTreeMap<&str, usize> = candidates
-            .iter()
-            .enumerate()
-            .map(|(at, candidate)| (&*candidate.name, at))
-            .collect();
-        let open = |(at, candidate): (usize, &Candidate)| {
-            (candidate.door == Eligibility::Open).then_some(at)
-        };
+        let is_open = |index: &usize| candidates[*index].door == Eligibility::Open;
+        let share = |candidate: &Candidate| u64::from(candidate.share.max(1));
+        let limit = |candidate: &Candidate| candidate.most.map_or(usize::MAX, |most| most as usize);
         let mut planner = Self {
             items: Vec::with_capacity(weights.len()),
-            open: candidates.iter().enumerate().filter_map(open).collect(),
-            share: candidates
-                .iter()
-                .map(|s| u64::from(s.share.max(1)))
-                .collect(),
-            most: candidates
-                .iter()
-                .map(|s| s.most.map_or(usize::MAX, |most| most as usize))
-                .collect(),
+            open: (0..candidates.len()).filter(is_open).collect(),
+            share: candidates.iter().map(share).collect(),
+            most: candidates.iter().map(limit).collect(),
             has: vec![Vec::new(); candidates.len()],
             load: vec![0; candidates.len()],
             orphans: Vec::new(),
         };
-        for (at, (name, weight)) in weights.iter().enumerate() {
+
+        let index_by_name: BTreeMap<&str, usize> = candidates
+            .iter()
+            .enumerate()
+            .map(|(index, candidate)| (&*candidate.name, index))
+            .collect();
+        for (item, (name, weight)) in weights.iter().enumerate() {
             let weight = u64::from((*weight).max(1));
             planner.items.push(Item { name, weight });
-            let owner = current.get(name).and_then(|owner| places.get(&**owner));
-            match owner.filter(|&&owner| candidates[owner].door != Eligibility::Out) {
-                Some(&owner) if planner.has[owner].len() < planner.most[owner] => {
-                    planner.give(at, owner)
-                }
-                _ => planner.orphans.push(at),
+
+            if let Some(owner_name) = current.get(name)
+                && let Some(&owner) = index_by_name.get(&**owner_name)
+                && candidates[owner].door != Eligibility::Out
+                && planner.has_room(owner)
+            {
+                planner.give(item, owner);
+            } else {
+                planner.orphans.push(item);
             }
         }
         planner
+    }
+
+    fn has_room(&self, candidate: usize) -> bool {
+        self.has[candidate].len() < self.most[candidate]
     }
 
     fn give(&mut self, item: usize, to: usize) {
@@ -162,12 +182,13 @@ impl<'a> Planner<'a> {
             let keeps = quota.min(self.has[candidate].len());
             self.orphans.extend(self.has[candidate].drain(keeps..));
         }
+
         let mut orphans = std::mem::take(&mut self.orphans).into_iter();
-        for (at, &quota) in quotas.iter().enumerate() {
-            let candidate = self.open[at];
+        for (&candidate, &quota) in self.open.iter().zip(&quotas) {
             let missing = quota - self.has[candidate].len();
             self.has[candidate].extend(orphans.by_ref().take(missing));
         }
+
         // Any resources that are left over exceed the total capacity of the candidates.
         self.orphans = orphans.collect();
     }
@@ -181,24 +202,30 @@ impl<'a> Planner<'a> {
             .map(|&candidate| self.has[candidate].len())
             .sum();
         let mut left = kept + self.orphans.len();
+
+        // A slot is a position in `open`, and in `quotas`.
         let mut quotas = vec![0; self.open.len()];
         let mut unfilled: Vec<usize> = (0..self.open.len()).collect();
+
         // If a candidate's proportional number of resources exceeds its limit, set its quota to the limit.
         // Then divide the remaining resources among the other candidates.
         while !unfilled.is_empty() {
             let shares: u128 = unfilled
                 .iter()
-                .map(|&at| u128::from(self.share_of(at)))
+                .map(|&slot| u128::from(self.share_of(slot)))
                 .sum();
-            let part = |at: usize| left as u128 * u128::from(self.share_of(at));
-            let full = |&at: &usize| part(at) > self.most_of(at) as u128 * shares;
-            let Some(at) = unfilled.iter().position(full) else {
+            // This is `left * share / shares > most`, without the rounding of a division.
+            let exceeds_limit = |&slot: &usize| {
+                left as u128 * u128::from(self.share_of(slot)) > self.most_of(slot) as u128 * shares
+            };
+            let Some(position) = unfilled.iter().position(exceeds_limit) else {
                 self.round(&mut quotas, &unfilled, left, shares);
                 break;
             };
-            let candidate = unfilled.remove(at);
-            quotas[candidate] = self.most_of(candidate);
-            left -= quotas[candidate];
+
+            let slot = unfilled.remove(position);
+            quotas[slot] = self.most_of(slot);
+            left -= quotas[slot];
         }
         quotas
     }
@@ -206,49 +233,58 @@ impl<'a> Planner<'a> {
     /// Divides `left` resources among the `unfilled` candidates in proportion to their shares, and rounds the
     /// results to whole `quotas`. `shares` is the sum of those shares.
     fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
-        let mut rest = left;
-        let mut by_need = Vec::with_capacity(unfilled.len());
-        for &at in unfilled {
-            let part = left as u128 * u128::from(self.share_of(at));
-            let whole = usize::try_from(part / shares).expect("at most all resources");
-            quotas[at] = whole;
-            rest -= whole;
-            by_need.push((part % shares, self.has[self.open[at]].len() > whole, at));
+        // Round every quota down.
+        let mut spare = left;
+        let mut claims = Vec::with_capacity(unfilled.len());
+        for &slot in unfilled {
+            let numerator = left as u128 * u128::from(self.share_of(slot));
+            let quota = usize::try_from(numerator / shares).expect("at most all resources");
+            quotas[slot] = quota;
+            spare -= quota;
+            claims.push(Claim {
+                slot,
+                remainder: numerator % shares,
+                has_extra: self.has[self.open[slot]].len() > quota,
+            });
         }
-        by_need.sort_by_cached_key(|&(part, has_more, at)| {
-            let need = std::cmp::Reverse((part, has_more));
-            (need, self.count_like_first_orphan(at), at)
+
+        // The spare resources go to the largest remainders. In a tie, prefer a candidate that already has the
+        // extra resource, which saves a move.
+        claims.sort_by_cached_key(|claim| {
+            let need = Reverse((claim.remainder, claim.has_extra));
+            (need, self.count_like_first_orphan(claim.slot), claim.slot)
         });
-        for (.., at) in by_need {
-            if rest > 0 && quotas[at] < self.most_of(at) {
-                quotas[at] += 1;
-                rest -= 1;
+        for Claim { slot, .. } in claims {
+            if spare > 0 && quotas[slot] < self.most_of(slot) {
+                quotas[slot] += 1;
+                spare -= 1;
             }
         }
     }
 
     /// Breaks ties, because resources that are added in turn would otherwise give each member one kind.
-    fn count_like_first_orphan(&self, at: usize) -> usize {
+    fn count_like_first_orphan(&self, slot: usize) -> usize {
         let kind_of = |item: &usize| Kind::of(self.items[*item].name);
         let Some(kind) = self.orphans.first().map(kind_of) else {
             return 0;
         };
-        let held = self.has[self.open[at]].iter();
+        let held = self.has[self.open[slot]].iter();
         held.filter(|item| kind_of(item) == kind).count()
     }
 
-    fn share_of(&self, at: usize) -> u64 {
-        self.share[self.open[at]]
+    fn share_of(&self, slot: usize) -> u64 {
+        self.share[self.open[slot]]
     }
 
-    fn most_of(&self, at: usize) -> usize {
-        self.most[self.open[at]]
+    fn most_of(&self, slot: usize) -> usize {
+        self.most[self.open[slot]]
     }
 
     fn pressure(&self, candidate: usize) -> u128 {
         pressure(self.load[candidate], self.share[candidate])
     }
 
+    /// The open candidates, each after its pressure, so that the least loaded comes first.
     fn by_pressure(&self) -> BTreeSet<(u128, usize)> {
         let open = self.open.iter();
         open.map(|&candidate| (self.pressure(candidate), candidate))
@@ -258,16 +294,18 @@ impl<'a> Planner<'a> {
     /// Assigns unowned resources to the least loaded candidate, heaviest first.
     fn place_by_weight(&mut self) {
         let mut orphans = std::mem::take(&mut self.orphans);
-        orphans.sort_by_key(|&item| (std::cmp::Reverse(self.items[item].weight), item));
+        orphans.sort_by_key(|&item| (Reverse(self.items[item].weight), item));
         let mut candidates = self.by_pressure();
-        candidates.retain(|&(_, candidate)| self.has[candidate].len() < self.most[candidate]);
+        candidates.retain(|&(_, candidate)| self.has_room(candidate));
+
         for item in orphans {
             let Some((_, candidate)) = candidates.pop_first() else {
+                // All candidates are full.
                 self.orphans.push(item);
                 continue;
             };
             self.give(item, candidate);
-            if self.has[candidate].len() < self.most[candidate] {
+            if self.has_room(candidate) {
                 candidates.insert((self.pressure(candidate), candidate));
             }
         }
@@ -278,88 +316,109 @@ impl<'a> Planner<'a> {
     ///
     /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
     fn level(&mut self) -> bool {
-        let total = |of: &[u64]| -> u64 { self.open.iter().map(|&at| of[at]).sum() };
-        let mut shares = total(&self.share);
-        let mut load = total(&self.load);
+        let mut shares: u64 = self
+            .open
+            .iter()
+            .map(|&candidate| self.share[candidate])
+            .sum();
+        let mut load: u64 = self
+            .open
+            .iter()
+            .map(|&candidate| self.load[candidate])
+            .sum();
         let mut candidates = self.by_pressure();
         // `stuck` holds the overloaded candidates that no move can help, such as one with a single very heavy
         // resource. They are left out, and the other candidates are balanced among themselves.
         let mut stuck = BTreeSet::new();
         let mut has_moved = false;
+
         loop {
-            let enough = pressure(load.saturating_mul(105), shares.max(1) * 100);
-            let mut loaded = candidates
+            let tolerated = pressure(load.saturating_mul(105), shares.max(1) * 100);
+            let most_loaded = candidates
                 .iter()
                 .rev()
-                .take_while(|(high, _)| *high > enough);
-            let Some(&(high, from)) = loaded.find(|(_, candidate)| !stuck.contains(candidate))
-            else {
+                .take_while(|(pressure, _)| *pressure > tolerated)
+                .find(|(_, candidate)| !stuck.contains(candidate));
+            let Some(&(from_pressure, from)) = most_loaded else {
                 return has_moved;
             };
-            let free = |&&(_, candidate): &&(u128, usize)| {
-                self.has[candidate].len() < self.most[candidate]
-            };
-            let Some(&(low, to)) = candidates.iter().find(free).filter(|(_, to)| *to != from)
-            else {
+
+            let least_loaded = candidates
+                .iter()
+                .find(|(_, candidate)| self.has_room(*candidate));
+            let Some(&(to_pressure, to)) = least_loaded.filter(|(_, to)| *to != from) else {
                 return has_moved;
             };
-            let Some(at) = self.best_move(from, to, high) else {
+
+            let Some(position) = self.best_move(from, to, from_pressure) else {
                 stuck.insert(from);
                 shares -= self.share[from];
                 load = load.saturating_sub(self.load[from]);
                 continue;
             };
-            candidates.remove(&(high, from));
-            candidates.remove(&(low, to));
-            let item = self.has[from].remove(at);
-            self.load[from] -= self.items[item].weight;
-            self.give(item, to);
-            has_moved = true;
+
+            // The move changes both pressures, so both candidates must be sorted in again.
+            candidates.remove(&(from_pressure, from));
+            candidates.remove(&(to_pressure, to));
+            self.transfer(from, position, to);
             candidates.insert((self.pressure(from), from));
             candidates.insert((self.pressure(to), to));
+            has_moved = true;
         }
     }
 
+    /// Moves the resource at `position` in `has[from]` to the candidate `to`.
+    fn transfer(&mut self, from: usize, position: usize, to: usize) {
+        let item = self.has[from].remove(position);
+        self.load[from] -= self.items[item].weight;
+        self.give(item, to);
+    }
+
     /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move leaves the
-    /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `high`.
-    fn best_move(&self, from: usize, to: usize, high: u128) -> Option<usize> {
-        let after = |item: usize| {
-            let load = self.load[to] + self.items[item].weight;
-            pressure(load, self.share[to])
-        };
-        let items = self.has[from].iter().enumerate();
-        items
-            .filter(|(_, item)| after(**item) < high)
-            .max_by_key(|(at, item)| {
-                let left = self.load[from] - self.items[**item].weight;
-                let left = pressure(left, self.share[from]);
-                (std::cmp::Reverse(left.max(after(**item))), *at)
+    /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `limit`.
+    fn best_move(&self, from: usize, to: usize, limit: u128) -> Option<usize> {
+        let giver_after =
+            |item: usize| pressure(self.load[from] - self.items[item].weight, self.share[from]);
+        let taker_after =
+            |item: usize| pressure(self.load[to] + self.items[item].weight, self.share[to]);
+
+        self.has[from]
+            .iter()
+            .copied()
+            .enumerate()
+            .filter(|&(_, item)| taker_after(item) < limit)
+            .min_by_key(|&(position, item)| {
+                let higher_pressure = giver_after(item).max(taker_after(item));
+                // Of equally good moves, the last one wins.
+                (higher_pressure, Reverse(position))
             })
-            .map(|(at, _)| at)
+            .map(|(position, _)| position)
     }
 
     /// Returns the finished plan, with names instead of indices. A resource that no member can take stays
     /// with its current owner, up to that owner's limit.
-    fn shares(&self, candidates: &[Candidate], current: &Assignments) -> Assignments {
-        let mut shares = Assignments::new();
-        for (candidate, has) in candidates.iter().zip(&self.has) {
-            let of_candidate = has.iter().map(|&item| self.items[item].name.clone());
-            shares.extend(of_candidate.map(|item| (item, candidate.name.clone())));
+    fn assignments(&self, candidates: &[Candidate], current: &Assignments) -> Assignments {
+        let mut assignments = Assignments::new();
+        for (candidate, items) in candidates.iter().zip(&self.has) {
+            for &item in items {
+                assignments.insert(self.items[item].name.clone(), candidate.name.clone());
+            }
         }
+
         let mut counts: Vec<usize> = self.has.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;
-            let owner = current.get(name);
-            let candidate =
-                owner.and_then(|owner| candidates.iter().position(|s| s.name == *owner));
-            if let Some(candidate) =
-                candidate.filter(|&candidate| counts[candidate] < self.most[candidate])
+            if let Some(owner_name) = current.get(name)
+                && let Some(owner) = candidates
+                    .iter()
+                    .position(|candidate| candidate.name == *owner_name)
+                && counts[owner] < self.most[owner]
             {
-                counts[candidate] += 1;
-                shares.insert(name.clone(), candidates[candidate].name.clone());
+                counts[owner] += 1;
+                assignments.insert(name.clone(), candidates[owner].name.clone());
             }
         }
-        shares
+        assignments
     }
 }
 

@@ -21,7 +21,9 @@ impl Kind {
     const OTHER: Self = Self(0);
 
     pub(super) fn of(name: &str) -> Self {
-        Self(hash(name.split(|it: char| it.is_ascii_digit())))
+        Self(hash(
+            name.split(|character: char| character.is_ascii_digit()),
+        ))
     }
 }
 
@@ -53,9 +55,14 @@ impl<'a> Stock<'a> {
     /// Removes a resource of the kind that the receiver lacks most, compared with this stock.
     fn take_for(&mut self, receiver: &mut Mix) -> Option<&'a Name> {
         let size: usize = self.by_kind.values().map(Vec::len).sum();
-        let available = self.by_kind.iter_mut().filter(|(_, it)| !it.is_empty());
+        let available = self
+            .by_kind
+            .iter_mut()
+            .filter(|(_, names)| !names.is_empty());
         let (kind, names) = available.max_by_key(|(kind, names)| {
             let held = receiver.by_kind.get(*kind).copied().unwrap_or(0);
+            // This is the kind's fraction of the stock minus its fraction of the receiver's resources, multiplied
+            // by both totals to avoid a division.
             names.len() as i128 * receiver.planned as i128 - held as i128 * size as i128
         })?;
         *receiver.by_kind.entry(*kind).or_default() += 1;
@@ -73,6 +80,7 @@ pub(super) fn spread(
         return planned;
     }
 
+    // Count what each owner has and must give to whom, separately for each weight.
     let mut stocks: BTreeMap<(Option<&Name>, u32), Stock<'_>> = BTreeMap::new();
     let mut mixes: BTreeMap<(&Name, u32), Mix> = BTreeMap::new();
     for (name, kind) in classify(&planned) {
@@ -92,6 +100,7 @@ pub(super) fn spread(
         }
     }
 
+    // Make the same moves, but choose for each the resource that suits its receiver. The owner keeps the rest.
     let mut next = Assignments::new();
     for ((owner, weight), mut stock) in stocks {
         let mut receivers = std::mem::take(&mut stock.receivers);
