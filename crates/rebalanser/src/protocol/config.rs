@@ -307,13 +307,11 @@ impl Config {
     }
 
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
-        let name = self.name.as_deref();
-        for (what, text) in [("group", Some(&*self.group)), ("name", name)] {
-            let bytes = text.map_or(1, str::len);
-            if !NAME.contains(&bytes) {
-                return Err(ConfigError::Name { what, bytes });
-            }
+        check_length("group", &self.group)?;
+        if let Some(name) = &self.name {
+            check_length("name", name)?;
         }
+
         if self.ttl < Duration::from_millis(100) {
             return Err(ConfigError::ShortTtl(self.ttl));
         }
@@ -322,6 +320,7 @@ impl Config {
             let ttl = self.ttl;
             return Err(ConfigError::NoTimeToWork { budget, ttl });
         }
+
         if self.share == 0 {
             return Err(ConfigError::NoShare);
         }
@@ -333,4 +332,12 @@ impl Config {
         }
         Ok(self)
     }
+}
+
+fn check_length(what: &'static str, name: &str) -> Result<(), ConfigError> {
+    let bytes = name.len();
+    if !NAME.contains(&bytes) {
+        return Err(ConfigError::Name { what, bytes });
+    }
+    Ok(())
 }

@@ -54,7 +54,7 @@ pub enum LogEvent {
 impl fmt::Display for LogEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let or_none =
-            |session: &Option<SessionId>| session.map_or("none".to_owned(), |l| l.to_string());
+            |session: &Option<SessionId>| session.map_or("none".to_owned(), |id| id.to_string());
         match self {
             Self::Joined(session) => write!(f, "joined the group with session {session}"),
             Self::NameTaken(name, session) => write!(

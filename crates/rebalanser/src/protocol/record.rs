@@ -403,6 +403,7 @@ impl Keys {
                 _ => None,
             };
         };
+
         let name = decode(name)?;
         match kind {
             "member" => Some(RecordId::Member(name)),
@@ -442,6 +443,7 @@ fn decode(key: &str) -> Option<Name> {
     if !key.contains('%') {
         return Some(key.into());
     }
+
     let mut bytes = Vec::with_capacity(key.len());
     let mut rest = key.as_bytes();
     while let [first, tail @ ..] = rest {

@@ -28,8 +28,9 @@ impl ResourceList {
         let mut weights = BTreeMap::new();
         for (name, weight) in resources {
             let name = checked_name(name.as_ref())?;
-            let other = weights.insert(Name::from(name), weight);
-            if let Some(other) = other.filter(|other| *other != weight) {
+            if let Some(other) = weights.insert(Name::from(name), weight)
+                && other != weight
+            {
                 let why = format!("the resource {name} has two weights, {other} and {weight}");
                 return Err(Refusal::Invalid(why).into());
             }
