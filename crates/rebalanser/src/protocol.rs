@@ -10,6 +10,9 @@
 //! over once they have seen the heartbeat unchanged for a whole TTL on their own clocks. The registry's clock
 //! and leases are not used.
 //!
+//! `sequencer.rs` renews the lease, `member/lease.rs` stops work when renewals fail, and `member/reconcile.rs`
+//! hands resources over.
+//!
 //! | Write | Conditions besides the member's own heartbeat |
 //! |---|---|
 //! | join | The name's record is unchanged. A session writes its first heartbeat before it joins. |

@@ -7,9 +7,12 @@ mod declared;
 mod delay;
 mod failing;
 mod heartbeat_reader;
+mod lease;
+mod locks;
 mod loss;
 mod outcome;
 mod pending;
+mod presence;
 mod reconcile;
 mod rejections;
 mod serving;
@@ -30,7 +33,7 @@ use super::sequencer::WriteSequencer;
 use super::view::View;
 use super::{
     BootInfo, Config, ConfigError, Ending, Input, LogEvent, Now, Options, Output, Request,
-    Response, Silence, Strategy, Ticket, Timing,
+    Response, Strategy, Ticket, Timing,
 };
 use barrier::Stage;
 use coordinator::Coordinator;
@@ -375,41 +378,6 @@ impl Member {
         }
     }
 
-    /// When work must be asked to stop, unless a write is acknowledged first.
-    pub(crate) fn stops_at(&self) -> Duration {
-        let margin = match self.config.defect {
-            Some(super::Defect::NoMargin) => Duration::ZERO,
-            _ => self.config.stop_budget,
-        };
-        self.sequencer.until().saturating_sub(margin)
-    }
-
-    /// Ends the session: all work stops, and no resource is acquired for a TTL. The member then joins again
-    /// with a new session.
-    fn end_session(&mut self, cause: SessionEnd) {
-        let went_back = cause == SessionEnd::RegistryLostWrites;
-        let rests = self.config.ttl;
-        if self.phase == Phase::Present {
-            self.previous_deadline = self.sequencer.until();
-            self.log(LogEvent::Lost { went_back, rests });
-        }
-
-        self.renew_session_id();
-        if self.config.name.is_none() {
-            self.name = self.session.to_string().into();
-        }
-        self.begin_session(self.now.long + rests);
-
-        // Read the registry afresh. The old view is kept only to find out what the registry has lost.
-        let old_view = std::mem::take(&mut self.view);
-        self.loss.session_ended(old_view, cause);
-        self.sync = ViewSync::default();
-
-        // The new session holds no locks, so this stops all running work.
-        self.mark_all_dirty();
-        self.reconcile();
-    }
-
     fn renew_session_id(&mut self) {
         self.past_sessions.push_front(self.session);
         self.past_sessions.truncate(PAST_SESSIONS);
@@ -523,45 +491,6 @@ impl Member {
         if may_end {
             self.end(Ending::Left);
         }
-    }
-
-    /// Stops work `stop_budget` before the lease expires, and resumes on renewal. With [`Silence::Exit`], exits
-    /// the process if work is still running at its deadline.
-    fn enforce_lease(&mut self) {
-        let may_work = self.may_work();
-        if self.phase == Phase::Present && self.work.set_may_work(may_work) {
-            if may_work {
-                self.log(LogEvent::Heard);
-            } else {
-                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed());
-                self.log(LogEvent::Silent(silent_for));
-            }
-            // `reconcile` then stops or restarts the work on each resource.
-            self.mark_all_dirty();
-        }
-
-        let has_expired = self.now.long >= self.works_until();
-        if has_expired && self.config.silence == Silence::Exit && !self.work.is_idle() {
-            self.outputs.push_back(Output::Exit);
-        }
-    }
-
-    /// The deadline for running work, unless a write is acknowledged first.
-    fn works_until(&self) -> Duration {
-        match self.phase {
-            Phase::Present => self.sequencer.until(),
-            _ => self.previous_deadline,
-        }
-    }
-
-    /// When [`Self::enforce_lease`] must next act on running work.
-    fn lease_due(&self) -> Option<Duration> {
-        if self.work.is_idle() {
-            return None;
-        }
-        [self.stops_at(), self.works_until()]
-            .into_iter()
-            .find(|at| *at > self.now.long)
     }
 }
 

@@ -1,0 +1,94 @@
+//! Stops work when the lease is not renewed, and starts a new session when the lease is lost.
+//!
+//! Every acknowledged write renews the lease; see `sequencer.rs`. Without renewals, three things happen in turn,
+//! measured from the time at which the last acknowledged write was sent:
+//!
+//! 1. `stop_budget` before the lease expires, all work is asked to stop (`stops_at`).
+//! 2. After 99 % of the TTL, the lease expires, and all work must have ended (`works_until`).
+//! 3. After the whole TTL at the earliest, another member evicts this one by deleting its heartbeat (`eviction`
+//!    in `presence.rs`). A member with [`Silence::Wait`] is not evicted.
+//!
+//! Until the eviction, a single acknowledged write renews the lease, and the work restarts. After it, the next
+//! write is refused and the session ends (`end_session`).
+
+use std::time::Duration;
+
+use super::sync::ViewSync;
+use super::{Member, Phase, SessionEnd};
+use crate::protocol::{Defect, LogEvent, Output, Silence};
+
+impl Member {
+    /// Stops work `stop_budget` before the lease expires, and resumes on renewal. With [`Silence::Exit`], exits
+    /// the process if work is still running at its deadline.
+    pub(super) fn enforce_lease(&mut self) {
+        let may_work = self.may_work();
+        if self.phase == Phase::Present && self.work.set_may_work(may_work) {
+            if may_work {
+                self.log(LogEvent::Heard);
+            } else {
+                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed());
+                self.log(LogEvent::Silent(silent_for));
+            }
+            // `reconcile` then stops or restarts the work on each resource.
+            self.mark_all_dirty();
+        }
+
+        let has_expired = self.now.long >= self.works_until();
+        if has_expired && self.config.silence == Silence::Exit && !self.work.is_idle() {
+            self.outputs.push_back(Output::Exit);
+        }
+    }
+
+    /// When work must be asked to stop, unless a write is acknowledged first.
+    pub(crate) fn stops_at(&self) -> Duration {
+        let margin = match self.config.defect {
+            Some(Defect::NoMargin) => Duration::ZERO,
+            _ => self.config.stop_budget,
+        };
+        self.sequencer.until().saturating_sub(margin)
+    }
+
+    /// The deadline for running work, unless a write is acknowledged first.
+    fn works_until(&self) -> Duration {
+        match self.phase {
+            Phase::Present => self.sequencer.until(),
+            _ => self.previous_deadline,
+        }
+    }
+
+    /// When [`Self::enforce_lease`] must next act on running work.
+    pub(super) fn lease_due(&self) -> Option<Duration> {
+        if self.work.is_idle() {
+            return None;
+        }
+        [self.stops_at(), self.works_until()]
+            .into_iter()
+            .find(|at| *at > self.now.long)
+    }
+
+    /// Ends the session: all work stops, and no resource is acquired for a TTL. The member then joins again
+    /// with a new session.
+    pub(super) fn end_session(&mut self, cause: SessionEnd) {
+        let went_back = cause == SessionEnd::RegistryLostWrites;
+        let rests = self.config.ttl;
+        if self.phase == Phase::Present {
+            self.previous_deadline = self.sequencer.until();
+            self.log(LogEvent::Lost { went_back, rests });
+        }
+
+        self.renew_session_id();
+        if self.config.name.is_none() {
+            self.name = self.session.to_string().into();
+        }
+        self.begin_session(self.now.long + rests);
+
+        // Read the registry afresh. The old view is kept only to find out what the registry has lost.
+        let old_view = std::mem::take(&mut self.view);
+        self.loss.session_ended(old_view, cause);
+        self.sync = ViewSync::default();
+
+        // The new session holds no locks, so this stops all running work.
+        self.mark_all_dirty();
+        self.reconcile();
+    }
+}

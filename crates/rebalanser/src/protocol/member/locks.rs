@@ -1,0 +1,165 @@
+//! The writes that hand resources over: releasing locks, acquiring them, and reporting readiness.
+//!
+//! `reconcile.rs` decides which of these writes each resource needs.
+
+use registry::{Change, Compare, Revision};
+
+use super::Member;
+use super::reconcile::PendingWrite;
+use super::writes::BatchBudget;
+use crate::protocol::record::{self, Lock, Name, Ready, RecordId, Round, StoredLock};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, Silence};
+
+impl Member {
+    /// As many of the pending writes that match `is_wanted` as fit into one write.
+    fn pending_batch(
+        &self,
+        is_wanted: impl Fn(&PendingWrite) -> bool,
+    ) -> Vec<(Name, PendingWrite)> {
+        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        self.work
+            .pending
+            .iter()
+            .filter(|(_, needed)| is_wanted(needed))
+            .take_while(|(name, _)| budget.try_add(&self.keys.at(&RecordId::Lock((*name).clone()))))
+            .map(|(name, needed)| (name.clone(), *needed))
+            .collect()
+    }
+
+    /// Returns a fencing token above `last`. To exceed tokens that the registry has lost, it is also above those
+    /// that this member remembers, and at least the wall-clock time in microseconds.
+    pub(super) fn next_token(&self, last: u64) -> u64 {
+        (last.max(self.loss.token()) + 1).max(self.wall_micros())
+    }
+
+    pub(super) fn wall_micros(&self) -> u64 {
+        let micros = u64::try_from(self.now.long.as_micros()).unwrap_or(u64::MAX);
+        self.boot_info.wall_micros.saturating_add(micros)
+    }
+
+    /// Gives up the locks of resources that must leave this member, and whose work has stopped.
+    pub(super) fn releases(&self) -> Option<WriteRequest> {
+        let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
+        let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
+
+        for (name, needed) in releases {
+            let lock = self.view.locks.get(&name)?;
+            let next_holder = match needed {
+                // Normally the lock passes directly to the next owner. With the `Wait` policy, release it to
+                // nobody instead: if the next owner is already dead, it would keep the lock forever.
+                PendingWrite::Release(to) if self.config.silence != Silence::Wait => to,
+                _ => None,
+            };
+            // Give the next owner a new token now, so that it can start without a write of its own.
+            let token = match next_holder {
+                Some(_) => self.next_token(lock.value.token),
+                None => lock.value.token,
+            };
+            let released = Lock {
+                holder: next_holder,
+                token,
+                restarts: 0,
+            };
+
+            let id = RecordId::Lock(name);
+            write
+                .compares
+                .push(self.unchanged(&id, Some(lock.revision)));
+            write
+                .changes
+                .push(Change::Put(self.keys.at(&id), record::write(&released)));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Takes locks with new fencing tokens. Each lock is new, free, left by a member that is gone, or already
+    /// held by this member, which needs a new token to restart the work.
+    pub(super) fn acquisitions(&self) -> Option<WriteRequest> {
+        let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
+        let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
+
+        for (name, _) in acquisitions {
+            let id = RecordId::Lock(name.clone());
+            let lock = self.view.locks.get(&name);
+            if self.config.defect != Some(Defect::TakesUnseen) {
+                let revision = lock.map(|lock| lock.revision);
+                write.compares.push(self.unchanged(&id, revision));
+            }
+
+            // The view may be stale, so the registry must confirm that the last holder is gone.
+            if let Some(holder) = lock.and_then(|lock| lock.value.holder)
+                && holder != self.session
+                && self.config.defect != Some(Defect::TakesFromLiving)
+            {
+                write.compare(Compare::Absent(self.keys.heartbeat(holder)));
+            }
+
+            // A new lock starts above the floor. The floor in the view is recent enough only if the resource
+            // has not been removed and added again since; see `collect.rs`.
+            if lock.is_none() {
+                let revision = self.view.resources.get(&name)?.revision;
+                write.compare(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
+            }
+
+            let last_token = lock.map_or(self.view.floor(), |lock| lock.value.token);
+            let acquired = self.own_lock(&name, self.next_token(last_token));
+            write
+                .changes
+                .push(Change::Put(self.keys.at(&id), record::write(&acquired)));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    fn own_lock(&self, name: &Name, token: u64) -> StoredLock {
+        StoredLock {
+            lock: Lock {
+                holder: Some(self.session),
+                token,
+                restarts: self.work.restarts(name),
+            },
+            // A job that has completed stays served between its runs.
+            started: self.has_completed(name) && self.serving.is_started(name),
+        }
+    }
+
+    /// Reports that the member has prepared for resources, or has stopped all work for a barrier.
+    pub(super) fn progress_report(&self) -> Option<WriteRequest> {
+        if self.must_report_stopped() {
+            Some(self.stopped_report())
+        } else {
+            self.ready_report()
+        }
+    }
+
+    fn stopped_report(&self) -> WriteRequest {
+        let key = self.keys.at(&RecordId::Stopped(self.name.clone()));
+        let round = Round {
+            number: self.round(),
+        };
+
+        let mut write = WriteRequest::new(Purpose::Stopped);
+        write.changes.push(Change::Put(key, record::write(&round)));
+        write
+    }
+
+    /// Tells the holders of incoming resources that this member has prepared, so that they stop their work.
+    fn ready_report(&self) -> Option<WriteRequest> {
+        let mut write = WriteRequest::new(Purpose::Ready);
+        for (name, _) in self.pending_batch(|needed| *needed == PendingWrite::ReportReady) {
+            // The report names the assignment, so that it does not count for a later handover.
+            let Revision(target) = self.view.targets.get(&name)?.revision;
+            let ready = Ready {
+                life: self.session,
+                target,
+            };
+            let key = self.keys.at(&RecordId::Ready(name));
+            write.changes.push(Change::Put(key, record::write(&ready)));
+        }
+        (!write.changes.is_empty()).then_some(write)
+    }
+}
+
+fn names(pending_batch: &[(Name, PendingWrite)]) -> Vec<Name> {
+    pending_batch.iter().map(|(name, _)| name.clone()).collect()
+}

@@ -1,0 +1,259 @@
+//! The writes with which a member joins the group, leaves it, and evicts silent members.
+
+use std::time::Duration;
+
+use registry::{Change, Compare};
+
+use super::Member;
+use super::writes::BatchBudget;
+use crate::protocol::heartbeats::LastHeartbeat;
+use crate::protocol::record::{
+    self, GroupSettings, MemberRecord, Name, RecordId, SessionId, StoredMemberRecord, Traits,
+    VERSION, millis,
+};
+use crate::protocol::sequencer::{Purpose, WriteRequest};
+use crate::protocol::{Defect, ResourceList, Silence};
+
+impl Member {
+    fn member_record(&self) -> StoredMemberRecord {
+        let record = MemberRecord {
+            life: Some(self.session),
+            share: self.config.share,
+            most: self.config.most,
+            leaving: self.leaving.is_some(),
+            grace_ms: millis(self.config.grace),
+            prepares: self.config.prepares,
+            process: self.config.process.clone(),
+        };
+        let traits = Traits {
+            reads_floor: true,
+            acknowledges: true,
+            declares: self.options.resources.as_ref().map(ResourceList::digest),
+        };
+        StoredMemberRecord { record, traits }
+    }
+
+    /// The write that brings this member's record up to date.
+    pub(super) fn record_update(&self, purpose: Purpose) -> Option<WriteRequest> {
+        let id = RecordId::Member(self.name.clone());
+        let revision = self.view.cards.get(&self.name)?.revision;
+        let value = record::write(&self.member_record());
+        Some(WriteRequest {
+            purpose,
+            compares: vec![self.unchanged(&id, Some(revision))],
+            changes: vec![Change::Put(self.keys.at(&id), value)],
+        })
+    }
+
+    /// The next write of a session that has not joined yet. The first write creates the heartbeat, and the
+    /// join then requires that heartbeat to be unchanged. If the join only required the name and the
+    /// heartbeat key to be free, a delayed join could be applied after its session had ended.
+    pub(super) fn joining_write(&mut self, after: Duration) -> Option<WriteRequest> {
+        if self.config.defect == Some(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
+            self.renew_session_id();
+            self.name = self.session.to_string().into();
+            self.begin_session(after);
+        }
+        if self.sequencer.has_unknown_outcome() {
+            return Some(WriteRequest::new(Purpose::Heartbeat));
+        }
+
+        // A member that leaves before it has joined only needs to delete its heartbeat.
+        let has_heartbeat = self.sequencer.has_heartbeat();
+        if self.leaving.is_some() {
+            return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
+        }
+
+        // Only send heartbeats until the member may join and has read the group's state.
+        let must_wait = self.now.long < after;
+        if must_wait || !self.sync.watching {
+            if has_heartbeat {
+                return self.due_heartbeat();
+            }
+            return must_wait.then(|| WriteRequest::new(Purpose::Heartbeat));
+        }
+
+        if let Some(ending) = self.incompatibility() {
+            self.end(ending);
+            return None;
+        }
+        if !has_heartbeat && self.config.defect != Some(Defect::JoinsAtOnce) {
+            return Some(WriteRequest::new(Purpose::Heartbeat));
+        }
+        self.first_of(&[|member| member.join()])
+    }
+
+    /// Whether `session`, an earlier holder of this member's name, is known to have stopped all work.
+    fn has_ended(&self, session: SessionId) -> bool {
+        let own = self.past_sessions.contains(&session) && self.work.is_idle();
+        own || self.config.replaces == Some(session)
+    }
+
+    /// Whether this member must wait for `session` to give up the name that both use. A session with the
+    /// `Wait` policy keeps its name however long it is silent, because it may only be paused.
+    pub(super) fn waits_for(&self, session: SessionId) -> bool {
+        let silence = self.heartbeats.get(session).map(|last| last.silence);
+        let broken = self.config.defect == Some(Defect::TakesNameInUse);
+        silence == Some(Silence::Wait) && !self.has_ended(session) && !broken
+    }
+
+    /// Joins the group, if the name is free or its previous holder is silent.
+    fn join(&self) -> Option<WriteRequest> {
+        let id = RecordId::Member(self.name.clone());
+        let revision = self.view.cards.get(&self.name).map(|seen| seen.revision);
+        let value = record::write(&self.member_record());
+        let mut write = WriteRequest {
+            purpose: Purpose::Join,
+            compares: vec![self.unchanged(&id, revision)],
+            changes: vec![Change::Put(self.keys.at(&id), value)],
+        };
+
+        // If another session has this name, the same write evicts it.
+        if let Some(holder) = self.name_holder() {
+            let key = self.keys.heartbeat(holder);
+            if let Some(last) = self.heartbeats.get(holder) {
+                if !self.may_take_name_from(holder, last) {
+                    return None;
+                }
+                write
+                    .compares
+                    .push(Compare::Unchanged(key.clone(), last.revision));
+                write.changes.push(Change::Delete(key));
+            } else {
+                write.compares.push(Compare::Absent(key));
+            }
+        }
+
+        if let Some(creation) = self.settings_creation() {
+            write.compares.extend(creation.compares);
+            write.changes.extend(creation.changes);
+        }
+        Some(write)
+    }
+
+    fn may_take_name_from(&self, holder: SessionId, last: &LastHeartbeat) -> bool {
+        let is_silent = self.now.short >= last.since + last.ttl;
+        !self.waits_for(holder) && (is_silent || self.has_ended(holder))
+    }
+
+    /// Creates the settings of a new group, or of one that was deleted while this member joined.
+    pub(super) fn settings_creation(&self) -> Option<WriteRequest> {
+        let settings = GroupSettings {
+            version: VERSION,
+            strategy: self.config.strategy,
+            open: !self.config.wary,
+            paused: false,
+        };
+        let id = RecordId::Settings;
+        self.view.charter.is_none().then(|| WriteRequest {
+            purpose: Purpose::Housekeeping,
+            compares: vec![self.unchanged(&id, None)],
+            changes: vec![Change::Put(self.keys.at(&id), record::write(&settings))],
+        })
+    }
+
+    /// Leaves the group once all resources are released. Until then, announces that this member is leaving,
+    /// so that the coordinator can plan their handover.
+    pub(super) fn leave(&mut self) -> Option<WriteRequest> {
+        self.leaving?;
+        let record = self.view.cards.get(&self.name)?;
+
+        let leaves_early = self.config.defect == Some(Defect::LeavesBeforeStopping);
+        if self.has_handed_over_everything() || leaves_early {
+            let id = RecordId::Member(self.name.clone());
+            return Some(WriteRequest {
+                purpose: Purpose::Leave,
+                compares: vec![self.unchanged(&id, Some(record.revision))],
+                changes: self.departure_changes(&self.name, &record.value),
+            });
+        }
+
+        let is_announced = record.value.leaving;
+        if is_announced {
+            return None;
+        }
+        self.record_update(Purpose::AnnounceLeave)
+    }
+
+    /// Whether a leaving member runs no work, holds no lock, and need not wait for a new plan.
+    fn has_handed_over_everything(&self) -> bool {
+        let holds_locks = self.view.held_by(self.session).next().is_some();
+        let is_assigned = self.view.share_of(&self.name).next().is_some();
+        self.work.is_idle() && !holds_locks && (!is_assigned || self.is_emptying())
+    }
+
+    /// The changes that remove a departed member's record, or keep it for the grace period.
+    fn departure_changes(&self, name: &Name, record: &MemberRecord) -> Vec<Change> {
+        let key = self.keys.at(&RecordId::Member(name.clone()));
+        if record.grace_ms > 0 {
+            // A record without a session marks the member as absent, and reserves its resources.
+            let absent = MemberRecord {
+                life: None,
+                leaving: false,
+                ..record.clone()
+            };
+            return vec![Change::Put(key, record::write(&absent))];
+        }
+
+        let mut changes = vec![Change::Delete(key)];
+        // A randomly generated name is never used again, so delete its drain record too.
+        let is_generated = record
+            .life
+            .is_some_and(|session| session.to_string() == **name);
+        if is_generated && self.view.drained.contains(name) {
+            changes.push(Change::Delete(self.keys.at(&RecordId::Drain(name.clone()))));
+        }
+        changes
+    }
+
+    /// Removes the members that have been silent for their whole TTL.
+    pub(super) fn eviction(&self) -> Option<WriteRequest> {
+        if !self.is_watcher() {
+            return None;
+        }
+
+        // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
+        let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
+        let mut write = WriteRequest::new(Purpose::Heartbeat);
+        let mut sessions = Vec::new();
+        for (session, last) in self.heartbeats.silent(self.now.short) {
+            // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
+            // work: it never joined, or its first heartbeat was applied after it had left.
+            let is_waited_for = last.silence == Silence::Wait && self.view.has_session(session);
+            if session == self.session || is_waited_for {
+                continue;
+            }
+            if !budget.try_add(&self.keys.at(&RecordId::Member(last.name.clone()))) {
+                break;
+            }
+            self.add_eviction(&mut write, session, last);
+            sessions.push(session);
+        }
+
+        write.purpose = Purpose::Evict(sessions);
+        (!write.changes.is_empty()).then_some(write)
+    }
+
+    /// Adds the eviction of one session to `write`. Without its heartbeat, all further writes of that session
+    /// are refused, and other members may acquire its locks.
+    fn add_eviction(&self, write: &mut WriteRequest, session: SessionId, last: &LastHeartbeat) {
+        // The eviction is refused if the session has renewed its lease after all.
+        let key = self.keys.heartbeat(session);
+        if self.config.defect != Some(Defect::EvictsUnseen) {
+            write.compare(Compare::Unchanged(key.clone(), last.revision));
+        }
+        write.changes.push(Change::Delete(key));
+
+        // Remove the member record only if it belongs to this session, and not to another with the same name.
+        let id = RecordId::Member(last.name.clone());
+        let record = self.view.cards.get(&last.name);
+        write.compare(self.unchanged(&id, record.map(|record| record.revision)));
+        if let Some(record) = record
+            && record.value.life == Some(session)
+        {
+            write
+                .changes
+                .extend(self.departure_changes(&last.name, &record.value));
+        }
+    }
+}
