@@ -26,8 +26,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::{Slot, Time};
-use model::Event;
+use base::{Slot, Time, Wall};
 use model::definition::is_zone_check;
 use model::outcome::Probed;
 
@@ -39,7 +38,7 @@ use crate::cluster::{
 };
 use crate::config::{ConfigSync, Items};
 use crate::context::Shared;
-use crate::explain::{Explanation, OwnerStats, StatsRequests, requests};
+use crate::explain::{Explanation, OwnerStats, RecentResults, StatsQuery, StatsRequests, requests};
 use crate::heartbeats::Heartbeats;
 use crate::history::EventLog;
 use crate::history::journal::JournalWriter;
@@ -91,6 +90,7 @@ impl Node {
         if config.in_flight_max == 0 {
             return Err(ConfigError::NoCapacity);
         }
+
         // This `Cluster` is a placeholder. `restore` replaces it once the disk has been read.
         let cluster = Cluster::new(
             &config.cluster,
@@ -106,6 +106,7 @@ impl Node {
             config.defect,
         );
         let targets = crate::targets::Targets::new(config.probes);
+
         Ok(Self {
             shared: Shared::new(cluster, targets, config.cluster.is_alone, config.defect),
             config_sync: ConfigSync::new(config.probes, config.targets_max),
@@ -134,51 +135,47 @@ impl Node {
     /// Handles an input; never fails and never blocks. If `now` goes backwards, the latest time seen is used.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.shared.now = self.shared.now.max(now);
-        let size = match input {
-            // `size` limits how many targets this input may process. There is no limit during the boot,
-            // because no checks run yet and the boot cannot finish without all targets.
-            _ if self.shared.is_booting => usize::MAX,
-            // Only a tick continues bulk work, such as a reload, so that a check result runs no slice.
-            Input::Tick => self.config.slice.max(1),
-            _ if self.has_bulk_work() => 0,
-            _ => self.config.slice.max(1),
-        };
-        self.shared.cluster.slice.renew(size);
         let is_tick = matches!(input, Input::Tick);
+        let slice_size = self.slice_size(is_tick);
+        self.shared.cluster.slice.renew(slice_size);
+
         // Ignore API requests during a shutdown, because their writes would not reach the disk.
-        if !(self.scheduler.is_stopping() && input.is_request()) {
+        let is_ignored = self.scheduler.is_stopping() && input.is_request();
+        if !is_ignored {
             self.route(input);
         }
+
         if self.lifecycle.is_restored() {
             self.turn(is_tick);
         }
     }
 
+    /// How many targets the current input may process.
+    fn slice_size(&self, is_tick: bool) -> usize {
+        if self.shared.is_booting {
+            // No checks run yet, and the boot cannot finish without all targets.
+            usize::MAX
+        } else if !is_tick && self.has_bulk_work() {
+            // Only a tick continues bulk work, such as a reload, so that a check result runs no slice.
+            0
+        } else {
+            self.config.slice.max(1)
+        }
+    }
+
+    /// Passes an input to the component that handles it.
     fn route(&mut self, input: Input) {
         let cx = &mut self.shared.context();
         let now = cx.now;
         match input {
             Input::Restored(records) => self.restore(records),
-            Input::WallClock(wall) => {
-                if self.shared.clock.record(now, wall) {
-                    self.scheduler.clock_jumped(now, &self.shared.clock);
-                    self.heartbeats.clock_jumped(&self.shared.context());
-                }
-            }
+            Input::WallClock(wall) => self.record_wall_clock(wall),
             Input::Load(file) => self.load(file),
-            Input::Unusable(items) => self.config_sync(|it, cx| it.set_unusable(cx, items)),
+            Input::Unusable(items) => self.config_sync(|sync, cx| sync.set_unusable(cx, items)),
             Input::Put(request, definition) => {
-                self.config_sync(|it, cx| it.put(cx, request, &definition))
+                self.config_sync(|sync, cx| sync.put(cx, request, &definition))
             }
-            Input::Delete(request, name) => {
-                // The target's owner does this too, unless it has just died.
-                if let Some(entry) = cx.known(&name).filter(|it| !it.in_file) {
-                    let row = cx.masked(entry.slot).unwrap_or_else(|| cx.row(entry.slot));
-                    self.journal
-                        .target_deleted(cx, &name, &row.status(), cx.now);
-                }
-                self.config_sync(|it, cx| it.delete(cx, request, &name))
-            }
+            Input::Delete(request, name) => self.delete_target(request, &name),
             Input::Item(request, id, item) => {
                 let reply = self.items.write(cx, &id, item.as_deref());
                 self.reply(request, reply);
@@ -222,44 +219,22 @@ impl Node {
                 self.lifecycle.leave(cx, within);
                 self.alert(alerts::Input::Stopping);
             }
-            Input::StatsRequest(request, name) => self
-                .outputs
-                .extend(self.stats.request(cx, request, name).map(Output::from)),
-            Input::RecentResults(query, results) => {
-                let slot = query.slot;
-                let explanation = self.explain(query.slot);
-                let cx = &mut self.shared.context();
-                let stats = explanation.map(|explanation| OwnerStats {
-                    by: Arc::clone(&cx.members().name),
-                    explanation,
-                    results: *results,
-                    unable: (self.verdicts.yields().nodes(cx.row(slot).name()).cloned()).collect(),
-                    heartbeat_age: self.heartbeats.heartbeat_age(cx, cx.row(slot).name()),
-                    job: self.heartbeats.report(cx, slot),
-                    path: self.verdicts.path_report(cx, slot),
-                });
-                (self.outputs).extend(requests::complete(cx, query, stats).map(Output::from));
+            Input::StatsRequest(request, name) => {
+                let effects = self.stats.request(cx, request, name);
+                self.outputs.extend(effects.map(Output::from));
             }
+            Input::RecentResults(query, results) => self.complete_stats(query, *results),
             Input::Post(to, bytes) => {
                 if let Some(peer) = cx.members().living(&to) {
                     cx.cluster.send_any_size(peer, &Section::History(bytes));
                 }
             }
             Input::ChangeNotice(request, change) => {
-                let reply = self
-                    .notices
-                    .write(cx.cluster, (now, cx.clock.wall(now)), change);
+                let wall = cx.wall();
+                let reply = self.notices.write(cx.cluster, (now, wall), change);
                 self.reply(request, reply);
             }
-            Input::Alerting(plan) => {
-                let servers = plan.sinks.iter().flat_map(|sink| {
-                    (sink.servers.iter()).map(|it| (Arc::clone(&sink.name), it.clone()))
-                });
-                self.verdicts
-                    .update_uplink(now, uplink::Input::Sinks(servers.collect()));
-                self.incidents.configure(cx, &self.verdicts, plan);
-                self.apply_effects();
-            }
+            Input::Alerting(plan) => self.configure_alerting(plan),
             Input::Alerted(id, answer) => {
                 self.journal.answered(cx, id, &answer);
                 if let alerts::Answer::Refused(_) = answer {
@@ -275,12 +250,13 @@ impl Node {
             }
             Input::Silence(request, silences) => self.silence(request, &silences),
             Input::Heartbeat(request, target, heartbeat) => {
-                let reply = self.heartbeats(|it, cx| it.receive(cx, target, *heartbeat));
+                let reply =
+                    self.heartbeats(|heartbeats, cx| heartbeats.receive(cx, target, *heartbeat));
                 self.reply(request, reply);
             }
             Input::RequestsRefused => self.heartbeats(Heartbeats::requests_refused),
             Input::Fault(fault, text) => {
-                self.incidents(|it, cx| it.report_fault(cx, fault, text.as_deref()))
+                self.incidents(|incidents, cx| incidents.report_fault(cx, fault, text.as_deref()))
             }
             Input::Expire(before) => self.journal.expire(before),
             Input::Tick => {
@@ -296,10 +272,13 @@ impl Node {
         }
     }
 
+    /// Handles the result of a probe.
     fn probed(&mut self, probed: Probed) {
         let slot = probed.slot;
         let cx = &mut self.shared.context();
         self.scheduler.probe_ended();
+
+        // A probe that a peer has requested produces a vote, and does not count as a check.
         let is_check = !self.verdicts.take_confirmation(cx, &probed);
         if is_check && self.scheduler.accept(cx.active, &probed) {
             self.incidents.update_warnings(cx, &probed);
@@ -313,6 +292,8 @@ impl Node {
             self.verdicts.count(cx, probed);
         }
         self.apply_effects();
+
+        // Checks of a target never overlap, so one that became due during this check has had to wait.
         let cx = &mut self.shared.context();
         if is_check
             && cx.active[slot.index()].owed
@@ -322,9 +303,70 @@ impl Node {
         }
     }
 
+    fn record_wall_clock(&mut self, wall: Wall) {
+        let now = self.shared.now;
+        let has_jumped = self.shared.clock.record(now, wall);
+        if has_jumped {
+            self.scheduler.clock_jumped(now, &self.shared.clock);
+            self.heartbeats.clock_jumped(&self.shared.context());
+        }
+    }
+
+    /// Deletes the definition that the API has for a target.
+    fn delete_target(&mut self, request: Request, name: &Arc<str>) {
+        // The target's owner records the deletion in the journal too, unless it has just died.
+        let cx = &mut self.shared.context();
+        if let Some(entry) = cx.known(name)
+            && !entry.in_file
+        {
+            let row = cx.masked(entry.slot).unwrap_or_else(|| cx.row(entry.slot));
+            self.journal.target_deleted(cx, name, &row.status(), cx.now);
+        }
+
+        self.config_sync(|sync, cx| sync.delete(cx, request, name));
+    }
+
+    /// Responds to a query for a target's statistics, now that the agent has supplied the recent results.
+    fn complete_stats(&mut self, query: StatsQuery, results: RecentResults) {
+        let slot = query.slot;
+        let explanation = self.explain(slot);
+        let cx = &mut self.shared.context();
+        let stats = explanation.map(|explanation| {
+            let name = cx.row(slot).name();
+            OwnerStats {
+                by: Arc::clone(&cx.members().name),
+                explanation,
+                results,
+                unable: self.verdicts.yields().nodes(name).cloned().collect(),
+                heartbeat_age: self.heartbeats.heartbeat_age(cx, name),
+                job: self.heartbeats.report(cx, slot),
+                path: self.verdicts.path_report(cx, slot),
+            }
+        });
+
+        let effects = requests::complete(cx, query, stats);
+        self.outputs.extend(effects.map(Output::from));
+    }
+
+    /// Applies a new alerting plan. The servers of its sinks also serve as witnesses of the uplink.
+    fn configure_alerting(&mut self, plan: Arc<alerts::Plan>) {
+        let servers = plan.sinks.iter().flat_map(|sink| {
+            sink.servers
+                .iter()
+                .map(|server| (Arc::clone(&sink.name), server.clone()))
+        });
+        self.uplink(uplink::Input::Sinks(servers.collect()));
+
+        let cx = &mut self.shared.context();
+        self.incidents.configure(cx, &self.verdicts, plan);
+        self.apply_effects();
+    }
+
+    /// Stores silences, and responds once the last of them is durable.
     fn silence(&mut self, request: Request, silences: &[alerts::Silence]) {
         let mut reply = Reply::Now(Answer::Accepted);
         for silence in silences {
+            // Some silences are acknowledgements of an alert, which the journal records.
             if silence.until > silence.updated
                 && let Some(scope) = alerts::Scope::of(silence)
                 && let Some(topic) = scope.alert.topic()
@@ -332,6 +374,7 @@ impl Node {
                 self.journal
                     .acknowledged(&mut self.shared.context(), topic, scope.began, silence);
             }
+
             let key = Key::Silence(Arc::clone(&silence.id));
             let write = self.write_entry(key, Some(silence.encode()));
             reply = Reply::WhenDurable(write, Answer::Accepted);
@@ -339,20 +382,25 @@ impl Node {
         self.reply(request, reply);
     }
 
+    /// Removes a member that is not alive, and deletes its entries in the store.
     fn forget(&mut self, request: Request, name: &str) {
         if self.shared.members().living(name).is_some() {
             return self.reply(request, Reply::Now(Answer::Alive));
         }
+
         let mut ids = BTreeSet::from_iter(self.shared.cluster.forget(self.shared.now, name));
-        ids.extend(self.incidents(|it, cx| it.forget_unseen(cx, name)));
-        let is_known = self.incidents(|it, cx| it.end_absence(cx, name)) || !ids.is_empty();
+        ids.extend(self.incidents(|incidents, cx| incidents.forget_unseen(cx, name)));
+        let was_absent = self.incidents(|incidents, cx| incidents.end_absence(cx, name));
+        let is_known = was_absent || !ids.is_empty();
+
         for id in ids {
             origins::request_retirement(&mut self.shared.cluster, self.shared.now, id);
         }
         self.delete_entries_of(name);
         if !self.shared.members().knows(name) {
-            self.incidents(|it, cx| it.delete_faults_of(cx, name));
+            self.incidents(|incidents, cx| incidents.delete_faults_of(cx, name));
         }
+
         let answer = if is_known {
             Answer::Accepted
         } else {
@@ -364,38 +412,46 @@ impl Node {
     /// The next output. Drain until `None` after every [`Node::handle`].
     pub fn poll(&mut self) -> Option<Output> {
         if self.outputs.is_empty() && self.lifecycle.is_restored() {
-            if self.scheduler.is_flush_due(self.shared.now) {
-                self.scheduler
-                    .flush_streaks(&mut self.shared.context(), &self.verdicts);
-                self.apply_scheduler_effects();
-                self.send_packets();
-            }
+            self.flush_streaks_if_due();
             self.seal();
-            let Shared {
-                staging,
-                targets,
-                now,
-                ..
-            } = &mut self.shared;
-            if self.snapshot.start_view(*now, staging, targets.rows()) {
-                let shown = staging.show(targets.rows());
-                let event = |it: Event| match is_zone_check(&it.target) {
-                    true => Output::ZoneEvent(it),
-                    false => Output::Event(it),
-                };
-                let outputs = (shown.view.into_iter().map(Output::View))
-                    .chain(shown.events.into_iter().map(event))
-                    .chain(shown.loaded.into_iter().map(Box::new).map(Output::Loaded))
-                    .chain(
-                        shown
-                            .answers
-                            .into_iter()
-                            .map(|it| Output::Answer(it.0, it.1)),
-                    );
-                self.outputs.extend(outputs);
-            }
+            self.publish_view_if_due();
         }
         crate::context::pop(&mut self.outputs)
+    }
+
+    fn flush_streaks_if_due(&mut self) {
+        if self.scheduler.is_flush_due(self.shared.now) {
+            self.scheduler
+                .flush_streaks(&mut self.shared.context(), &self.verdicts);
+            self.apply_scheduler_effects();
+            self.send_packets();
+        }
+    }
+
+    /// Publishes the changes that have reached the disk, with the events and responses that waited for them.
+    fn publish_view_if_due(&mut self) {
+        let staging = &mut self.shared.staging;
+        let rows = self.shared.targets.rows();
+        if !self.snapshot.start_view(self.shared.now, staging, rows) {
+            return;
+        }
+
+        let shown = staging.show(rows);
+        self.outputs.extend(shown.view.map(Output::View));
+        for event in shown.events {
+            let output = if is_zone_check(&event.target) {
+                Output::ZoneEvent(event)
+            } else {
+                Output::Event(event)
+            };
+            self.outputs.push_back(output);
+        }
+        for diff in shown.loaded {
+            self.outputs.push_back(Output::Loaded(Box::new(diff)));
+        }
+        for (request, answer) in shown.answers {
+            self.outputs.push_back(Output::Answer(request, answer));
+        }
     }
 
     /// Closes the current batch of changes, and passes its writes to the disk.
@@ -404,12 +460,14 @@ impl Node {
         let cluster_view = self
             .snapshot
             .update(cx, &self.config_sync, self.events.version());
+
         let open = &mut self.shared.staging.open;
         if !open.writes.is_empty() {
             open.writes.extend(self.events.take_counter());
         }
         open.notices = self.notices.take_changed();
         open.cluster_view = cluster_view;
+
         let version = self.shared.cluster.store.version().unwrap_or_default();
         if let Some((batch, writes)) = self.shared.staging.seal(version) {
             self.commits.sealed(batch);
@@ -429,29 +487,29 @@ impl Node {
             staging,
             ..
         } = &self.shared;
+
         let mut first = self.lifecycle.deadline().min(self.cluster_deadline());
         // This function runs after every input, so it uses a closure, which is faster than an iterator chain.
-        let mut or = |due: Option<Time>| first = due.map_or(first, |due| first.min(due));
-        or(self.scheduler.deadline(*now, clock));
-        or(self.snapshot.deadline());
-        or(self.snapshot.view_deadline(staging));
-        or(self.verdicts.deadline(*now));
-        or(self.config_sync.files().revisions.deadline());
-        or(self.config_sync.deadline());
-        or(self.stats.deadline());
-        or(self.incidents.deadline());
-        or((self.pauses.is_due() || self.has_bulk_work()).then_some(*now));
+        let mut consider = |due: Option<Time>| first = earlier(first, due);
+        consider(self.scheduler.deadline(*now, clock));
+        consider(self.snapshot.deadline());
+        consider(self.snapshot.view_deadline(staging));
+        consider(self.verdicts.deadline(*now));
+        consider(self.config_sync.files().revisions.deadline());
+        consider(self.config_sync.deadline());
+        consider(self.stats.deadline());
+        consider(self.incidents.deadline());
+
+        let has_work_now = self.pauses.is_due() || self.has_bulk_work();
+        consider(has_work_now.then_some(*now));
         Some(first)
     }
 
     /// When the cluster, the relaying of watermarks or a vote round is due.
     fn cluster_deadline(&self) -> Time {
-        let or = |first: Time, due: Option<Time>| due.map_or(first, |due| due.min(first));
-        let first = or(
-            self.shared.cluster.deadline(),
-            self.shared.freshness.deadline(),
-        );
-        or(first, self.verdicts.votes_deadline())
+        let first = self.shared.cluster.deadline();
+        let first = earlier(first, self.shared.freshness.deadline());
+        earlier(first, self.verdicts.votes_deadline())
     }
 
     /// Whether sliced work, such as a reload, is left for a later tick.
@@ -538,14 +596,18 @@ impl Node {
     /// already garbage-collected, and that the owner therefore cannot overwrite.
     #[must_use]
     pub fn siblings(&self) -> Vec<Arc<str>> {
-        let split = self.shared.targets.rows().iter().filter(|(slot, row)| {
-            let held = self.shared.cluster.store.entries(&status_key(row.name()));
-            held.iter()
-                .filter(|it| self.owns(*slot) || it.value.is_some())
-                .count()
-                > 1
-        });
-        split.map(|(_, row)| row.shared_name()).collect()
+        let has_siblings = |slot: Slot, row: &Row| {
+            let versions = self.shared.cluster.store.entries(&status_key(row.name()));
+            let counted = versions
+                .iter()
+                .filter(|version| self.owns(slot) || version.value.is_some());
+            counted.count() > 1
+        };
+
+        let rows = self.shared.targets.rows().iter();
+        rows.filter(|(slot, row)| has_siblings(*slot, row))
+            .map(|(_, row)| row.shared_name())
+            .collect()
     }
 
     /// A target's counters and next due time; `None` if the slot is empty.
@@ -554,12 +616,8 @@ impl Node {
         let Shared {
             now, clock, active, ..
         } = &self.shared;
-        Some(schedule::explain(
-            *now,
-            clock,
-            self.latest_row(slot)?,
-            &active[slot.index()],
-        ))
+        let row = self.latest_row(slot)?;
+        Some(schedule::explain(*now, clock, row, &active[slot.index()]))
     }
 
     /// The memory that the check of a container needs, and returns in [`Probed::container`]; `None` if the
@@ -635,6 +693,11 @@ impl Node {
     pub(crate) fn is_yielded(&self, row: &Row) -> bool {
         self.verdicts.yields().nodes(row.name()).next().is_some()
     }
+}
+
+/// The earlier of two deadlines, of which the second may be unset.
+fn earlier(first: Time, other: Option<Time>) -> Time {
+    other.map_or(first, |other| first.min(other))
 }
 
 #[cfg(test)]

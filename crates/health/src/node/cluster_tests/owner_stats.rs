@@ -205,7 +205,7 @@ fn a_stats_response_that_is_too_long_for_a_datagram_uses_a_stream() {
         (long, Way::Stream),
         (RecentResults::default(), Way::Datagram),
     ] {
-        let query = crate::StatsQuery {
+        let query = StatsQuery {
             slot: Slot(0),
             requester: requests::Requester::There(NodeId(2), 5),
         };

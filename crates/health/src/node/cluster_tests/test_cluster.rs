@@ -69,7 +69,7 @@ pub(super) struct Agent {
     pub(super) excerpt: Option<Arc<str>>,
     pub(super) journal: crate::history::journal::Journal,
     pub(super) replies: Vec<(Request, Answer)>,
-    pub(super) restored: Vec<(Origin, Vec<Event>)>,
+    pub(super) restored: Vec<(Origin, Vec<model::Event>)>,
     pub(super) stats: Vec<(Time, Request, Result<OwnerStats, Missing>)>,
     /// The history replication messages that the node has received, with their senders.
     pub(super) history_messages: Vec<(Arc<str>, Vec<u8>)>,
