@@ -83,15 +83,23 @@ pub(crate) struct Continuity {
 impl Continuity {
     /// Starts a turn of the event loop.
     pub(crate) fn turn(&mut self, now: Time, cluster: &Cluster) -> Option<Interruption> {
-        let idle = now.since(std::mem::replace(&mut self.last_turn, now));
-        let is_interrupted = idle > STALL || cluster.store.is_resetting();
+        let idle = now.since(self.last_turn);
+        self.last_turn = now;
         self.started = cluster.members.began();
-        if is_interrupted || !cluster.members.is_ready() {
+
+        // During a reset of its store, the node ignores its peers' writes, so it misses them as in a stall.
+        let has_stalled = idle > STALL;
+        let is_interrupted = has_stalled || cluster.store.is_resetting();
+        let is_starting = !cluster.members.is_ready();
+        if is_interrupted || is_starting {
             self.behind = now;
-            // Peers that have started too may be about to write what they know.
-            self.disturbed = Some(now).filter(|_| is_interrupted || !cluster.members.is_alone());
+            // A start is a disturbance only if there are peers. Those that have started too may be about to
+            // write what they know.
+            let is_disturbed = is_interrupted || !cluster.members.is_alone();
+            self.disturbed = is_disturbed.then_some(now);
         }
-        if idle > STALL {
+
+        if has_stalled {
             self.stalled = Some(now);
         }
         if idle > SLEEP {

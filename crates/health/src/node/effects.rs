@@ -78,11 +78,16 @@ impl Node {
             Effect::ProbeDelayed => self.scheduler.confirmation_delayed(),
             Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
             Effect::CheckFailing => self.scheduler.check_failing(&mut self.shared.active),
-            Effect::CountersReset(slot) => self.scheduler(|it, cx| it.streak_reset(cx, slot)),
-            Effect::CountersChanged(slot) => self.scheduler(|it, cx| it.streak_changed(cx, slot)),
+            Effect::CountersReset(slot) => {
+                self.scheduler(|scheduler, cx| scheduler.streak_reset(cx, slot))
+            }
+            Effect::CountersChanged(slot) => {
+                self.scheduler(|scheduler, cx| scheduler.streak_changed(cx, slot))
+            }
             Effect::RoleChanged(slot) => self.update_role(slot, None),
             Effect::StillFailing(slot) => {
-                (self.incidents.holds).check_failed(&self.shared.context(), slot);
+                let cx = &self.shared.context();
+                self.incidents.holds.check_failed(cx, slot);
             }
             Effect::GapChanged(slot) => self.incidents.touch(slot),
             Effect::AllGapsChanged => {
@@ -90,7 +95,7 @@ impl Node {
                 self.incidents.touch_all(rows.map(|(slot, _)| slot));
             }
             Effect::Warnings(slot, warnings) => {
-                self.incidents(|it, cx| it.store_warnings(cx, slot, &warnings));
+                self.incidents(|incidents, cx| incidents.store_warnings(cx, slot, &warnings));
             }
             Effect::Outage(slot, entry) => {
                 self.journal
@@ -115,7 +120,7 @@ impl Node {
                 self.outputs
                     .push_back(Output::Warned(Arc::clone(&target), warnings));
                 if let Some(entry) = self.shared.targets.get(&target) {
-                    self.verdicts(|it, cx| it.touch_overall_of(cx, entry.slot));
+                    self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, entry.slot));
                 }
                 self.track_orphans(&target);
             }
@@ -126,17 +131,21 @@ impl Node {
     pub(super) fn update_holds(&mut self, is_review: bool) {
         use incidents::holds::Effect;
         let sources = (&self.verdicts, &self.heartbeats);
-        (self.incidents).update_holds(&self.shared.context(), sources, is_review);
+        let cx = &self.shared.context();
+        self.incidents.update_holds(cx, sources, is_review);
+
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {
                 Effect::Changed(slot) => self.incidents.touch(slot),
                 Effect::CheckSoon(slot) => self.scheduler.check_soon(&mut self.shared.active, slot),
                 // The target may have been deleted or handed over since its check failed.
                 Effect::Resume(slot, _) if !self.owns(slot) => {}
-                Effect::Resume(slot, at) => self.verdicts(|it, cx| it.set_resumed(cx, slot, at)),
+                Effect::Resume(slot, at) => {
+                    self.verdicts(|verdicts, cx| verdicts.set_resumed(cx, slot, at))
+                }
                 Effect::Excuse(slot, end) => {
-                    self.heartbeats(|it, cx| it.excuse_failure(cx, slot));
-                    self.verdicts(|it, cx| it.excuse_job(cx, slot, end));
+                    self.heartbeats(|heartbeats, cx| heartbeats.excuse_failure(cx, slot));
+                    self.verdicts(|verdicts, cx| verdicts.excuse_job(cx, slot, end));
                 }
             }
         }
@@ -146,6 +155,7 @@ impl Node {
         use config::Effect;
         self.shared.cluster.revision = self.config_sync.files().state();
         self.apply_effects();
+
         // Take all effects at once, because defining a target calls `config_sync` again.
         for effect in self.config_sync.take_effects() {
             match effect {
@@ -165,18 +175,22 @@ impl Node {
                 Effect::Reply(request, reply) => self.reply(request, reply),
                 Effect::FilesChanged => self.snapshot.invalidate_members(),
                 Effect::Reloaded => self.verdicts(Verdicts::try_all_again),
-                Effect::Applied { has_targets } => {
-                    let cx = &mut self.shared.context();
-                    for (name, status) in self.orphans.file_applied(cx, has_targets) {
-                        self.events(|it, cx| it.close_outage(cx, &name, &status));
-                        let cx = &mut self.shared.context();
-                        self.journal.target_deleted(cx, &name, &status, cx.now);
-                    }
-                    self.end_boot();
-                }
+                Effect::Applied { has_targets } => self.file_applied(has_targets),
                 Effect::Loaded(diff) => self.shared.staging.open.loaded.push(diff),
             }
         }
+    }
+
+    /// Closes the outages of the targets whose statuses a config file has deleted, and ends the boot.
+    fn file_applied(&mut self, has_targets: bool) {
+        let cx = &mut self.shared.context();
+        let deleted = self.orphans.file_applied(cx, has_targets);
+        for (name, status) in deleted {
+            self.events(|events, cx| events.close_outage(cx, &name, &status));
+            let cx = &mut self.shared.context();
+            self.journal.target_deleted(cx, &name, &status, cx.now);
+        }
+        self.end_boot();
     }
 
     pub(super) fn apply_scheduler_effects(&mut self) {
@@ -191,26 +205,33 @@ impl Node {
                 Effect::Retry(slot, at) => self.verdicts.retry_at(at, slot),
                 Effect::Acquired(slot) => self.acquired(slot),
                 Effect::Disowned(slot) => self.verdicts.disown(slot),
-                Effect::Stopped(slot) => {
-                    self.verdicts.drop_vote_round(slot);
-                    self.verdicts.stop_checking(slot);
-                    self.journal.forget(slot);
-                    // This node no longer checks the target, so tell the agent to drop the prepared probe. If
-                    // the probe is running for another node's vote, it is dropped when that run ends.
-                    if !self.verdicts.is_probed_for_others(slot) {
-                        self.outputs.push_back(Output::Undefine(slot));
-                    }
-                }
+                Effect::Stopped(slot) => self.stopped_checking(slot),
             }
         }
     }
 
+    /// Drops the state of a target that this node no longer checks.
+    fn stopped_checking(&mut self, slot: Slot) {
+        self.verdicts.drop_vote_round(slot);
+        self.verdicts.stop_checking(slot);
+        self.journal.forget(slot);
+
+        // Tell the agent to drop the prepared probe. If the probe is running for another node's vote, it is
+        // dropped when that run ends.
+        if !self.verdicts.is_probed_for_others(slot) {
+            self.outputs.push_back(Output::Undefine(slot));
+        }
+    }
+
+    /// Takes up the duties of an owner for a target that this node has just acquired.
     fn acquired(&mut self, slot: Slot) {
         self.pause_or_resume(slot);
+
         // Only an owner can merge concurrent versions of a status, and the previous owner may have left some
         // unmerged. Merge them now.
-        self.verdicts(|it, cx| it.collapse(cx, slot));
+        self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
         self.verdicts.touch_overall(slot);
+
         let active = &self.shared.active[slot.index()];
         let defect = self.shared.defect;
         if Defect::TakeoverResetsState.is_in(defect) && active.was_checked {
@@ -234,7 +255,7 @@ impl Node {
                     self.declare(slot, State::Unknown, Reason::None, detail)
                 }
                 Effect::Amend(slot, status) => {
-                    self.verdicts(|it, cx| it.write_entry(cx, slot, status, None))
+                    self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None))
                 }
                 Effect::RecordChanged(target) => self.track_orphans(&target),
             }
@@ -258,12 +279,13 @@ impl Node {
     pub(super) fn probe(&mut self, check: Check) {
         let cx = &mut self.shared.context();
         let has_sinks = self.incidents.is_watching();
-        let Some(outcome) = self
+        let push_outcome = self
             .heartbeats
-            .check(cx, &self.verdicts, has_sinks, check.slot)
-        else {
+            .check(cx, &self.verdicts, has_sinks, check.slot);
+        let Some(outcome) = push_outcome else {
             return self.outputs.push_back(Output::Probe(check));
         };
+
         self.apply_push_effects();
         self.outputs
             .push_back(Output::Heartbeat(check, Box::new(outcome)));
@@ -276,7 +298,7 @@ impl Node {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
-        self.verdicts(|it, cx| it.declare(cx, slot, to, reason, detail));
+        self.verdicts(|verdicts, cx| verdicts.declare(cx, slot, to, reason, detail));
     }
 
     pub(super) fn uplink(&mut self, input: uplink::Input) {
@@ -284,14 +306,16 @@ impl Node {
     }
 
     pub(super) fn alert(&mut self, input: alerts::Input) {
-        self.incidents(|it, cx| it.handle(cx, input));
+        self.incidents(|incidents, cx| incidents.handle(cx, input));
     }
 
     /// Writes or deletes an entry through the component that owns it.
     pub(super) fn write_entry(&mut self, key: Key, value: Option<Vec<u8>>) -> Version {
         match key {
-            Key::Heartbeat(target) => self.heartbeats(|it, cx| it.write(cx, &target, value)),
-            key => self.incidents(|it, cx| it.write_entry(cx, key, value)),
+            Key::Heartbeat(target) => {
+                self.heartbeats(|heartbeats, cx| heartbeats.write(cx, &target, value))
+            }
+            key => self.incidents(|incidents, cx| incidents.write_entry(cx, key, value)),
         }
     }
 

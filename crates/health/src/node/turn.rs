@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Version};
+use base::{Duration, NodeId, Slot, Version};
 use ownership::Change;
 
 use super::Node;
@@ -13,7 +13,7 @@ use super::input::Output;
 use super::keys::{Kind, kind_of};
 use crate::alerts::incidents::{Attendance, Incidents};
 use crate::alerts::{self, Fault, Key};
-use crate::cluster::{Effect, Interruption, Reply, origins};
+use crate::cluster::{Effect, Interruption, Reply, Streak, origins};
 use crate::config::ConfigSync;
 use crate::context::Context;
 use crate::defect::Defect;
@@ -22,14 +22,52 @@ use crate::schedule::{self, Lapse, Scheduler, Start};
 use crate::verdicts::Verdicts;
 
 impl Node {
+    /// Runs the work that is due after an input.
     pub(super) fn turn(&mut self, is_tick: bool) {
+        self.begin_turn();
+        self.advance_verdicts();
+        self.retry_stats_requests();
+        self.end_handovers();
+
+        let is_housekeeping_due = self.lifecycle.start_housekeeping(self.shared.now);
+        self.advance_config(is_housekeeping_due);
+        if is_housekeeping_due {
+            self.housekeeping();
+        }
+        self.apply_pauses();
+        self.update_zones();
+
+        // Run the uplink logic again, because the steps above may have requested a test of the uplink.
+        self.verdicts(Verdicts::turn_uplink);
+        let reconnected = self.verdicts.uplink().restored();
+        self.shared.continuity.set_reconnected(reconnected);
+
+        self.advance_alerts(is_tick, is_housekeeping_due);
+
+        // The steps above write to the store, which produces further effects.
+        self.apply_cluster_effects();
+        self.complete_empty_flushes();
+        if self.config_sync.is_busy() {
+            self.config_sync(ConfigSync::report_loads);
+        }
+        self.send_packets();
+
+        // Start checks last, because the steps above may have changed which targets this node owns.
+        self.start_checks();
+    }
+
+    /// Brings the cluster and this node's roles up to date, and tells the components if the node was
+    /// interrupted since its previous turn.
+    fn begin_turn(&mut self) {
         let now = self.shared.now;
         let idle = now.since(self.shared.continuity.last_turn());
         let interruption = self.shared.continuity.turn(now, &self.shared.cluster);
         let has_slept = interruption == Some(Interruption::Sleep);
         if has_slept && !self.shared.is_booting {
+            // Clients have given up their requests during the sleep, so heartbeats may have been lost.
             self.heartbeats(Heartbeats::requests_refused);
         }
+
         if self.cluster_deadline() <= now {
             self.shared.cluster.tick(now, &mut self.shared.freshness);
             self.verdicts
@@ -37,32 +75,39 @@ impl Node {
         }
         self.apply_cluster_effects();
         self.review_roles();
+
         if Defect::BurstAfterPause.is_in(self.shared.defect) && idle >= Duration::from_secs(2) {
             self.check_all_owned();
         }
         if let Some(interruption) = interruption {
-            self.incidents(|it, cx| it.interrupted(cx, interruption));
+            self.incidents(|incidents, cx| incidents.interrupted(cx, interruption));
         }
         if has_slept {
             self.verdicts.woke(now);
         }
         self.heartbeats(Heartbeats::allow_for_restart);
+    }
+
+    /// Advances the tests of the uplink and the vote rounds, and starts the probes that peers have requested.
+    fn advance_verdicts(&mut self) {
         self.verdicts(Verdicts::turn_uplink);
         self.verdicts(Verdicts::decide_votes);
         if !self.scheduler.is_stopping() {
             let (rate, spare) = self.scheduler.capacity();
-            self.verdicts(|it, cx| it.make_confirmation_probes(cx, rate, spare));
+            self.verdicts(|verdicts, cx| verdicts.make_confirmation_probes(cx, rate, spare));
         }
+    }
+
+    fn retry_stats_requests(&mut self) {
+        let now = self.shared.now;
         if self.stats.deadline().is_some_and(|due| due <= now) {
-            self.outputs.extend(
-                self.stats
-                    .retry(&mut self.shared.context())
-                    .into_iter()
-                    .map(Output::from),
-            );
+            let effects = self.stats.retry(&mut self.shared.context());
+            self.outputs.extend(effects.into_iter().map(Output::from));
         }
-        self.end_handovers();
-        let is_housekeeping_due = self.lifecycle.start_housekeeping(now);
+    }
+
+    /// Continues to apply the cluster's newest revision and this node's config files.
+    fn advance_config(&mut self, is_housekeeping_due: bool) {
         if !self.shared.members().is_sole {
             self.apply_revision();
             if is_housekeeping_due {
@@ -72,40 +117,35 @@ impl Node {
             }
             self.config_sync(ConfigSync::choose_files);
         }
+
         self.continue_loads();
         self.config_sync(ConfigSync::update_sections);
-        if is_housekeeping_due {
-            self.housekeeping();
-        }
-        self.apply_pauses();
-        self.update_zones();
-        // Run the uplink logic again, because the steps above may have requested a test of the uplink.
-        self.verdicts(Verdicts::turn_uplink);
-        (self.shared.continuity).set_reconnected(self.verdicts.uplink().restored());
+    }
+
+    /// Updates the holds and the incidents, and executes what the alerts request.
+    fn advance_alerts(&mut self, is_tick: bool, is_housekeeping_due: bool) {
         // On a node that is short of CPU time, the next slice is always due. Leave it to the tick, or every
         // check result and packet would wait for a slice. No tick follows during a shutdown.
         let may_slice = is_tick || is_housekeeping_due || self.scheduler.is_stopping();
-        if may_slice || !self.incidents.is_slice_due(now) {
+        if may_slice || !self.incidents.is_slice_due(self.shared.now) {
             self.update_holds(is_housekeeping_due);
             self.update_incidents();
         }
+
         if self.incidents.has_outputs() {
             self.incidents(Incidents::execute_outputs);
         }
-        // The steps above write to the store, which produces further effects.
-        self.apply_cluster_effects();
+    }
+
+    /// Completes the store's flushes that have nothing to write. An empty batch does not go to the disk, so
+    /// no `Input::Persisted` would follow. A completed flush can produce effects that open another.
+    fn complete_empty_flushes(&mut self) {
         while self.commits.has_open_flush() && self.shared.staging.open.writes.is_empty() {
             if let Some(flush) = self.commits.seal_empty() {
-                self.shared.cluster.persisted(now, flush);
+                self.shared.cluster.persisted(self.shared.now, flush);
             }
             self.apply_cluster_effects();
         }
-        if self.config_sync.is_busy() {
-            self.config_sync(ConfigSync::report_loads);
-        }
-        self.send_packets();
-        // Start checks last, because the steps above may have changed which targets this node owns.
-        self.start_checks();
     }
 
     /// Runs the periodic work of all components, once a second.
@@ -115,24 +155,45 @@ impl Node {
             self.cluster_housekeeping();
         }
         self.verdicts(Verdicts::retry);
-        (self.shared.continuity).review(
-            now,
-            self.shared.cluster.members(),
-            self.scheduler.suspects(),
-        );
+        self.review_members_and_incidents();
+
+        self.scheduler(Scheduler::except_hanging);
+        self.scheduler(Scheduler::review_dependencies);
+        self.origins.retire_earlier(&mut self.shared.cluster, now);
+        self.scheduler(Scheduler::expire_streaks);
+        self.scheduler.forget_stopped(now);
+
+        let wall = self.shared.clock.wall(now);
+        self.notices
+            .delete_expired(&mut self.shared.cluster, (now, wall));
+        self.review_journal();
+        self.sweep_orphans();
+        self.sweep_leftovers();
+        self.heartbeats(Heartbeats::add_timestamps);
+        self.pauses.expire(&mut self.shared.cluster, (now, wall));
+
+        self.review_own_warnings();
+        self.confirm_overdue_writes();
+        self.lifecycle
+            .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+    }
+
+    /// Records which members are reachable, and then reviews the incidents, which depend on that.
+    fn review_members_and_incidents(&mut self) {
+        let members = self.shared.cluster.members();
+        let suspects = self.scheduler.suspects();
+        self.shared
+            .continuity
+            .review(self.shared.now, members, suspects);
         self.update_absences();
+
         let cx = &mut self.shared.context();
         self.incidents.review(cx, &self.verdicts);
         self.apply_effects();
-        self.scheduler(Scheduler::except_hanging);
-        self.scheduler(Scheduler::review_dependencies);
-        self.origins
-            .retire_earlier(&mut self.shared.cluster, self.shared.now);
-        self.scheduler(Scheduler::expire_streaks);
-        self.scheduler.forget_stopped(now);
-        self.notices
-            .delete_expired(&mut self.shared.cluster, (now, self.shared.clock.wall(now)));
-        self.review_journal();
+    }
+
+    /// Deletes the store entries that have belonged to no target for long enough.
+    fn sweep_orphans(&mut self) {
         for (name, status, since) in self.orphans.sweep_statuses(&mut self.shared.context()) {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, &name, &status, since);
@@ -140,26 +201,31 @@ impl Node {
         for name in self.orphans.take_expired(&self.shared.context()) {
             self.delete_orphans(&name);
         }
-        self.sweep_leftovers();
-        self.heartbeats(Heartbeats::add_timestamps);
-        self.pauses
-            .expire(&mut self.shared.cluster, (now, self.shared.clock.wall(now)));
-        if let Some(warning) = self.scheduler.review_overload(now) {
-            self.incidents(|it, cx| it.report_fault(cx, Fault::Overload, warning.as_deref()));
+    }
+
+    /// Raises or clears the warnings about this node itself, such as overload.
+    fn review_own_warnings(&mut self) {
+        if let Some(warning) = self.scheduler.review_overload(self.shared.now) {
+            self.incidents(|incidents, cx| {
+                incidents.report_fault(cx, Fault::Overload, warning.as_deref())
+            });
         }
+
         let cx = &mut self.shared.context();
         self.incidents
             .update_own_warnings(cx, self.verdicts.uplink(), self.pauses.pauses());
         self.apply_effects();
-        // If no peer has confirmed a write in time, treat it as confirmed by the local disk alone. Skip this
-        // during a full resync of the store from a peer, when writes do not reach the local disk either.
-        if !self.shared.cluster.store.is_resetting() {
-            for write in self.commits.timed_out(now) {
-                self.confirmed(write);
-            }
+    }
+
+    /// Treats each write that no peer has confirmed in time as confirmed by the local disk alone.
+    fn confirm_overdue_writes(&mut self) {
+        // During a full resync of the store from a peer, writes do not reach the local disk either.
+        if self.shared.cluster.store.is_resetting() {
+            return;
         }
-        self.lifecycle
-            .finish_leave(&mut self.shared.context(), self.incidents.is_settled());
+        for write in self.commits.timed_out(self.shared.now) {
+            self.confirmed(write);
+        }
     }
 
     fn review_journal(&mut self) {
@@ -173,30 +239,32 @@ impl Node {
 
     /// The housekeeping that only a node with present or past peers needs.
     fn cluster_housekeeping(&mut self) {
+        let now = self.shared.now;
         self.verdicts(Verdicts::decide_alone);
+
         // Publish the list of this node's origins before the watermarks. A peer that receives a watermark
         // then waits for the list before it trusts that watermark.
-        self.origins.publish(
-            &mut self.shared.cluster,
-            self.shared.now,
-            self.config.release,
-        );
+        self.origins
+            .publish(&mut self.shared.cluster, now, self.config.release);
         self.incidents
             .publish_sinks(&mut self.shared.context(), self.verdicts.uplink());
         self.apply_effects();
         self.scheduler(Scheduler::publish_watermarks);
+
         let is_out = |node: &str| self.incidents.is_node_out(node);
-        let late = self
+        let late_owner_events = self
             .verdicts
             .review_watermarks(&self.shared.context(), is_out);
-        let events = self.log_limiter.flush().chain(late);
-        self.outputs
-            .extend(events.map(|it| Output::Log(Box::new(it))));
+        for event in self.log_limiter.flush().chain(late_owner_events) {
+            self.outputs.push_back(Output::Log(Box::new(event)));
+        }
+
         self.verdicts(Verdicts::expire_yields);
         self.verdicts(Verdicts::yield_for_older);
+
         self.origins
-            .finish_retirements(&mut self.shared.cluster, self.shared.now);
-        origins::delete_former_identities(&mut self.shared.cluster, self.shared.now);
+            .finish_retirements(&mut self.shared.cluster, now);
+        origins::delete_former_identities(&mut self.shared.cluster, now);
         self.config_sync(ConfigSync::update_cluster_identity);
         self.save_members();
     }
@@ -229,7 +297,7 @@ impl Node {
             Effect::Stored(key) => self.stored(&key),
             Effect::Confirmed(version) => self.confirmed(version),
             Effect::VoteRequest(from, request) => {
-                self.verdicts(|it, cx| it.vote_requested(cx, from, request))
+                self.verdicts(|verdicts, cx| verdicts.vote_requested(cx, from, request))
             }
             Effect::VoteReply(from, reply) => self.verdicts.vote_received(cx.now, from, reply),
             Effect::Usable(member) => {
@@ -237,75 +305,105 @@ impl Node {
                 self.scheduler.repeat_streaks(member);
             }
             Effect::Gone(member) => cx.freshness.watermarks.forget(member),
-            Effect::Pong(from) => {
-                let peer = crate::uplink::Contact::Peer(from);
-                let result = model::Connection::Prompt;
-                self.uplink(crate::uplink::Input::Contacted(peer, None, result));
+            Effect::Pong(from) => self.peer_responded(from),
+            Effect::Streak(streak) => self.streak_received(streak),
+            Effect::StatsRequest(from, request) => {
+                let effects = self.stats.serve(cx, from, &request);
+                self.outputs.extend(effects.map(Output::from));
             }
-            Effect::Streak(streak) => {
-                self.verdicts.streak_received(cx, &streak);
-                if let Some(target) = cx.known(&streak.target).filter(|_| streak.failures > 0)
-                    && !cx.row(target.slot).is_outage()
-                {
-                    self.scheduler
-                        .check_dependencies(cx, &self.verdicts, target.slot);
-                }
-                self.scheduler.receive_streak(cx, streak);
+            Effect::StatsResponse(from, response) => {
+                let effects = self.stats.receive(cx, from, &response);
+                self.outputs.extend(effects.map(Output::from));
             }
-            Effect::StatsRequest(from, request) => self
-                .outputs
-                .extend(self.stats.serve(cx, from, &request).map(Output::from)),
-            Effect::StatsResponse(from, response) => self
-                .outputs
-                .extend(self.stats.receive(cx, from, &response).map(Output::from)),
-            Effect::History(from, bytes) => self
-                .outputs
-                .push_back(Output::Posted(cx.members().name_of(from), bytes)),
-            Effect::Seated(name) => self.verdicts(|it, cx| it.member_returned(cx, &name)),
-            Effect::Suspect(name, is_suspect) => {
-                if self.scheduler.set_suspect(&name, is_suspect) {
-                    if is_suspect {
-                        self.shared.continuity.suspect(self.shared.now, &name);
-                    }
-                    self.review_roles();
-                }
+            Effect::History(from, bytes) => {
+                let sender = cx.members().name_of(from);
+                self.outputs.push_back(Output::Posted(sender, bytes));
             }
-            Effect::Members => {
-                self.incidents.members_are_old();
-                self.shared.targets.members_changed();
-                self.snapshot.invalidate_members();
-                self.snapshot.invalidate();
-                self.commits.members_changed();
-                self.config_sync(ConfigSync::files_changed);
+            Effect::Seated(name) => {
+                self.verdicts(|verdicts, cx| verdicts.member_returned(cx, &name))
             }
-            Effect::FirstSync => {
-                // The progress of this node's first store sync is saved with the member list. Save the list
-                // now, so that it reaches the disk no later than the first entries from peers. Without it, a
-                // restarted node could mistake a partial store for a complete one.
-                self.commits.members_changed();
-                self.save_members();
-                self.config_sync(ConfigSync::files_changed);
-            }
+            Effect::Suspect(name, is_suspect) => self.set_suspect(&name, is_suspect),
+            Effect::Members => self.members_changed(),
+            Effect::FirstSync => self.first_sync_advanced(),
             Effect::Watermarks => self.snapshot.invalidate(),
-            Effect::Ready => {
-                self.shared.targets.members_changed();
-                self.snapshot.invalidate();
-                self.scheduler.begin_review(None);
-                self.review_roles();
-                self.config_sync(ConfigSync::files_changed);
-                self.alert(alerts::Input::Complete);
-            }
+            Effect::Ready => self.became_ready(),
             // An operator or a timeout has removed a member. Only the node whose name sorts first cleans up.
             Effect::Forgotten(id, name) if cx.cluster.is_first() => {
                 origins::request_retirement(cx.cluster, cx.now, id);
                 self.delete_entries_of(&name);
             }
             Effect::Forgotten(..) => {}
-            Effect::Dropped(name) => self.incidents(|it, cx| it.keep_absence(cx, &name)),
+            Effect::Dropped(name) => {
+                self.incidents(|incidents, cx| incidents.keep_absence(cx, &name))
+            }
             Effect::Refused(name, at) => self.outputs.push_back(Output::Refused { name, at }),
             Effect::Left => self.outputs.push_back(Output::Left),
             Effect::Log(event) => self.log(event),
         }
+    }
+
+    /// Counts a peer's response to a ping as evidence that the network path to it works.
+    fn peer_responded(&mut self, peer: NodeId) {
+        let contact = crate::uplink::Contact::Peer(peer);
+        let result = model::Connection::Prompt;
+        self.uplink(crate::uplink::Input::Contacted(contact, None, result));
+    }
+
+    fn streak_received(&mut self, streak: Streak) {
+        let cx = &mut self.shared.context();
+        self.verdicts.streak_received(cx, &streak);
+
+        // The target has begun to fail, and the cause may be a dependency that this node owns.
+        if let Some(target) = cx.known(&streak.target)
+            && streak.failures > 0
+            && !cx.row(target.slot).is_outage()
+        {
+            self.scheduler
+                .check_dependencies(cx, &self.verdicts, target.slot);
+        }
+
+        self.scheduler.receive_streak(cx, streak);
+    }
+
+    /// Records whether a member is suspected. While it is, the first standbys check its targets.
+    fn set_suspect(&mut self, name: &Arc<str>, is_suspect: bool) {
+        let has_changed = self.scheduler.set_suspect(name, is_suspect);
+        if !has_changed {
+            return;
+        }
+        if is_suspect {
+            self.shared.continuity.suspect(self.shared.now, name);
+        }
+        self.review_roles();
+    }
+
+    /// Invalidates everything that is derived from the list of members.
+    fn members_changed(&mut self) {
+        self.incidents.members_are_old();
+        self.shared.targets.members_changed();
+        self.snapshot.invalidate_members();
+        self.snapshot.invalidate();
+        self.commits.members_changed();
+        self.config_sync(ConfigSync::files_changed);
+    }
+
+    fn first_sync_advanced(&mut self) {
+        // The progress of this node's first store sync is saved with the member list. Save the list now, so
+        // that it reaches the disk no later than the first entries from peers. Without it, a restarted node
+        // could mistake a partial store for a complete one.
+        self.commits.members_changed();
+        self.save_members();
+        self.config_sync(ConfigSync::files_changed);
+    }
+
+    /// Reviews this node's role for every target, because it takes no role before the cluster is ready.
+    fn became_ready(&mut self) {
+        self.shared.targets.members_changed();
+        self.snapshot.invalidate();
+        self.scheduler.begin_review(None);
+        self.review_roles();
+        self.config_sync(ConfigSync::files_changed);
+        self.alert(alerts::Input::Complete);
     }
 
     /// Passes a changed key of the store to the component that owns it.
@@ -315,21 +413,28 @@ impl Node {
             return;
         };
         self.leftovers.stored(&kind);
+
         let cx = &mut self.shared.context();
         match kind {
             Kind::Definition(source, name) => {
-                self.config_sync(|it, cx| it.definition_stored(cx, source, &name, key))
+                self.config_sync(|sync, cx| sync.definition_stored(cx, source, &name, key))
             }
             Kind::Status(name) => self.status_stored(&name),
-            Kind::Manifest(part) => self.config_sync(|it, cx| it.manifest_stored(cx, &part, key)),
-            Kind::Chunk(sum, index) => self.config_sync(|it, cx| it.chunk_stored(cx, sum, index)),
+            Kind::Manifest(part) => {
+                self.config_sync(|sync, cx| sync.manifest_stored(cx, &part, key))
+            }
+            Kind::Chunk(sum, index) => {
+                self.config_sync(|sync, cx| sync.chunk_stored(cx, sum, index))
+            }
             Kind::Update(id, update) => {
                 self.notices
                     .update_stored(&cx.cluster.store, cx.now, &id, update, key)
             }
-            Kind::Reading(node) => self.config_sync(|it, cx| it.checksums_stored(cx, node, key)),
+            Kind::Reading(node) => {
+                self.config_sync(|sync, cx| sync.checksums_stored(cx, node, key))
+            }
             Kind::Unable(node, target) => {
-                self.verdicts(|it, cx| it.yield_stored(cx, &node, &target, key))
+                self.verdicts(|verdicts, cx| verdicts.yield_stored(cx, &node, &target, key))
             }
             Kind::Pause(selector) => self
                 .pauses
@@ -338,9 +443,10 @@ impl Node {
                 let item = self.items.item_stored(cx, &id);
                 self.outputs.push_back(Output::Item(id, item));
             }
-            Kind::Journal(id) => self
-                .outputs
-                .push_back(Output::Journal(id, self.journal.record_stored(cx, id))),
+            Kind::Journal(id) => {
+                let record = self.journal.record_stored(cx, id);
+                self.outputs.push_back(Output::Journal(id, record));
+            }
             Kind::Origins(node) => {
                 self.origins
                     .list_stored(cx.cluster, cx.freshness, node, key);
@@ -350,15 +456,15 @@ impl Node {
                 .origins
                 .retirement_stored(cx.cluster, cx.now, node, key),
             Kind::Alerts(Key::Heartbeat(target)) => {
-                self.heartbeats(|it, cx| it.record_stored(cx, &target))
+                self.heartbeats(|heartbeats, cx| heartbeats.record_stored(cx, &target))
             }
             Kind::Alerts(Key::Container(target)) => self.track_orphans(&target),
-            Kind::Alerts(key) => self.incidents(|it, cx| it.entry_stored(cx, key)),
+            Kind::Alerts(key) => self.incidents(|incidents, cx| incidents.entry_stored(cx, key)),
         }
     }
 
     fn confirmed(&mut self, write: Version) {
-        self.incidents(|it, cx| it.write_confirmed(cx, write));
+        self.incidents(|incidents, cx| incidents.write_confirmed(cx, write));
         if let Some((request, answer)) = self.commits.confirmed(write) {
             self.reply(request, Reply::Now(answer));
         }
@@ -368,7 +474,7 @@ impl Node {
     /// name. The node's fault warnings stay for a while, because it may have returned with a new ID.
     pub(super) fn delete_entries_of(&mut self, node: &str) {
         if !self.shared.members().knows(node) {
-            self.incidents(|it, cx| it.delete_gaps_of(cx, node));
+            self.incidents(|incidents, cx| incidents.delete_gaps_of(cx, node));
             self.verdicts
                 .delete_yields_of(&mut self.shared.context(), node);
         }
@@ -388,18 +494,22 @@ impl Node {
         self.config_sync(ConfigSync::finish_slice);
     }
 
+    /// Handles a change of a target's owner or standbys.
     fn owners_changed(&mut self, change: &Change) {
         self.snapshot.invalidate_members();
         let slot = change.slot;
         let was_fallback = self.shared.staging.owned(slot).is_fallback;
-        self.scheduler(|it, cx| it.assign(cx, change));
+        self.scheduler(|scheduler, cx| scheduler.assign(cx, change));
         if !self.shared.targets.is_live(slot) {
             return;
         }
+
+        // The target's incident depends on whether any node can probe it, which may have changed.
         if was_fallback || change.is_fallback || self.verdicts.yields().cause(slot).is_some() {
             self.incidents.touch(slot);
         }
         self.mask(slot);
+
         let cx = &mut self.shared.context();
         self.log_limiter.owners_changed(cx, &self.verdicts, change);
         schedule::pass_on_streak(cx, slot);
@@ -438,13 +548,16 @@ impl Node {
     fn start_checks(&mut self) {
         let cx = self.shared.context();
         self.scheduler.prepare(cx.now, cx.clock, cx.active);
-        while let cx = self.shared.context()
-            && let Some(start) =
-                self.scheduler
-                    .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
-        {
+
+        while let Some(start) = self.next_check() {
             self.start(start);
         }
+    }
+
+    fn next_check(&mut self) -> Option<Start> {
+        let cx = self.shared.context();
+        self.scheduler
+            .next_check(cx.now, cx.clock, cx.active, &self.verdicts)
     }
 
     pub(super) fn start(&mut self, start: Start) {
@@ -482,29 +595,33 @@ impl Node {
         if !self.incidents.is_due(self.shared.now) {
             return;
         }
+
         if self.incidents.take_member_change() && !self.shared.members().is_sole {
             self.update_absences();
             self.incidents(Incidents::update_senders);
         }
         self.turn_incidents();
+
         // Every gap that opens or closes gives the holds work. If that waited for the next turn, one such
         // change per turn would block all alerts.
         if self.incidents.awaits_holds() {
-            self.update_holds(false);
+            let is_review = false;
+            self.update_holds(is_review);
             self.turn_incidents();
         }
     }
 
     fn turn_incidents(&mut self) {
-        let fails = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
+        let is_any_failing = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
             &mut self.shared.context(),
             (&self.verdicts, self.pauses.pauses()),
-            &fails,
+            &is_any_failing,
         );
         self.apply_effects();
     }
 
+    /// Tells the components which members are suspected or late, and which zones are lost.
     fn update_absences(&mut self) {
         let cluster = &self.shared.cluster;
         let targets = &self.shared.targets;
@@ -521,8 +638,9 @@ impl Node {
         if Defect::LostZoneIsSilent.is_in(self.shared.defect) {
             attendance.lost_zones.clear();
         }
+
         let is_reviewing = self.incidents.is_reviewing_all();
-        self.verdicts(|it, cx| it.set_late(cx, &attendance.late, is_reviewing));
+        self.verdicts(|verdicts, cx| verdicts.set_late(cx, &attendance.late, is_reviewing));
         self.incidents
             .update_absences(&mut self.shared.context(), &self.verdicts, &attendance);
         self.apply_effects();
