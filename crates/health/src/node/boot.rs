@@ -22,23 +22,30 @@ impl Node {
         self.lifecycle.restore();
         self.shared.is_booting = true;
         self.lifecycle.count_unreadable(saved.unreadable);
-        let (mut cluster, event) = saved.take_cluster(self.config.cluster.clone());
+
+        let (mut cluster, copied_disk_event) = saved.take_cluster(self.config.cluster.clone());
         cluster.slice.renew(usize::MAX);
         cluster.plant(self.shared.defect);
-        let oldest = is_first_boot
-            .then(|| saved.oldest_status(&cluster))
-            .flatten();
+        let oldest = if is_first_boot {
+            saved.oldest_status(&cluster)
+        } else {
+            None
+        };
         self.shared.cluster = cluster;
         self.verdicts.seed(self.config.cluster.seed);
-        event.into_iter().for_each(|event| self.log(event));
-        let events =
-            self.events(|it, cx| it.restore(cx, saved.log, &saved.statuses, is_first_boot));
+        if let Some(event) = copied_disk_event {
+            self.log(event);
+        }
+
+        let stored_events =
+            self.events(|events, cx| events.restore(cx, saved.log, &saved.statuses, is_first_boot));
         for (name, (status, streak)) in saved.statuses {
             self.restore_status(name, status, streak);
         }
-        self.events(|it, cx| it.replay(cx, events));
+        self.events(|events, cx| events.replay(cx, stored_events));
+
         self.restore_store(saved.definitions);
-        self.config_sync(|it, cx| it.restore_checksums(cx, oldest));
+        self.config_sync(|sync, cx| sync.restore_checksums(cx, oldest));
         self.apply_revision();
         self.restore_alerts(saved.alerts);
     }
@@ -49,13 +56,23 @@ impl Node {
 
     /// Restores a target's counters, and migrates the status that an older release kept with them.
     fn restore_status(&mut self, name: Arc<str>, status: Status, streak: SavedStreak) {
-        if !self.scheduler(|it, cx| it.restore_streak(cx, &name, status.transition, streak)) {
+        let is_record_needed = self.scheduler(|scheduler, cx| {
+            scheduler.restore_streak(cx, &name, status.transition, streak)
+        });
+        if !is_record_needed {
             self.remove_record(Key::Status(Arc::clone(&name)));
         }
-        let cluster = &mut self.shared.cluster;
-        if status.transition == 0 || cluster.held_status(&name).0.is_some() {
+
+        // Migrate the status only if the target ever had one, and the store has none.
+        if status.transition == 0 {
             return;
         }
+        let cluster = &mut self.shared.cluster;
+        let (stored, _siblings) = cluster.held_status(&name);
+        if stored.is_some() {
+            return;
+        }
+
         let entry = StatusEntry {
             status: status.clone(),
             by: Arc::clone(&cluster.members().name),
@@ -68,27 +85,7 @@ impl Node {
 
     /// Loads the replicated store, and migrates the API definitions that an older release kept outside it.
     fn restore_store(&mut self, older: Vec<Arc<Definition>>) {
-        let keys = Vec::from_iter(
-            self.shared
-                .cluster
-                .store
-                .iter()
-                .map(|(key, _)| key.into_owned()),
-        );
-        let mut api = Vec::new();
-        for key in keys {
-            match kind_of(&key) {
-                Some(Kind::Definition(Source::Api, name)) => api.extend(self.api_definition(&name)),
-                Some(Kind::Unable(_, target)) => {
-                    self.stored(&key);
-                    // If this node yielded the target, take it back: the restart may have fixed the cause.
-                    self.verdicts(|it, cx| it.take_back_target(cx, &target));
-                }
-                // Skip statuses. Each status is read later, when its target is added.
-                Some(Kind::Status(_)) => {}
-                _ => self.stored(&key),
-            }
-        }
+        let mut definitions = self.read_store();
         for definition in older {
             let name = &definition.name;
             self.remove_record(Key::Definition(Arc::clone(name)));
@@ -98,18 +95,44 @@ impl Node {
                 self.shared
                     .cluster
                     .write(self.shared.now, key, Some(content));
-                api.push(definition);
+                definitions.push(definition);
             }
         }
+
         // Sort by check time before slots are assigned, so that consecutive checks touch adjacent memory.
-        api.sort_by_cached_key(|it| (it.interval, phase(&it.name, it.interval)));
-        for definition in api {
+        definitions
+            .sort_by_cached_key(|target| (target.interval, phase(&target.name, target.interval)));
+        for definition in definitions {
             self.define(&Arc::clone(&definition.name), Source::Api, Some(definition));
         }
     }
 
+    /// Passes the entries of the store to their components, except the API's definitions, which it returns.
+    fn read_store(&mut self) -> Vec<Arc<Definition>> {
+        let entries = self.shared.cluster.store.iter();
+        let keys = Vec::from_iter(entries.map(|(key, _)| key.into_owned()));
+
+        let mut definitions = Vec::new();
+        for key in keys {
+            match kind_of(&key) {
+                Some(Kind::Definition(Source::Api, name)) => {
+                    definitions.extend(self.api_definition(&name))
+                }
+                Some(Kind::Unable(_, target)) => {
+                    self.stored(&key);
+                    // If this node yielded the target, take it back: the restart may have fixed the cause.
+                    self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &target));
+                }
+                // Skip statuses. Each status is read later, when its target is added.
+                Some(Kind::Status(_)) => {}
+                _ => self.stored(&key),
+            }
+        }
+        definitions
+    }
+
     fn api_definition(&mut self, name: &Arc<str>) -> Option<Arc<Definition>> {
-        self.config_sync(|it, cx| it.stored_definition(cx, Source::Api, name))
+        self.config_sync(|sync, cx| sync.stored_definition(cx, Source::Api, name))
     }
 
     /// Moves the alert records of an older standalone node into the replicated store. Also detects a disk
@@ -127,6 +150,7 @@ impl Node {
             }
             self.remove_record(Key::Alert(bytes));
         }
+
         if is_from_backup {
             self.alert(alerts::Input::Restored);
             self.heartbeats.started_from_backup();
@@ -135,7 +159,7 @@ impl Node {
 
     /// Loads the config file. The first load ends the boot.
     pub(super) fn load(&mut self, file: File) {
-        self.config_sync(|it, cx| it.load(cx, file));
+        self.config_sync(|sync, cx| sync.load(cx, file));
         if self.shared.members().is_sole {
             // The slice size is unlimited during the boot, so this call loads all targets and ends the boot.
             self.continue_loads();
@@ -152,7 +176,7 @@ impl Node {
             for slot in self.shared.targets.slots() {
                 self.pause_or_resume(slot);
             }
-            self.scheduler(|it, cx| it.delete_undefined_streaks(cx));
+            self.scheduler(|scheduler, cx| scheduler.delete_undefined_streaks(cx));
             for (name, status) in self.orphans.end_boot(&self.shared.context()) {
                 self.events.mark_emitted(name, &status);
             }

@@ -32,11 +32,14 @@ impl Saved {
     pub(crate) fn decode(records: Vec<Record>, config: &ConfigSync) -> Self {
         let mut saved = Self::default();
         for record in records {
-            saved.unreadable += u64::from(saved.add(record, config).is_none());
+            if saved.add(record, config).is_none() {
+                saved.unreadable += 1;
+            }
         }
         saved
     }
 
+    /// Decodes and adds one record. Returns `None` if it is unreadable.
     fn add(&mut self, Record { key, value }: Record, config: &ConfigSync) -> Option<()> {
         match key {
             Key::Members => self.members = Some(Known::decode(&value).ok()?),
@@ -51,7 +54,8 @@ impl Saved {
             Key::Reset => {}
             Key::Origin => {
                 let (version, is_ring_whole) = encoding::decode_version(&value).ok()?;
-                (self.log.counter, self.log.is_ring_whole) = (Some(version), is_ring_whole);
+                self.log.counter = Some(version);
+                self.log.is_ring_whole = is_ring_whole;
             }
             Key::Event(_) => self.log.events.push(encoding::decode_event(&value).ok()?),
             Key::Status(name) => {
@@ -61,7 +65,7 @@ impl Saved {
             }
             Key::Definition(name) => {
                 let definition = definition::decode(&value).ok();
-                let valid = definition.filter(|it| config.is_valid(&name, it))?;
+                let valid = definition.filter(|definition| config.is_valid(&name, definition))?;
                 self.definitions.push(Arc::new(valid));
             }
         }
@@ -80,32 +84,34 @@ impl Saved {
         if config.is_alone {
             // Keep the stored address. With a different address, the node would get a new ID when it rejoins
             // its cluster.
-            config.address = known
-                .home
-                .as_ref()
-                .map_or(config.address, |home| home.address);
+            if let Some(home) = &known.home {
+                config.address = home.address;
+            }
             config.join.clear();
             known = known.alone();
         }
+
         let (known, copied) = known.at_home(&config.name, config.address, config.fresh_id);
-        let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store));
+        let cluster = Cluster::new(&config, known, std::mem::take(&mut self.store))
+            .expect("the config and every record were checked");
         let copied = copied.map(|home| LogEvent::CopiedDisk {
             name: home.name,
             address: home.address,
         });
-        (
-            cluster.expect("the config and every record were checked"),
-            copied,
-        )
+        (cluster, copied)
     }
 
     /// The oldest `since` of any status, which estimates when this node began to check targets.
     pub(crate) fn oldest_status(&self, cluster: &Cluster) -> Option<Wall> {
-        let stored = cluster
-            .names_under(status_key(""))
-            .filter_map(|name| cluster.held_status(&name).0);
-        let older = self.statuses.values().map(|(status, ..)| status);
-        let older = older.filter(|it| it.transition > 0).map(|it| it.since);
-        stored.map(|it| it.status.since).chain(older).min()
+        let in_store = cluster.names_under(status_key("")).filter_map(|name| {
+            let (entry, _siblings) = cluster.held_status(&name);
+            Some(entry?.status.since)
+        });
+        let in_older_records = self
+            .statuses
+            .values()
+            .filter(|(status, _)| status.transition > 0)
+            .map(|(status, _)| status.since);
+        in_store.chain(in_older_records).min()
     }
 }

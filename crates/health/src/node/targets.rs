@@ -30,12 +30,16 @@ impl Node {
         {
             return self.retitle(slot, after);
         }
+
         // The owner deletes a removed target's store entries. For a push target, the first standby deletes
         // them too, in case the owner has just died. A new job of the same name would inherit leftovers.
         let cleans_up = self.heartbeats.is_push(slot) && self.is_first_standby(slot);
         let deletes_orphans = cleans_up || self.owns(slot);
+
         self.heartbeats.define(slot, winner);
         self.incidents.define(slot, winner);
+
+        // `from` selects the zones that check the target. They must be updated before the row changes.
         let was_from = before.as_ref().and_then(|old| old.definition.from.clone());
         let from = winner.and_then(|new| new.from.clone());
         if before.is_some() && winner.is_some() && was_from != from {
@@ -50,6 +54,7 @@ impl Node {
                 self.restrict(slot, zones);
             }
         }
+
         match (before, after) {
             (None, Some(winner)) => self.add(slot, &winner),
             (Some(before), Some(after)) if before.definition == after.definition => {
@@ -58,6 +63,7 @@ impl Node {
             (Some(before), Some(after)) => self.redefine(slot, &before, after),
             (_, None) => self.remove(slot, cleans_up),
         }
+
         // Delete the store entries that the target no longer needs. Skip this during the boot: the current
         // definition may come from the API, and the config file may still override it.
         if deletes_orphans && !self.shared.is_booting {
@@ -75,7 +81,7 @@ impl Node {
             .ownership
             .owners(slot)
             .nth(1)
-            .is_some_and(|it| it.name == cluster.members().name)
+            .is_some_and(|standby| standby.name == cluster.members().name)
     }
 
     /// Whether the agent holds a prepared probe for this slot.
@@ -88,43 +94,49 @@ impl Node {
         self.shared.targets.row(slot)
     }
 
+    /// Stores a target's row, and tells the components that derive state from it.
     fn put(&mut self, row: Row) {
         let slot = row.slot;
         self.incidents.holds.row_changed(&row);
         self.shared.targets.put(row.clone());
         self.shared.staging.change(slot, Some(row));
         self.incidents.touch(slot);
-        self.verdicts(|it, cx| it.touch_overall_of(cx, slot));
+        self.verdicts(|verdicts, cx| verdicts.touch_overall_of(cx, slot));
     }
 
+    /// Creates the row of a new target, and has its owners computed.
     fn add(&mut self, slot: Slot, winner: &Winner) {
         let name = &winner.definition.name;
         let bytes = targets::encode(&mut self.shared.cluster.store, winner);
-        let status = self.orphans.take_migrated(name);
-        let status = status.unwrap_or_else(|| Status::new(self.shared.context().wall()));
-        let row = Row::new(
-            slot,
-            bytes,
-            (winner.source, winner.shadowed),
-            &status,
-            &None,
-        );
-        let mut row = self.pauses.apply(row);
+        let status = self
+            .orphans
+            .take_migrated(name)
+            .unwrap_or_else(|| Status::new(self.shared.context().wall()));
+        let origin = (winner.source, winner.shadowed);
+        let mut row = self
+            .pauses
+            .apply(Row::new(slot, bytes, origin, &status, &None));
+
         // The store may already hold a status, from a peer or from before a restart.
-        if let Some((entry, version)) = self.shared.cluster.held_write(name).0 {
+        let (stored, _siblings) = self.shared.cluster.held_write(name);
+        if let Some((entry, version)) = stored {
             row = row.with_entry(self.share_status(name, &entry, version), entry.status.state);
             self.verdicts.status_stored(slot, &entry);
         }
-        self.events(|it, cx| it.emit_early_transitions(cx, name, &row));
+        self.events(|events, cx| events.emit_early_transitions(cx, name, &row));
         self.put(row);
+
         let now = self.shared.now;
         let cluster = &mut self.shared.cluster;
-        cluster.own_target(
-            now,
-            ownership::Input::Defined(slot, ownership::KeyHash::of(name)),
-        );
+        let hash = ownership::KeyHash::of(name);
+        cluster.own_target(now, ownership::Input::Defined(slot, hash));
+        // Yields can arrive before the definition, so pass on those that are already known.
         for node in self.verdicts.yields().nodes(name) {
-            cluster.own_target(now, ownership::Input::Unable(slot, Arc::clone(node), true));
+            let is_unable = true;
+            cluster.own_target(
+                now,
+                ownership::Input::Unable(slot, Arc::clone(node), is_unable),
+            );
         }
     }
 
@@ -135,21 +147,21 @@ impl Node {
         if *before == after && self.shared.cluster.store.get(&key).is_none() {
             return;
         }
+
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
         // The store may have rewritten an unchanged definition into a new allocation. Return if the row
         // already shares that allocation. If not, the row is updated below, which frees the old allocation.
         if *before == after && self.row(slot).keeps(&bytes) {
             return;
         }
+
         if self.row(slot).source != after.source && self.is_prepared(slot) {
             // The source decides whether a probe may read secrets, so the agent prepares the probe again.
             self.outputs
                 .push_back(Output::Define(slot, after.definition, after.source));
         }
-        self.put(
-            self.row(slot)
-                .with_definition(bytes, (after.source, after.shadowed)),
-        );
+        let origin = (after.source, after.shadowed);
+        self.put(self.row(slot).with_definition(bytes, origin));
     }
 
     /// Changes only a target's title, which its checks, votes and timers do not depend on.
@@ -164,26 +176,30 @@ impl Node {
 
     /// Replaces a target's definition. Its status stays.
     fn redefine(&mut self, slot: Slot, before: &Winner, after: Winner) {
-        self.scheduler(|it, cx| it.carry_freshness(cx, slot));
+        self.scheduler(|scheduler, cx| scheduler.carry_freshness(cx, slot));
+
+        // Take the target out of the schedule and the watermark's round, which depend on its old interval.
         let role = self.shared.active[slot.index()].role;
         if role != Role::None {
             self.scheduler.unschedule(slot, &self.row(slot).scheduled());
         }
         if role == Role::Owner {
-            self.scheduler(|it, cx| it.disown(cx, slot));
+            self.scheduler(|scheduler, cx| scheduler.disown(cx, slot));
         }
         // Discard any votes being collected, because they are about the old definition.
-        self.verdicts(|it, _| it.drop_vote_round(slot));
+        self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
+
         let bytes = targets::encode(&mut self.shared.cluster.store, &after);
-        let row = self.pauses.apply(
-            self.row(slot)
-                .with_definition(bytes, (after.source, after.shadowed)),
-        );
+        let origin = (after.source, after.shadowed);
+        let row = self
+            .pauses
+            .apply(self.row(slot).with_definition(bytes, origin));
         let old = &before.definition;
         let new = after.definition;
         let is_check_changed = !self.config.probes.are_equal(&old.probe, &new.probe)
             || old.rule != new.rule
             || old.from != new.from;
+
         self.scheduler.redefine(
             &mut self.shared.context(),
             &self.verdicts,
@@ -198,12 +214,15 @@ impl Node {
                 .push_back(Output::Define(slot, Arc::clone(&new), after.source));
         }
         self.put(row);
-        self.scheduler(|it, cx| it.count_assignment(cx, slot));
+
+        // These steps read the new row.
+        self.scheduler(|scheduler, cx| scheduler.count_assignment(cx, slot));
         if role == Role::Owner {
-            self.scheduler(|it, cx| it.join_round(cx, slot));
+            self.scheduler(|scheduler, cx| scheduler.join_round(cx, slot));
         }
         if is_check_changed {
-            self.verdicts(|it, cx| it.take_back_target(cx, &new.name));
+            // If this node has yielded the target, the change may have fixed the cause.
+            self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &new.name));
         }
         self.pause_or_resume(slot);
     }
@@ -216,16 +235,19 @@ impl Node {
         let row = self.shared.targets.remove(slot);
         let name = row.shared_name();
         let status = row.status();
-        self.events(|it, cx| it.close_outage(cx, &name, &status));
+
+        self.events(|events, cx| events.close_outage(cx, &name, &status));
         if self.shared.cluster.store.get(&status_key(&name)).is_some() {
             self.events.mark_emitted(Arc::clone(&name), &status);
         }
-        self.scheduler(|it, cx| it.remove(cx, &row));
+
+        self.scheduler(|scheduler, cx| scheduler.remove(cx, &row));
         let wall = self.shared.context().wall();
         self.incidents.remove(slot, &name, wall);
         self.journal.forget(slot);
         self.verdicts.forget_container(slot);
-        self.verdicts(|it, cx| it.take_back_target(cx, &name));
+        self.verdicts(|verdicts, cx| verdicts.take_back_target(cx, &name));
+
         if cleans_up || matches!(role, Role::Owner | Role::HandingOver) {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, &name, &status, cx.now);
@@ -236,11 +258,12 @@ impl Node {
         } else {
             self.orphans.leave_to_owner(&self.shared.context(), &name);
         }
+
         if is_prepared {
             self.outputs.push_back(Output::Undefine(slot));
         }
         // Clear the votes even if this node is not the owner: a former owner collects votes in a handover.
-        self.verdicts(|it, cx| it.remove(cx, slot));
+        self.verdicts(|verdicts, cx| verdicts.remove(cx, slot));
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Undefined(slot));
@@ -255,12 +278,16 @@ impl Node {
     pub(super) fn delete_orphans(&mut self, name: &Arc<str>) {
         let cx = &self.shared.context();
         let keys = orphans::unneeded(cx, &self.heartbeats, &self.incidents, name);
-        if !keys.is_empty()
-            && (cx.known(name).is_some() || !orphans::has_stored_definition(cx, name))
-        {
-            for key in keys {
-                self.write_entry(key, None);
-            }
+        if keys.is_empty() {
+            return;
+        }
+
+        // A stored definition that is not in effect on this node may still need the entries.
+        if cx.known(name).is_none() && orphans::has_stored_definition(cx, name) {
+            return;
+        }
+        for key in keys {
+            self.write_entry(key, None);
         }
     }
 
@@ -273,8 +300,10 @@ impl Node {
             }
             return;
         };
+
         self.unmask(slot);
-        match self.shared.cluster.held_write(name).0 {
+        let (stored, _siblings) = self.shared.cluster.held_write(name);
+        match stored {
             Some((entry, version)) => self.adopt_status(slot, name, &entry, version),
             None => self.reset_status(slot, name),
         }
@@ -296,37 +325,52 @@ impl Node {
             .expect("it was just read")
     }
 
+    /// Updates a target's row, events, watermarks and counters from the status in the store.
     fn adopt_status(&mut self, slot: Slot, name: &Arc<str>, entry: &StatusEntry, version: Version) {
-        let bytes = self.share_status(name, entry, version);
+        let (bytes, offset) = self.share_status(name, entry, version);
         let is_behind = self.verdicts.status_stored(slot, entry);
         let row = self.row(slot).clone();
-        let shown = row.entry();
-        let seen = row.transition();
+        let previous = row.entry();
+        let previous_transition = row.transition();
         let state = entry.status.state;
-        let is_changed = shown.status != entry.status || shown.votes != entry.votes;
+
+        let is_changed = previous.status != entry.status || previous.votes != entry.votes;
         if is_changed {
-            self.events(|it, _| it.emit_transitions(name, entry, |it| it.number > seen));
+            self.events(|events, _| {
+                events.emit_transitions(name, entry, |transition| {
+                    transition.number > previous_transition
+                })
+            });
         }
         // Update the row if the status has changed, or if the store has rewritten an equal status into a new
         // allocation. Switching the row to the new allocation frees the old one.
-        if is_changed || !row.keeps_entry(&bytes.0) {
-            self.put(row.with_entry(bytes, state));
+        if is_changed || !row.keeps_entry(&bytes) {
+            self.put(row.with_entry((bytes, offset), state));
         }
-        if shown.status == entry.status {
+
+        // Earlier watermarks must not vouch for a new status that the owner may not know.
+        if previous.status == entry.status {
             self.recount(slot);
-        } else if self.scheduler(|it, cx| it.uncover(cx, slot, entry, version.origin)) {
-            self.scheduler(|it, cx| it.unsettle(cx, slot));
+        } else {
+            let is_uncovered =
+                self.scheduler(|scheduler, cx| scheduler.uncover(cx, slot, entry, version.origin));
+            if is_uncovered {
+                self.scheduler(|scheduler, cx| scheduler.unsettle(cx, slot));
+            }
         }
-        self.scheduler(|it, cx| {
-            it.status_stored(cx, slot, (!is_behind).then_some(state), seen == 0)
-        });
-        if entry.status.is_outage() != shown.status.is_outage() {
+
+        // While a newer local write is pending, the counters belong to that write and must stay.
+        let current_state = (!is_behind).then_some(state);
+        let is_first = previous_transition == 0;
+        self.scheduler(|scheduler, cx| scheduler.status_stored(cx, slot, current_state, is_first));
+
+        if entry.status.is_outage() != previous.status.is_outage() {
             let cx = &mut self.shared.context();
             self.scheduler.check_dependencies(cx, &self.verdicts, slot);
         }
         if self.owns(slot) {
             self.scheduler.update_failing(&self.shared.active, slot);
-            self.verdicts(|it, cx| it.collapse(cx, slot));
+            self.verdicts(|verdicts, cx| verdicts.collapse(cx, slot));
             self.pause_or_resume(slot);
         }
     }
@@ -337,15 +381,17 @@ impl Node {
         if row.transition() == 0 || self.verdicts.is_writing(slot) {
             return;
         }
-        self.events(|it, cx| it.close_outage(cx, name, &row.status()));
+
+        self.events(|events, cx| events.close_outage(cx, name, &row.status()));
         let status = Status::new(self.shared.context().wall());
         self.shared.active[slot.index()].counters = Counters::new(State::Unknown);
         self.put(row.with_status(&status, &None));
         self.recount(slot);
+
         if self.owns(slot) {
             let cx = &mut self.shared.context();
             self.journal.target_deleted(cx, name, &row.status(), cx.now);
-            self.verdicts(|it, _| it.drop_vote_round(slot));
+            self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
             self.pause_or_resume(slot);
         }
     }
@@ -360,12 +406,14 @@ impl Node {
         if !self.pauses.is_due() {
             return;
         }
-        for slot in self.pauses.take_affected(&self.shared.targets, |slot| {
-            self.verdicts.overalls().zone_checks(slot)
-        }) {
+
+        let zone_checks = |slot| self.verdicts.overalls().zone_checks(slot);
+        for slot in self.pauses.take_affected(&self.shared.targets, zone_checks) {
             if self.pauses.is_applied(self.row(slot)) {
                 continue;
             }
+
+            // Redefining a target with its unchanged definition applies the pauses to its row and schedule.
             self.unmask(slot);
             let row = self.row(slot);
             let winner = Winner {
@@ -376,6 +424,7 @@ impl Node {
             self.redefine(slot, &winner.clone(), winner);
             self.mask(slot);
         }
+
         self.shared.staging.open.pauses = Some(Arc::clone(self.pauses.pauses()));
     }
 
@@ -387,12 +436,14 @@ impl Node {
         if self.shared.is_booting || !self.pauses.is_applied(row) {
             return;
         }
+
         let is_paused = row.is_paused();
         let shows_pause = row.state() == State::Paused;
         // A pause has ended the warnings. If they were kept, a resume would notify them again before any check.
         if shows_pause && self.incidents.warnings().contains_key(row.name()) && self.owns(slot) {
-            self.incidents(|it, cx| it.store_warnings(cx, slot, &[]));
+            self.incidents(|incidents, cx| incidents.store_warnings(cx, slot, &[]));
         }
+
         match (is_paused, shows_pause) {
             (true, false) => self.declare(slot, State::Paused, Reason::None, None),
             (false, true) => self.declare(slot, State::Unknown, Reason::None, None),
@@ -404,9 +455,9 @@ impl Node {
     fn restrict(&mut self, slot: Slot, zones: Option<Zones>) {
         let zones = zones.filter(|_| !Defect::OtherZonesCheck.is_in(self.shared.defect));
         if !self.shared.members().is_eligible(zones.as_ref()) && self.shared.targets.is_live(slot) {
-            self.scheduler(|it, cx| it.stop_checking(cx, slot));
+            self.scheduler(|scheduler, cx| scheduler.stop_checking(cx, slot));
         }
-        self.verdicts(|it, _| it.drop_vote_round(slot));
+        self.verdicts(|verdicts, _| verdicts.drop_vote_round(slot));
         self.shared
             .cluster
             .own_target(self.shared.now, ownership::Input::Restricted(slot, zones));
@@ -414,42 +465,46 @@ impl Node {
 
     /// Creates and removes the per-zone checks of a target with `from.each`, after its definition changed.
     fn define_zone_checks(&mut self, slot: Slot) {
-        let row = self
-            .shared
-            .targets
-            .rows()
-            .get(slot)
-            .filter(|row| row.is_overall());
         let mut obsolete = self.verdicts.overalls().zone_checks(slot).to_vec();
-        let overall = row
-            .map(|row| (row.definition(), row.source))
-            .map(|(definition, source)| {
-                let named = definition.from.as_ref().and_then(Locations::named).cloned();
-                let zones = named.unwrap_or_else(|| {
-                    self.shared.targets.all_zones(self.shared.cluster.members())
-                });
-                let checks = zones
-                    .iter()
-                    .map(|zone| targets::zone_check(&definition, zone));
-                let checks: Box<[Slot]> = checks
-                    .map(|it| self.define_zone_check(it, source))
-                    .collect();
+
+        let overall = match self.latest_row(slot) {
+            Some(row) if row.is_overall() => {
+                let definition = row.definition();
+                let checks = self.define_check_per_zone(&definition, row.source);
                 obsolete.retain(|check| !checks.contains(check));
-                (definition, checks)
-            });
+                Some((definition, checks))
+            }
+            _ => None,
+        };
         self.verdicts.define_overall(slot, overall);
+
         for check in obsolete {
-            self.define(&self.row(check).shared_name(), self.row(check).source, None);
+            let row = self.row(check);
+            self.define(&row.shared_name(), row.source, None);
         }
         if self.shared.targets.is_live(slot) {
             self.mask(slot);
         }
     }
 
+    /// Defines a check for each zone that `definition` names, or else for every zone. Returns their slots.
+    fn define_check_per_zone(&mut self, definition: &Definition, source: Source) -> Box<[Slot]> {
+        let zones = match definition.from.as_ref().and_then(Locations::named) {
+            Some(named) => named.clone(),
+            None => self.shared.targets.all_zones(self.shared.cluster.members()),
+        };
+        zones
+            .iter()
+            .map(|zone| self.define_zone_check(targets::zone_check(definition, zone), source))
+            .collect()
+    }
+
     /// Defines a per-zone check. It inherits its target's source, which decides whether it may read secrets.
     fn define_zone_check(&mut self, definition: Definition, source: Source) -> Slot {
         let name = Arc::clone(&definition.name);
         self.define(&name, source, Some(Arc::new(definition)));
+
+        // If the target's source has changed, remove the definition that the check had from the old one.
         let entry = self.shared.targets.get(&name).expect("it was just defined");
         if entry.in_file && entry.in_api {
             let other = match source {
@@ -467,9 +522,10 @@ impl Node {
         if self.shared.targets.are_zones_old() {
             // Apply the change of members to target ownership before the zones are recomputed.
             self.apply_cluster_effects();
-            self.verdicts(|it, cx| it.update_witnesses(cx));
+            self.verdicts(|verdicts, cx| verdicts.update_witnesses(cx));
             self.shared.targets.update_zones(&self.shared.cluster);
         }
+
         if self.shared.targets.is_reviewing_zones() {
             while let Some(slot) = self
                 .shared
@@ -485,6 +541,7 @@ impl Node {
             }
             self.apply_cluster_effects();
         }
+
         // Recompute the overall status of multi-zone targets. This loop never sees a half-applied change of
         // zones, because the loops above stop early only when this tick's slice is used up.
         while self.verdicts.overalls().is_due() && self.shared.cluster.slice.take() {
@@ -506,13 +563,15 @@ impl Node {
         let Some(zones) = lost.filter(|_| !Defect::UncheckedKeepsState.is_in(defect)) else {
             return self.unmask(slot);
         };
+
         let Some(shown) = self.shared.targets.mask(slot, &zones, wall) else {
             return;
         };
         if Defect::MaskIsStored.is_in(defect) && shown.transition() < 8 {
-            let next = |it: Status, _| it.changed(State::Up, it.since, Reason::None, None, 0);
+            let next =
+                |status: Status, _| status.changed(State::Up, status.since, Reason::None, None, 0);
             let status = (0..8).fold(self.row(slot).status(), next);
-            self.verdicts(|it, cx| it.write_entry(cx, slot, status, None));
+            self.verdicts(|verdicts, cx| verdicts.write_entry(cx, slot, status, None));
         }
         self.replace_row(shown);
     }
@@ -529,6 +588,6 @@ impl Node {
         self.put(row);
         // The checksum of an owner's targets includes the node that wrote each status. A row that is masked
         // as `unknown` (its zones have no live node) does not name that node, so update the checksum.
-        self.scheduler(|it, cx| it.count_assignment(cx, slot));
+        self.scheduler(|scheduler, cx| scheduler.count_assignment(cx, slot));
     }
 }
