@@ -47,12 +47,17 @@ impl Leftovers {
 /// Removes and returns the keys that have been gone for `kept`. With `None`, only the time is counted.
 fn take_expired<K: Ord>(
     all: &mut BTreeMap<K, Option<Time>>,
-    (now, kept): (Time, Option<Duration>),
+    now: Time,
+    kept: Option<Duration>,
     is_gone: impl Fn(&K) -> bool,
 ) -> Vec<K> {
     let expired = all.extract_if(.., |key, since| {
-        *since = is_gone(key).then(|| since.unwrap_or(now));
-        (since.zip(kept)).is_some_and(|(at, kept)| now.since(at) >= kept)
+        if !is_gone(key) {
+            *since = None;
+            return false;
+        }
+        let gone_since = *since.get_or_insert(now);
+        kept.is_some_and(|kept| now.since(gone_since) >= kept)
     });
     expired.map(|(key, _)| key).collect()
 }
@@ -62,11 +67,15 @@ impl Node {
     pub(super) fn sweep_leftovers(&mut self) {
         let now = self.shared.now;
         let cluster = &self.shared.cluster;
+
         // The other side of a partition, or a revision in transit, may have what is missing here. That only
         // postpones the deletion. If it restarted the wait, frequent joins would prevent it for ever.
         let is_informed = cluster.is_informed() && self.shared.continuity.is_current(now);
-        let turn = LEFTOVERS_TURN * cluster.rank().min(15);
-        let [kept, id_kept] = [LEFTOVERS_KEPT, ID_KEPT].map(|it| is_informed.then_some(it + turn));
+        // Each node waits longer than the one before it, so that usually only one deletes the entries.
+        let delay = LEFTOVERS_TURN * cluster.rank().min(15);
+        let kept = is_informed.then_some(LEFTOVERS_KEPT + delay);
+        let id_kept = is_informed.then_some(ID_KEPT + delay);
+
         self.incidents.sweep_sinks(&mut self.shared.context(), kept);
         if now >= self.leftovers.review_at && !self.shared.is_alone {
             self.leftovers.review_at = now + REVIEW_EVERY;
@@ -81,10 +90,11 @@ impl Node {
         for name in self.shared.freshness.assignments.placed() {
             names.entry(Arc::clone(name)).or_default();
         }
-        let is_gone = |it: &Arc<str>| *it != members.name && !members.knows(it);
-        for name in take_expired(names, (self.shared.now, kept), is_gone) {
+
+        let is_gone = |name: &Arc<str>| *name != members.name && !members.knows(name);
+        for name in take_expired(names, self.shared.now, kept, is_gone) {
             self.delete_entries_of(&name);
-            self.incidents(|it, cx| it.delete_announcements_of(cx, &name));
+            self.incidents(|incidents, cx| incidents.delete_announcements_of(cx, &name));
             self.shared.freshness.assignments.release(&name);
         }
     }
@@ -94,8 +104,9 @@ impl Node {
         let cluster = &mut self.shared.cluster;
         // The ID may belong to a node that only its peers remember. Forgetting it would end its incident.
         let kept = kept.filter(|_| !self.incidents.has_node_incidents());
+
         let is_gone = |id: &NodeId| !cluster.members().knows_id(*id);
-        for id in take_expired(&mut self.leftovers.ids, (now, kept), is_gone) {
+        for id in take_expired(&mut self.leftovers.ids, now, kept, is_gone) {
             origins::request_retirement(cluster, now, id);
             if cluster.store.get(&reading_key(id)).is_some() {
                 cluster.write(now, reading_key(id), None);

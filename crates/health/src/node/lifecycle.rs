@@ -17,8 +17,15 @@ pub(crate) struct Lifecycle {
     is_restored: bool,
     unreadable: u64,
     housekeeping_at: Time,
-    /// When the node began to leave the cluster, and the deadline for the handover.
-    leaving: Option<(Time, Time)>,
+    leaving: Option<Leaving>,
+}
+
+/// An exit from the cluster that is in progress.
+#[derive(Clone, Copy, Debug)]
+struct Leaving {
+    since: Time,
+    /// The deadline for the handover.
+    until: Time,
 }
 
 impl Lifecycle {
@@ -56,25 +63,34 @@ impl Lifecycle {
 
     /// Starts to leave the cluster, by handing all of this node's targets over to other nodes.
     pub(crate) fn leave(&mut self, cx: &mut Context<'_>, within: Duration) {
-        self.leaving.get_or_insert((cx.now, cx.now + within));
+        self.leaving.get_or_insert(Leaving {
+            since: cx.now,
+            until: cx.now + within,
+        });
         cx.cluster.drain_away(cx.now);
         self.housekeeping_at = cx.now + LEAVING_EVERY;
     }
 
     /// Leaves the cluster once the handover is complete, is impossible or has timed out.
     pub(crate) fn finish_leave(&mut self, cx: &mut Context<'_>, are_alerts_settled: bool) {
-        let Some((since, until)) = self.leaving else {
+        let Some(Leaving { since, until }) = self.leaving else {
             return;
         };
         self.housekeeping_at = cx.now + LEAVING_EVERY;
+
         let is_alone = cx.members().membership.living() <= 1;
         // If all nodes stop together, no node can take over the targets. Wait `SUCCESSOR_TIMEOUT` in case a
         // node is just starting, and then stop waiting for a handover.
         let is_last = cx.now >= since + SUCCESSOR_TIMEOUT && !cx.cluster.is_anybody_usable();
-        let mut roles = cx.active.iter().map(|(_, it)| it.role);
-        let is_handed_over =
-            is_last || !roles.any(|it| matches!(it, Role::Owner | Role::HandingOver));
-        if is_alone || cx.now >= until || is_handed_over && are_alerts_settled {
+        let is_responsible = |role| matches!(role, Role::Owner | Role::HandingOver);
+        let is_handed_over = is_last
+            || !cx
+                .active
+                .iter()
+                .any(|(_, active)| is_responsible(active.role));
+        let is_done = is_handed_over && are_alerts_settled;
+
+        if is_alone || cx.now >= until || is_done {
             self.leaving = None;
             cx.cluster.leave(cx.now);
         }

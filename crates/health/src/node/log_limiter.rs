@@ -43,11 +43,18 @@ impl LogLimiter {
             return;
         };
         let me = &cx.members().name;
-        if before == after || (before != me && after != me) || !cx.members().is_ready() {
+        let concerns_me = before == me || after == me;
+        if before == after || !concerns_me || !cx.members().is_ready() {
             return;
         }
+
         let row = cx.row(change.slot);
-        let why = match cx.cluster.ownership.members().find(|it| it.name == *before) {
+        let former_owner = cx
+            .cluster
+            .ownership
+            .members()
+            .find(|member| member.name == *before);
+        let why = match former_owner {
             None => "the owner left or failed",
             Some(owner) if owner.standing == Standing::Draining => "the owner is draining",
             _ if verdicts.yields().has_yielded(before, row.name()) => {
@@ -55,6 +62,7 @@ impl LogLimiter {
             }
             Some(_) => "the new owner has a higher priority for the target",
         };
+
         let is_taken = after == me;
         let other = Arc::clone(if is_taken { before } else { after });
         let (count, named) = self.moved.entry((is_taken, other, why)).or_default();
@@ -76,7 +84,9 @@ impl LogLimiter {
                 count,
                 first,
             });
-        let count = events.saturating_sub(EVENTS_MAX);
-        moved.chain((count > 0).then_some(LogEvent::Untold { count }))
+
+        let suppressed = events.saturating_sub(EVENTS_MAX);
+        let untold = (suppressed > 0).then_some(LogEvent::Untold { count: suppressed });
+        moved.chain(untold)
     }
 }

@@ -52,9 +52,10 @@ impl Orphans {
     /// Ends the boot, and returns the stored statuses that have no definition.
     pub(crate) fn end_boot(&mut self, cx: &Context<'_>) -> Vec<(Arc<str>, Status)> {
         self.migrated.clear();
-        let stored =
-            |name: Arc<str>| Some((Arc::clone(&name), cx.cluster.held_status(&name).0?.status));
-        self.undefined(cx).into_iter().filter_map(stored).collect()
+        self.undefined(cx)
+            .into_iter()
+            .filter_map(|name| stored_status(cx, &name).map(|status| (name, status)))
+            .collect()
     }
 
     fn undefined(&self, cx: &Context<'_>) -> BTreeSet<Arc<str>> {
@@ -67,7 +68,7 @@ impl Orphans {
 
     /// Handles a change to the status of an undefined target. Returns whether the status still exists.
     pub(crate) fn status_stored(&mut self, cx: &Context<'_>, name: &Arc<str>) -> bool {
-        let exists = cx.cluster.held_status(name).0.is_some();
+        let exists = stored_status(cx, name).is_some();
         self.left_to_owner.remove(name);
         track(&mut self.statuses, cx.now, name, exists);
         exists
@@ -94,17 +95,24 @@ impl Orphans {
         cx: &mut Context<'_>,
         has_targets: bool,
     ) -> Vec<(Arc<str>, Status)> {
+        let awaits_file = cx.is_booting || self.missing > 0;
+        if !awaits_file {
+            return Vec::new();
+        }
+
+        let names = self.undefined(cx);
+        if !has_targets {
+            // A file without targets may have been truncated by accident, so keep all statuses.
+            self.missing = names.len();
+            return Vec::new();
+        }
+
+        self.missing = 0;
         let mut deleted = Vec::new();
-        if cx.is_booting || self.missing > 0 {
-            let names = self.undefined(cx);
-            // A file without targets may have been truncated by accident, so keep all statuses in that case.
-            self.missing = if has_targets { 0 } else { names.len() };
-            for name in names.into_iter().filter(|_| has_targets) {
-                let stored = cx.cluster.held_status(&name).0.map(|entry| entry.status);
-                let status = stored.or_else(|| self.migrated.remove(&name));
-                cx.cluster.write(cx.now, status_key(&name), None);
-                deleted.extend(status.map(|it| (name, it)));
-            }
+        for name in names {
+            let status = stored_status(cx, &name).or_else(|| self.migrated.remove(&name));
+            cx.cluster.write(cx.now, status_key(&name), None);
+            deleted.extend(status.map(|status| (name, status)));
         }
         deleted
     }
@@ -112,29 +120,34 @@ impl Orphans {
     /// Deletes statuses that have had no definition for [`ORPHAN_TTL`]. Only one node does this. Returns
     /// them, each with the time at which its definition was first missing.
     pub(crate) fn sweep_statuses(&mut self, cx: &mut Context<'_>) -> Vec<(Arc<str>, Status, Time)> {
+        self.track_statuses_left_by_owners(cx);
+        if self.statuses.is_empty() || !cx.cluster.may_sweep() {
+            return Vec::new();
+        }
+
         let now = cx.now;
+        let is_expired = |_: &Arc<str>, since: &mut Time| now.since(*since) > ORPHAN_TTL;
         let mut deleted = Vec::new();
-        let is_overdue = |_: &Arc<str>, since: &mut Time| now.since(*since) > LEFTOVERS_KEPT;
-        for (name, _) in Vec::from_iter(self.left_to_owner.extract_if(.., is_overdue)) {
+        for (name, since) in self.statuses.extract_if(.., is_expired) {
+            // A definition from a newer release has no row on this node, but its target exists.
+            if cx.known(&name).is_none() && !has_stored_definition(cx, &name) {
+                let status = stored_status(cx, &name);
+                cx.cluster.write(now, status_key(&name), None);
+                deleted.extend(status.map(|status| (name, status, since)));
+            }
+        }
+        deleted
+    }
+
+    /// Starts the expiry of the statuses that their owners have not deleted within [`LEFTOVERS_KEPT`].
+    fn track_statuses_left_by_owners(&mut self, cx: &Context<'_>) {
+        let is_overdue = |_: &Arc<str>, since: &mut Time| cx.now.since(*since) > LEFTOVERS_KEPT;
+        let overdue = Vec::from_iter(self.left_to_owner.extract_if(.., is_overdue));
+        for (name, _) in overdue {
             if cx.known(&name).is_none() {
                 self.status_stored(cx, &name);
             }
         }
-        if self.statuses.is_empty() || !cx.cluster.may_sweep() {
-            return deleted;
-        }
-        for (name, since) in self
-            .statuses
-            .extract_if(.., |_, since| now.since(*since) > ORPHAN_TTL)
-        {
-            // A definition from a newer release has no row on this node, but its target exists.
-            if cx.known(&name).is_none() && !has_stored_definition(cx, &name) {
-                let stored = cx.cluster.held_status(&name).0;
-                cx.cluster.write(now, status_key(&name), None);
-                deleted.extend(stored.map(|entry| (name, entry.status, since)));
-            }
-        }
-        deleted
     }
 
     /// Records whether a target name has heartbeat, warning or container entries that no definition needs.
@@ -148,6 +161,8 @@ impl Orphans {
         if self.entries.is_empty() || awaits_file || !cx.cluster.may_sweep() {
             return Vec::new();
         }
+
+        // A node that never had peers need not wait for a definition to arrive.
         let is_due = |_: &Arc<str>, since: &mut Time| {
             cx.members().is_sole || cx.now.since(*since) > ORPHAN_TTL
         };
@@ -156,6 +171,11 @@ impl Orphans {
             .map(|(name, _)| name)
             .collect()
     }
+}
+
+fn stored_status(cx: &Context<'_>, name: &str) -> Option<Status> {
+    let (entry, _siblings) = cx.cluster.held_status(name);
+    entry.map(|entry| entry.status)
 }
 
 fn track(names: &mut BTreeMap<Arc<str>, Time>, now: Time, name: &Arc<str>, is_orphan: bool) {

@@ -22,19 +22,24 @@ pub struct Recorder {
     is_urgent: bool,
     /// The members in the last view, to detect membership changes, which also move targets.
     members: Arc<[MemberView]>,
-    /// Maps each slot to whether the notes so far show this node as the owner, and to how long the previous
-    /// owner's state stays valid after a takeover. The map is empty on a standalone node.
-    owned: BTreeMap<Slot, (bool, Duration)>,
+    /// The ownership of each slot. The map is empty on a standalone node.
+    owned: BTreeMap<Slot, Ownership>,
     /// Slots whose owner may have changed.
     moved: BTreeSet<Slot>,
 }
 
+/// What the notes so far say about the owner of a target.
+#[derive(Debug, Default)]
+struct Ownership {
+    /// Whether the notes show this node as the owner.
+    is_owner: bool,
+    /// How long the previous owner's state stays valid after a takeover.
+    trusted_for: Duration,
+}
+
 /// The state that is counted for uptime. An unconfirmed outage counts as down, because users experience it.
 const fn counted(state: State, is_outage: bool) -> State {
-    match is_outage {
-        true => State::Down,
-        false => state,
-    }
+    if is_outage { State::Down } else { state }
 }
 
 impl Recorder {
@@ -42,18 +47,23 @@ impl Recorder {
     pub fn define(&mut self, slot: Slot, definition: &Definition, is_clustered: bool) {
         let alerting = definition.alerting.as_deref();
         let until_next = definition.interval + definition.timeout + LATE;
+        let latency_threshold = if definition.is_overall() {
+            Duration::ZERO
+        } else {
+            alerting
+                .and_then(|alerting| alerting.latency)
+                .unwrap_or(APDEX_THRESHOLD)
+        };
         let terms = Terms {
             name: name_of(&definition.name),
             // A check result counts for uptime until the target would be reported as stale.
             good_for: definition.interval + until_next,
-            content: match definition.is_overall() {
-                true => Duration::ZERO,
-                false => alerting.and_then(|a| a.latency).unwrap_or(APDEX_THRESHOLD),
-            },
+            content: latency_threshold,
         };
         self.notes.push(Note::Terms(slot, terms));
+
         if is_clustered {
-            self.owned.entry(slot).or_default().1 = until_next;
+            self.owned.entry(slot).or_default().trusted_for = until_next;
         }
         self.moved.insert(slot);
     }
@@ -86,25 +96,32 @@ impl Recorder {
         if !node.owns(slot) {
             return self.notes.push(Note::Left(slot));
         }
+
         // After a takeover, a result can arrive before the view shows the new owner. Note the takeover first.
-        if self.moved.remove(&slot) || self.owned.get(&slot).is_some_and(|(was, _)| !was) {
+        let may_have_moved = self.moved.remove(&slot);
+        if may_have_moved || self.owned.get(&slot).is_some_and(|noted| !noted.is_owner) {
             self.follow_owner(node, slot, at, &is_maintained);
         }
+
         // Slots are reused, so drop the result if the view still shows a deleted target in this slot.
         let is_same = |row: &&Row| {
             node.latest_row(slot)
-                .is_some_and(|it| it.name() == row.name())
+                .is_some_and(|latest| latest.name() == row.name())
         };
         let Some(row) = node.view().row(slot).filter(is_same) else {
             return;
         };
+
         let mut state = counted(row.state(), row.is_outage());
-        let mut is_excused = node.is_excused(slot, matches!(result, CheckResult::Failed(_)));
+        let has_failed = matches!(result, CheckResult::Failed(_));
+        let mut is_excused = node.is_excused(slot, has_failed);
         if is_excused && node.has_risen(slot) {
             // This result ends the outage, so the time until the next check counts as up.
-            (state, is_excused) = (State::Up, false);
+            state = State::Up;
+            is_excused = false;
         }
         let is_excused = is_excused || is_maintained(row) || row.awaits_first_heartbeat();
+
         let seen = Seen {
             at,
             state,
@@ -118,21 +135,24 @@ impl Recorder {
     /// Starts or stops recording uptime for the targets that this node has gained or lost. This cannot wait
     /// for their next check, which may be hours away.
     pub fn follow_owners(&mut self, node: &Node, now: Wall, is_maintained: impl Fn(&Row) -> bool) {
-        let view = node.view();
-        let members = view
-            .cluster_view()
-            .map(|cluster_view| &cluster_view.members);
-        if let Some(members) = members.filter(|it| !Arc::ptr_eq(it, &self.members)) {
-            (self.members, self.is_urgent) = (Arc::clone(members), true);
-            let owned = self.owned.iter();
-            let moved = owned.filter(|(slot, (was, _))| node.owns(**slot) != *was);
-            self.moved.extend(moved.map(|(slot, _)| *slot));
+        if let Some(cluster_view) = node.view().cluster_view()
+            && !Arc::ptr_eq(&cluster_view.members, &self.members)
+        {
+            self.members = Arc::clone(&cluster_view.members);
+            self.is_urgent = true;
+            for (slot, noted) in &self.owned {
+                if node.owns(*slot) != noted.is_owner {
+                    self.moved.insert(*slot);
+                }
+            }
         }
+
         for slot in std::mem::take(&mut self.moved) {
             self.follow_owner(node, slot, now, &is_maintained);
         }
     }
 
+    /// Notes that this node has gained or lost a target, unless the notes already show that.
     fn follow_owner(
         &mut self,
         node: &Node,
@@ -144,26 +164,40 @@ impl Recorder {
             return;
         };
         let is_owner = node.owns(slot);
-        let is_maintained = |row: &Row| node.is_excused(slot, false) || is_maintained(row);
-        if let Some((was, span)) = self.owned.get_mut(&slot) {
-            if std::mem::replace(was, is_owner) == is_owner {
+        let has_failed = false;
+        let is_maintained = |row: &Row| node.is_excused(slot, has_failed) || is_maintained(row);
+
+        if let Some(noted) = self.owned.get_mut(&slot) {
+            if noted.is_owner == is_owner {
                 return;
             }
-            self.notes.push(match is_owner && !is_maintained(row) {
-                true => Note::Trusted(slot, at, counted(row.state(), row.is_outage()), *span),
-                false => Note::Left(slot),
-            });
+            noted.is_owner = is_owner;
+            let note = if is_owner && !is_maintained(row) {
+                let state = counted(row.state(), row.is_outage());
+                Note::Trusted(slot, at, state, noted.trusted_for)
+            } else {
+                Note::Left(slot)
+            };
+            self.notes.push(note);
         }
-        if is_owner && row.transition() > 0 && row.state() != State::Paused && !row.is_paused() {
+
+        let has_status = row.transition() > 0;
+        if is_owner && has_status && row.state() != State::Paused && !row.is_paused() {
             // If a node has yielded the target, assume that the target's last check had no result. Backdate
             // the `Resumed` note by one interval to account for that check.
-            let missed = row.pace().0 * u32::from(node.is_yielded(row));
+            let (interval, _timeout) = row.pace();
+            let missed = if node.is_yielded(row) {
+                interval
+            } else {
+                Duration::ZERO
+            };
             self.notes.push(Note::Resumed {
                 slot,
                 at: Wall(at.0 - i64::try_from(missed.as_millis()).unwrap_or(0)),
                 since: row.since(),
                 is_excused: is_maintained(row) || row.awaits_first_heartbeat(),
             });
+
             // If one node after another yields the target, no node owns it for long enough to notice that the
             // target is not being checked. Record the gap now instead.
             if node.is_passed_around(row) && !is_maintained(row) {

@@ -32,8 +32,10 @@ pub(crate) struct Snapshot {
     watermarks: BTreeMap<(u16, Duration, Basis), (NodeId, AcceptedWatermark)>,
     /// The value of `Store::growths` at the last `update`. That counter rises as the store sees new writes.
     growths: u64,
-    /// The cached result of `seen`, with the value of `Store::growths` at the time it was built.
-    shown: (u64, Arc<store::Vector>),
+    /// The cached result of `seen`.
+    shown: Arc<store::Vector>,
+    /// The value of `Store::growths` at the time that `shown` was built.
+    shown_growths: u64,
 }
 
 impl Snapshot {
@@ -47,7 +49,8 @@ impl Snapshot {
             members: Arc::default(),
             watermarks: BTreeMap::new(),
             growths: 0,
-            shown: (u64::MAX, Arc::default()),
+            shown: Arc::default(),
+            shown_growths: u64::MAX,
         }
     }
 
@@ -82,17 +85,21 @@ impl Snapshot {
                 }
                 vector
             }
-            _ if self.shown.0 == store.growths() => return Arc::clone(&self.shown.1),
+            _ if self.shown_growths == store.growths() => return Arc::clone(&self.shown),
             _ => store.claimed(),
         };
-        self.shown = (store.growths(), Arc::new(vector));
-        Arc::clone(&self.shown.1)
+
+        self.shown_growths = store.growths();
+        self.shown = Arc::new(vector);
+        Arc::clone(&self.shown)
     }
 
     /// Adds the watermarks accepted since the last call.
     fn take_watermarks(&mut self, cx: &mut Context<'_>, config: &ConfigSync) {
         let cluster = &*cx.cluster;
         let freshness = &mut *cx.freshness;
+
+        // After a change of members, start again from all accepted watermarks.
         let mut updates = Vec::new();
         if std::mem::take(&mut self.are_members_old) {
             self.members = cluster
@@ -100,10 +107,11 @@ impl Snapshot {
                 .into();
             self.watermarks.clear();
             let held = freshness.watermarks.held();
-            updates.extend(held.map(|(place, held)| (*place, held.clone())));
+            updates.extend(held.map(|(key, held)| (*key, held.clone())));
         }
         let fresh = freshness.watermarks.fresh();
-        updates.extend(fresh.map(|(place, held)| (place, held.clone())));
+        updates.extend(fresh.map(|(key, held)| (key, held.clone())));
+
         for ((owner, interval, basis), held) in updates {
             let name = cluster.members().name_of(owner);
             let place = freshness.assignments.place(&name);
@@ -112,12 +120,13 @@ impl Snapshot {
                 epoch: held.epoch,
                 except: held.except,
             };
+
             // If two node IDs share a name, keep the newer watermark. Always accept an update from the same
             // ID: one node's watermarks arrive in order, even if jitter makes a later watermark look older.
-            let known = self.watermarks.get(&(place, interval, basis));
+            let key = (place, interval, basis);
+            let known = self.watermarks.get(&key);
             if known.is_none_or(|(id, known)| *id == owner || known.at <= watermark.at) {
-                self.watermarks
-                    .insert((place, interval, basis), (owner, watermark));
+                self.watermarks.insert(key, (owner, watermark));
             }
         }
     }
@@ -143,13 +152,24 @@ impl Snapshot {
         // Rebuild whenever the store has seen a new write. A write that was already superseded changes no
         // row, but a reader may be waiting for a view that includes its version.
         let growths = cx.cluster.store.growths();
-        self.is_old |= std::mem::replace(&mut self.growths, growths) != growths;
-        if !self.is_old || now < self.due && !cx.staging.open.is_awaited() {
+        if growths != self.growths {
+            self.growths = growths;
+            self.is_old = true;
+        }
+
+        let is_due = self.is_old && (now >= self.due || cx.staging.open.is_awaited());
+        if !is_due {
             return None;
         }
-        (self.is_old, self.due) = (false, now + EVERY);
+        self.is_old = false;
+        self.due = now + EVERY;
+
         self.take_watermarks(cx, config);
-        let accepted = self.watermarks.iter();
+        let watermarks = self
+            .watermarks
+            .iter()
+            .map(|(key, (_owner, watermark))| (*key, watermark.clone()))
+            .collect();
         let cluster_view = ClusterView {
             me: Arc::clone(&cx.members().name),
             is_alone: cx.is_alone,
@@ -158,7 +178,7 @@ impl Snapshot {
             accusations: cx.members().accusations.iter().cloned().collect(),
             own_addresses: cx.cluster.search.own_addresses.clone(),
             names: Arc::clone(cx.freshness.assignments.names()),
-            watermarks: accepted.map(|(of, (_, p))| (*of, p.clone())).collect(),
+            watermarks,
             spacing: cx.freshness.spacing(cx.cluster),
             seen: self.seen(&cx.cluster.store, Defect::of(cx.defect)),
             version: cx.cluster.store.version().unwrap_or_default(),
