@@ -151,6 +151,7 @@ impl Scheduler {
         {
             return Some(now);
         }
+
         // This function runs after every input, so it uses a closure instead of a slower iterator chain.
         let earlier = |a: Option<Time>, b: Option<Time>| match (a, b) {
             (Some(a), Some(b)) => Some(a.min(b)),
@@ -160,7 +161,8 @@ impl Scheduler {
         if self.is_stopping {
             return first;
         }
-        earlier(first, earlier(self.next_group(clock), self.pace.deadline()))
+        let next_check = earlier(self.next_group(clock), self.pace.deadline());
+        earlier(first, next_check)
     }
 
     /// When the next group of scheduled checks starts.
@@ -171,7 +173,7 @@ impl Scheduler {
     /// Forgets a deleted target, whose slot will be reused. `row` is the target's last row.
     pub(crate) fn remove(&mut self, cx: &mut Context<'_>, row: &Row) {
         let slot = row.slot;
-        let role = cx.active[row.slot.index()].role;
+        let role = cx.active[slot.index()].role;
         if role == Role::Owner {
             self.leave_round(cx, row);
         }
@@ -183,6 +185,7 @@ impl Scheduler {
         }
         self.dependencies.remove(slot);
         cx.active.deactivate(slot);
+
         // The next target in this slot must not inherit the time of this target's last check.
         let owned = Owned::default();
         self.effects.push_back(Effect::Owners(slot, owned));
@@ -224,11 +227,9 @@ pub(crate) fn explain(
             ..Explanation::default()
         };
     }
-    let next = next_due(
-        clock.node(now),
-        active.interval,
-        phase(row.name(), row.probe_tag(), active.interval),
-    );
+
+    let phase = phase(row.name(), row.probe_tag(), active.interval);
+    let next = next_due(clock.node(now), active.interval, phase);
     let is_scheduled = active.counters.state != State::Paused && active.role != Role::None;
     Explanation {
         state: active.counters.state,

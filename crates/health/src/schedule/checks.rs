@@ -33,6 +33,11 @@ fn is_covered(now: Time, active: &ActiveCheck, jumped: Time) -> bool {
     since < active.interval / 2 && (since < RECHECK || active.last_start <= jumped)
 }
 
+/// Changes a target's ticket (check ID), so that the result of any earlier probe is dropped.
+pub(super) const fn renew_ticket(active: &mut ActiveCheck) {
+    active.ticket.0 = active.ticket.0.wrapping_add(1);
+}
+
 fn timing(slot: Slot, definition: &Definition) -> Timing {
     let interval = definition.interval;
     let phase = phase(&definition.name, definition.probe.tag(), interval);
@@ -67,19 +72,19 @@ impl Scheduler {
     pub(crate) fn prepare(&mut self, now: Time, clock: &NodeClock, checks: &mut ActiveChecks) {
         if !self.removals.is_empty() || !self.additions.is_empty() {
             self.update_schedule(clock.node(now), checks);
-            let mut missed = std::mem::take(&mut self.missed);
-            missed.sort_unstable();
-            for (_, slot) in missed {
-                self.catch_up(checks, slot);
-            }
+            self.queue_missed_checks(checks);
         }
         if self.is_stopping {
             return;
         }
+
         self.is_group_due = self.next_group(clock).is_some_and(|at| at <= now);
+
+        // After a stall, the queued checks are skipped, unless the target's next check is too far away.
         for slot in self.pace.forget_if_late(now) {
             let active = &mut checks[slot.index()];
-            (active.waits, active.is_overdue) = (false, false);
+            active.waits = false;
+            active.is_overdue = false;
             if active.interval > SKIP_COSTS_MAX {
                 self.check_soon(checks, slot);
             } else {
@@ -88,24 +93,43 @@ impl Scheduler {
         }
     }
 
+    /// Queues the checks that previous owners have missed, the oldest first.
+    fn queue_missed_checks(&mut self, checks: &mut ActiveChecks) {
+        let mut missed = std::mem::take(&mut self.missed);
+        missed.sort_unstable();
+        for (_due, slot) in missed {
+            self.catch_up(checks, slot);
+        }
+    }
+
+    /// Applies the removals and additions of the current input, and queues the first checks of new targets.
     fn update_schedule(&mut self, now: NodeTime, checks: &mut ActiveChecks) {
         let mut removals = std::mem::take(&mut self.removals);
         let mut additions = std::mem::take(&mut self.additions);
+
+        // Cancel additions that a later removal in the same input has undone. The removals are sorted by
+        // timing and then by sequence number, so such a removal is the first that sorts after the addition.
         removals.sort_unstable();
-        // Cancel additions that a later removal in the same input has undone.
         additions.retain(|addition| {
+            let (added, _) = addition;
             let next = removals.partition_point(|removal| removal <= addition);
-            removals.get(next).is_none_or(|it| it.0 != addition.0)
+            removals
+                .get(next)
+                .is_none_or(|(removed, _)| removed != added)
         });
-        for &((slot, interval, _), _) in &additions {
+
+        for &((slot, interval, _phase), _) in &additions {
             let active = &mut checks[slot.index()];
             if interval > FIRST_CHECK_AFTER && !active.was_checked && !active.waits {
                 active.waits = true;
                 self.pace.queue_early(slot);
             }
         }
-        self.schedule.remove(now, removals.iter().map(|it| it.0));
-        self.schedule.add(now, additions.iter().map(|it| it.0));
+
+        self.schedule
+            .remove(now, removals.iter().map(|(timing, _)| *timing));
+        self.schedule
+            .add(now, additions.iter().map(|(timing, _)| *timing));
     }
 
     /// Starts a check that is due, or else a queued one, if the limits allow. Call it until `None`.
@@ -119,6 +143,7 @@ impl Scheduler {
         if self.is_stopping {
             return None;
         }
+
         while self.is_group_due
             && let Some(next) = self.schedule.next(clock.node(now), self.pace.grouping())
         {
@@ -133,15 +158,21 @@ impl Scheduler {
                 Next::Missed(count) => self.totals.skipped += count,
             }
         }
+
         while let Some((slot, due)) = self.pace.release(now) {
             let active = &mut checks[slot.index()];
-            active.is_overdue &= due.is_none();
+            let was_waiting = std::mem::take(&mut active.waits);
+            if due.is_some() {
+                active.is_overdue = false;
+            }
+
             // Drop the queued check if its target has been deleted, moved or paused in the meantime.
             let is_checked = active.is_live && active.role != Role::None;
             let is_wanted = is_checked && active.counters.state != State::Paused;
-            if std::mem::take(&mut active.waits) && is_wanted && !active.in_flight {
+            if was_waiting && is_wanted && !active.in_flight {
                 return Some(self.start(now, active, verdicts, slot, due.unwrap_or(now)));
             }
+            // Limit the number of dropped entries, so that a long queue of them does not delay the turn.
             if !self.drops.take() {
                 break;
             }
@@ -153,39 +184,58 @@ impl Scheduler {
     fn admit(&mut self, now: Time, active: &mut ActiveCheck, slot: Slot, due: Time) -> bool {
         if active.role == Role::None {
             // Drop the check, because the target is being removed from the schedule.
-        } else if active.in_flight {
+            return false;
+        }
+
+        if active.in_flight {
             // Checks of a target never overlap. `owed_check` may start the due check once the probe ends.
             active.owed = true;
             self.totals.skipped += 1;
             if active.was_late {
                 self.overload.skipped();
             }
-        } else if active.was_checked && is_covered(now, active, self.jumped) {
+            return false;
+        }
+
+        if active.was_checked && is_covered(now, active, self.jumped) {
             // The target's last check is very recent, so skip the due check. This happens when the last check
             // started late or early, or when the clock has jumped.
             if active.was_late {
                 self.totals.skipped += 1;
                 self.overload.skipped();
             }
-        } else if self.dependencies.replace_check(now, slot, active) {
-            // The target is being checked at the pace of a failing dependent.
-        } else if self.pace.has_capacity(now.since(due)) {
-            // If the target is also queued for its first check, this check replaces that queue entry.
-            active.waits = false;
-            return true;
-        } else {
-            active.waits = true;
-            if std::mem::replace(&mut active.is_overdue, true) {
-                self.totals.skipped += 1;
-                self.overload.skipped();
-            } else {
-                // Queue the due check even if the target's first check is already queued. First checks have
-                // the lowest priority, and may wait indefinitely.
-                let needed = active.last_start + active.interval;
-                self.pace.queue_due(slot, due, needed);
-            }
+            return false;
         }
-        false
+
+        if self.dependencies.replace_check(now, slot, active) {
+            // The target is being checked at the pace of a failing dependent.
+            return false;
+        }
+
+        if !self.pace.has_capacity(now.since(due)) {
+            self.queue_due_check(active, slot, due);
+            return false;
+        }
+
+        // If the target is also queued for its first check, this check replaces that queue entry.
+        active.waits = false;
+        true
+    }
+
+    /// Queues a due check that the limits hold back. Skips it if the target's previous one is still queued.
+    fn queue_due_check(&mut self, active: &mut ActiveCheck, slot: Slot, due: Time) {
+        active.waits = true;
+        if active.is_overdue {
+            self.totals.skipped += 1;
+            self.overload.skipped();
+            return;
+        }
+
+        // Queue the due check even if the target's first check is already queued. First checks have the
+        // lowest priority, and may wait indefinitely.
+        active.is_overdue = true;
+        let needed = active.last_start + active.interval;
+        self.pace.queue_due(slot, due, needed);
     }
 
     /// Starts a check regardless of the limits.
@@ -200,13 +250,15 @@ impl Scheduler {
         if verdicts.overalls().contains(slot) {
             return Start::Overall(slot);
         }
-        active.ticket.0 = active.ticket.0.wrapping_add(1);
+
+        renew_ticket(active);
         active.in_flight = true;
         active.owed = false;
         active.was_checked = true;
         active.has_result = active.has_recent_result(now);
         active.last_start = now;
         active.was_late = now.since(due) > TOO_LATE + self.pace.grouping();
+
         self.pace.started(now);
         self.totals.started += 1;
         let ticket = active.ticket;
@@ -222,8 +274,11 @@ impl Scheduler {
     pub(crate) fn accept(&mut self, checks: &mut ActiveChecks, probed: &Probed) -> bool {
         let active = &mut checks[probed.slot.index()];
         let is_current = active.is_live && active.ticket == probed.ticket && active.in_flight;
-        active.in_flight &= !is_current;
-        self.totals.dropped += u64::from(!is_current);
+        if is_current {
+            active.in_flight = false;
+        } else {
+            self.totals.dropped += 1;
+        }
         is_current
     }
 
@@ -238,14 +293,17 @@ impl Scheduler {
     ) -> Option<Start> {
         let now = cx.now;
         let active = &mut cx.active[slot.index()];
-        if !std::mem::take(&mut active.owed) || active.in_flight || self.is_stopping {
+        let was_owed = std::mem::take(&mut active.owed);
+        if !was_owed || active.in_flight || self.is_stopping {
             return None;
         }
+
         let row = cx.targets.rows().get(slot)?;
         let interval = active.interval;
         let phase = phase(row.name(), row.probe_tag(), interval);
         let next = next_due(cx.clock.node(now), interval, phase);
         let due = cx.clock.time(next) - interval;
+
         if now.since(due) > TOO_LATE + self.pace.grouping() {
             // The owed check is too late to start now, so queue it. Drop it instead if the previous check was
             // recent, or started late: the node is then overloaded, and an extra check would add load.
@@ -255,6 +313,7 @@ impl Scheduler {
             }
             return None;
         }
+
         // `admit` counted the owed check as skipped while the previous check was running. Undo that count.
         self.totals.skipped -= 1;
         let is_admitted = self.admit(now, active, slot, due);
@@ -264,7 +323,8 @@ impl Scheduler {
     /// Checks a target ahead of its schedule, as soon as the rate limit allows.
     pub(crate) fn check_soon(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
-        if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
+        if active.role != Role::None && !active.waits {
+            active.waits = true;
             self.pace.queue_early(slot);
         }
     }
@@ -272,7 +332,8 @@ impl Scheduler {
     /// Like [`Self::check_soon`], but ahead of the first checks of new targets and at a higher rate.
     pub(crate) fn catch_up(&mut self, checks: &mut ActiveChecks, slot: Slot) {
         let active = &mut checks[slot.index()];
-        if active.role != Role::None && !std::mem::replace(&mut active.waits, true) {
+        if active.role != Role::None && !active.waits {
+            active.waits = true;
             self.pace.catch_up(slot);
         }
     }

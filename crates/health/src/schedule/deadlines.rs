@@ -31,11 +31,10 @@ impl Deadlines {
 
     /// Removes and returns a slot whose deadline has passed.
     pub(super) fn take_due(&mut self, now: Time) -> Option<Slot> {
-        let (_, slot) = self
-            .due
-            .first()
-            .copied()
-            .filter(|(until, _)| *until <= now)?;
+        let &(until, slot) = self.due.first()?;
+        if until > now {
+            return None;
+        }
         self.due.pop_first();
         self.until.remove(&slot);
         Some(slot)

@@ -18,7 +18,9 @@ use crate::verdicts::Verdicts;
 
 /// The owned targets that have a failing dependent, and have not been found up since.
 #[derive(Debug, Default)]
-pub(super) struct Dependencies(BTreeMap<Slot, Request>);
+pub(super) struct Dependencies {
+    requests: BTreeMap<Slot, Request>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Request {
@@ -34,24 +36,39 @@ impl Request {
     fn needs_extra_checks(&self, dependency: &ActiveCheck) -> bool {
         dependency.interval > self.pace.min(RECHECK)
     }
+
+    /// The time between two checks of the dependency; `None` once it has been found up since the request.
+    fn pause(&self, dependency: &ActiveCheck, row: &Row) -> Option<Duration> {
+        let is_down = dependency.counters.state == State::Down || row.is_outage();
+        let is_failing = dependency.counters.failures > 0;
+        let is_unchecked = dependency.last_start < self.since;
+
+        if is_down || (is_failing && !self.is_urgent) {
+            Some(self.pace)
+        } else if is_failing || is_unchecked {
+            Some(self.pace.min(RECHECK))
+        } else {
+            None
+        }
+    }
 }
 
 impl Dependencies {
     pub(super) fn contains(&self, slot: Slot) -> bool {
-        self.0.contains_key(&slot)
+        self.requests.contains_key(&slot)
     }
 
     pub(super) fn remove(&mut self, slot: Slot) {
-        self.0.remove(&slot);
+        self.requests.remove(&slot);
     }
 
     /// Whether a scheduled check is skipped. If it counted besides the extra checks, a failure that is
     /// too short for either target's `fall` could be an outage.
     pub(super) fn replace_check(&self, now: Time, slot: Slot, active: &ActiveCheck) -> bool {
-        let is_early = |it: &Request| {
-            it.needs_extra_checks(active) && now.since(active.last_start) + TICK < it.pace
+        let is_early = |request: &Request| {
+            request.needs_extra_checks(active) && now.since(active.last_start) + TICK < request.pace
         };
-        !active.counters.is_at_rest() && self.0.get(&slot).is_some_and(is_early)
+        !active.counters.is_at_rest() && self.requests.get(&slot).is_some_and(is_early)
     }
 }
 
@@ -90,6 +107,7 @@ impl Scheduler {
         }
     }
 
+    /// Has an owned dependency checked at the pace of `dependent`, or of an earlier request that is faster.
     fn request_checks(&mut self, cx: &mut Context<'_>, dependency: Slot, dependent: Slot) {
         let row = cx.row(dependent);
         if row.probe_tag() == Push::TAG {
@@ -99,7 +117,7 @@ impl Scheduler {
         let mut pace = pace_for(row, cx.row(dependency)).min(active.interval);
         let mut is_urgent = row.is_outage();
 
-        match self.dependencies.0.get(&dependency) {
+        match self.dependencies.requests.get(&dependency) {
             Some(earlier) => {
                 pace = pace.min(earlier.pace);
                 is_urgent |= earlier.is_urgent;
@@ -108,21 +126,19 @@ impl Scheduler {
             None if active.counters.failures > 0 => self.streak_changed(cx, dependency),
             None => {}
         }
-        let since = cx.now;
-        self.dependencies.0.insert(
-            dependency,
-            Request {
-                since,
-                pace,
-                is_urgent,
-            },
-        );
+
+        let request = Request {
+            since: cx.now,
+            pace,
+            is_urgent,
+        };
+        self.dependencies.requests.insert(dependency, request);
     }
 
     /// Queues the extra checks that are due. Call it once a second.
     pub(crate) fn review_dependencies(&mut self, cx: &mut Context<'_>) {
         let mut due = Vec::new();
-        self.dependencies.0.retain(|slot, request| {
+        self.dependencies.requests.retain(|slot, request| {
             if !cx.owns(*slot) || cx.row(*slot).is_paused() {
                 return false;
             }
@@ -130,14 +146,10 @@ impl Scheduler {
             if active.in_flight {
                 return true;
             }
-            let is_down = active.counters.state == State::Down || cx.row(*slot).is_outage();
-            let is_failing = active.counters.failures > 0;
-            let pause = if is_down || is_failing && !request.is_urgent {
-                request.pace
-            } else if is_failing || active.last_start < request.since {
-                request.pace.min(RECHECK)
-            } else {
-                // The end of a streak must reach the same nodes as its failures.
+
+            let Some(pause) = request.pause(active, cx.row(*slot)) else {
+                // The end of a streak must reach the same nodes as its failures, so keep the request until
+                // the streak has been sent.
                 return active.dirty;
             };
             if request.needs_extra_checks(active) && cx.now.since(active.last_start) >= pause {
@@ -145,6 +157,7 @@ impl Scheduler {
             }
             true
         });
+
         for slot in due {
             self.catch_up(cx.active, slot);
         }
@@ -161,5 +174,5 @@ fn pace_for(dependent: &Row, dependency: &Row) -> Duration {
     let intervals_until_down = |row: &Row| u32::from(row.definition().rule.fall).saturating_sub(1);
     let tolerated = interval * intervals_until_down(dependent);
     let stretched = tolerated.checked_div(intervals_until_down(dependency));
-    stretched.map_or(interval, |it| it.max(interval))
+    stretched.map_or(interval, |stretched| stretched.max(interval))
 }

@@ -41,8 +41,8 @@ struct Ring {
     /// The sorted entries. No block is empty.
     blocks: Vec<Vec<Entry>>,
     len: usize,
-    /// The next entry that is due, as the index of a block and an index within that block.
-    cursor: (usize, usize),
+    /// The next entry that is due.
+    cursor: Place,
     /// Start of the interval in which the entry at the cursor is due.
     lap: u64,
     /// Due times up to and including this time have been handled, and are not returned again.
@@ -55,6 +55,18 @@ struct Ring {
 struct Entry {
     phase: u64,
     slot: Slot,
+}
+
+/// Where an entry is in a [`Ring`].
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    block: usize,
+    /// The index within the block.
+    index: usize,
+}
+
+impl Place {
+    const FIRST: Self = Self { block: 0, index: 0 };
 }
 
 /// A due check or a count of missed checks, as returned by [`Schedule::next`].
@@ -118,14 +130,20 @@ impl Schedule {
             .rings
             .entry(interval)
             .or_insert_with(|| Ring::new(interval, now));
+
         let before = ring.due();
         self.targets -= ring.len;
         change(ring);
         self.targets += ring.len;
         let after = ring.due();
+
         if before != after {
-            before.map(|due| self.order.remove(&(due, interval)));
-            after.map(|due| self.order.insert((due, interval)));
+            if let Some(due) = before {
+                self.order.remove(&(due, interval));
+            }
+            if let Some(due) = after {
+                self.order.insert((due, interval));
+            }
         }
     }
 
@@ -145,9 +163,14 @@ impl Schedule {
             .rings
             .get_mut(&interval)
             .expect("`order` holds only rings that are there");
-        let tolerance = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
-        let tolerance = tolerance.max(interval.saturating_sub(micros(SKIP_COSTS_MAX)));
-        let next = ring.next(now, tolerance.max(micros(TOO_LATE + grouping)));
+
+        // A late check is skipped only if its delay exceeds all of these tolerances.
+        let for_busy_node = (LATE_PER_TARGET * self.targets as u64).min(interval / 10);
+        let until_next_is_near = interval.saturating_sub(micros(SKIP_COSTS_MAX));
+        let for_any_check = micros(TOO_LATE + grouping);
+        let tolerance = for_busy_node.max(until_next_is_near).max(for_any_check);
+        let next = ring.next(now, tolerance);
+
         let after = ring.due().expect("a ring in `order` has entries");
         if after != due {
             self.order.pop_first();
@@ -167,8 +190,8 @@ impl Schedule {
     pub(super) fn anchor(&mut self, now: NodeTime) {
         for ring in self.rings.values_mut() {
             ring.jumped_to = now.0;
-            let passed = ring.due().and_then(|due| now.0.checked_sub(due.0));
-            if passed.is_some_and(|it| it < ring.interval / 2) {
+            let overdue_by = ring.due().and_then(|due| now.0.checked_sub(due.0));
+            if overdue_by.is_some_and(|delay| delay < ring.interval / 2) {
                 continue;
             }
             ring.done = now.0;
@@ -184,7 +207,7 @@ impl Ring {
             interval,
             blocks: Vec::new(),
             len: 0,
-            cursor: (0, 0),
+            cursor: Place::FIRST,
             lap: 0,
             done: now.0,
             jumped_to: 0,
@@ -196,47 +219,63 @@ impl Ring {
         let recent = now.0.saturating_sub(micros(TOO_LATE));
         let unhandled = self.due().map_or(recent, |due| due.0.saturating_sub(1));
         self.done = self.done.max(recent.min(unhandled));
+
         if self.blocks.is_empty() {
             self.blocks.push(Vec::new());
         }
         self.len += entries.len();
         entries.sort_unstable();
         for entry in entries {
-            let (mut at, mut index) = self.find(|other| *other < entry);
-            if at == self.blocks.len() {
-                at -= 1;
-                index = self.blocks[at].len();
-            }
-            let block = &mut self.blocks[at];
-            block.insert(index, entry);
-            if block.len() == BLOCK_MAX {
-                let second = block.split_off(BLOCK_MAX / 2);
-                block.shrink_to_fit();
-                self.blocks.insert(at + 1, second);
-            }
+            self.insert(entry);
         }
         self.find_cursor();
     }
 
+    /// Inserts an entry at its sorted place, and splits its block if that is full. There must be a block.
+    fn insert(&mut self, entry: Entry) {
+        let mut place = self.find(|other| *other < entry);
+        if place.block == self.blocks.len() {
+            // The entry sorts after all others, so append it to the last block.
+            place.block -= 1;
+            place.index = self.blocks[place.block].len();
+        }
+
+        let block = &mut self.blocks[place.block];
+        block.insert(place.index, entry);
+        if block.len() == BLOCK_MAX {
+            let second_half = block.split_off(BLOCK_MAX / 2);
+            block.shrink_to_fit();
+            self.blocks.insert(place.block + 1, second_half);
+        }
+    }
+
     fn remove(&mut self, entries: &[Entry]) {
         for entry in entries {
-            let (at, index) = self.find(|other| other < entry);
-            if let Some(block) = self.blocks.get_mut(at).filter(|it| it[index] == *entry) {
-                block.remove(index);
+            let place = self.find(|other| other < entry);
+            if let Some(block) = self.blocks.get_mut(place.block)
+                && block[place.index] == *entry
+            {
+                block.remove(place.index);
                 self.len -= 1;
                 if block.is_empty() {
-                    self.blocks.remove(at);
+                    self.blocks.remove(place.block);
                 }
             }
         }
         self.find_cursor();
     }
 
-    /// Returns the block and index of the first entry for which `is_before` is false, or `(blocks.len(), 0)`.
-    fn find(&self, is_before: impl Fn(&Entry) -> bool) -> (usize, usize) {
-        let at = (self.blocks).partition_point(|block| block.last().is_some_and(&is_before));
-        let index = self.blocks.get(at).map(|it| it.partition_point(&is_before));
-        (at, index.unwrap_or(0))
+    /// Returns the place of the first entry for which `is_before` is false. If there is none, returns the
+    /// start of the block after the last.
+    fn find(&self, is_before: impl Fn(&Entry) -> bool) -> Place {
+        let block = self
+            .blocks
+            .partition_point(|entries| entries.last().is_some_and(&is_before));
+        let index = self
+            .blocks
+            .get(block)
+            .map_or(0, |entries| entries.partition_point(&is_before));
+        Place { block, index }
     }
 
     /// Moves the cursor to the first due time after `done`.
@@ -247,45 +286,50 @@ impl Ring {
         self.wrap();
     }
 
+    /// Starts the next lap if the cursor has passed the last entry.
     const fn wrap(&mut self) {
-        if self.cursor.0 >= self.blocks.len() {
-            self.cursor = (0, 0);
+        if self.cursor.block >= self.blocks.len() {
+            self.cursor = Place::FIRST;
             self.lap += self.interval;
         }
     }
 
     /// Counts the due times from time zero to the cursor, as if the ring had always had its current entries.
     fn position(&self) -> u64 {
-        let before: usize = self.blocks[..self.cursor.0].iter().map(Vec::len).sum();
+        let before: usize = self.blocks[..self.cursor.block].iter().map(Vec::len).sum();
         (self.lap / self.interval)
             .wrapping_mul(self.len as u64)
-            .wrapping_add((before + self.cursor.1) as u64)
+            .wrapping_add((before + self.cursor.index) as u64)
     }
 
     fn due(&self) -> Option<NodeTime> {
-        let (at, index) = self.cursor;
-        Some(NodeTime(self.lap + self.blocks.get(at)?[index].phase))
+        let entries = self.blocks.get(self.cursor.block)?;
+        Some(NodeTime(self.lap + entries[self.cursor.index].phase))
     }
 
+    /// Takes the next due time at or before `now`, or skips all that are more than `tolerance` microseconds late.
     fn next(&mut self, now: NodeTime, tolerance: u64) -> Option<Next> {
         let due = self.due()?;
         if due > now {
             return None;
         }
-        if now.0.saturating_sub(due.0.max(self.jumped_to)) > tolerance {
+
+        let late_since = due.0.max(self.jumped_to);
+        if now.0.saturating_sub(late_since) > tolerance {
             return Some(Next::Missed(self.skip_to(now.0 - tolerance)));
         }
-        let (at, index) = self.cursor;
-        let block = &self.blocks[at];
-        let slot = block[index].slot;
+
+        let entries = &self.blocks[self.cursor.block];
+        let slot = entries[self.cursor.index].slot;
         self.done = due.0;
-        self.cursor = if index + 1 < block.len() {
-            (at, index + 1)
-        } else {
-            (at + 1, 0)
-        };
+
+        // Targets can share a due time, so the cursor is advanced by one entry instead of derived from `done`.
+        self.cursor.index += 1;
+        if self.cursor.index == entries.len() {
+            self.cursor.block += 1;
+            self.cursor.index = 0;
+        }
         self.wrap();
-        // Targets can share a due time, so the cursor is advanced above instead of derived from `done`.
         Some(Next::Due(slot, due))
     }
 

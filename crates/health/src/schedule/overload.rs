@@ -21,8 +21,10 @@ pub(super) struct Overload {
     skipped: u64,
     /// The concurrency limit, if checks have waited for it in this window.
     limit: Option<u32>,
-    /// Whether the last window had a shortage, and how many windows in a row had the same result.
-    streak: (bool, u8),
+    /// Whether the last window had a shortage.
+    was_short: bool,
+    /// How many windows in a row have had the same result.
+    windows_in_a_row: u8,
 }
 
 impl Overload {
@@ -43,21 +45,23 @@ impl Overload {
         if now.since(began) < OVERLOAD_WINDOW {
             return None;
         }
+
         self.began = Some((now, started));
         let made = started - started_before;
         let skipped = std::mem::take(&mut self.skipped);
-        let missing = (skipped * 100).div_ceil(made.max(1));
-        let is_short = missing >= TOLERATED;
         let limit = self.limit.take();
-        let before = if self.streak.0 == is_short {
-            self.streak.1
-        } else {
-            0
-        };
-        self.streak = (is_short, before.saturating_add(1));
-        if self.streak.1 < WINDOWS {
+        let missing_percent = (skipped * 100).div_ceil(made.max(1));
+        let is_short = missing_percent >= TOLERATED;
+
+        if is_short != self.was_short {
+            self.was_short = is_short;
+            self.windows_in_a_row = 0;
+        }
+        self.windows_in_a_row = self.windows_in_a_row.saturating_add(1);
+        if self.windows_in_a_row < WINDOWS {
             return None;
         }
+
         Some(is_short.then(|| {
             let remedy = match limit {
                 Some(limit) => format!(
@@ -66,7 +70,7 @@ impl Overload {
                 None => "give it more CPU time or add a node".to_owned(),
             };
             format!(
-                "it needs {missing}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
+                "it needs {missing_percent}% more capacity: {skipped} of {} checks in {} s were skipped; {remedy}",
                 made + skipped,
                 now.since(began).as_secs()
             )

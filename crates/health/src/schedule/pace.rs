@@ -137,17 +137,25 @@ impl Pace {
         if self.bucket < ONE || self.in_flight >= self.in_flight_max {
             return None;
         }
+
+        // Due checks come first. At the concurrency limit, the other queues get a small share of the starts,
+        // because they would otherwise starve.
         let is_others_turn = self.is_crowded && self.due_in_a_row >= OFF_SCHEDULE_EVERY - 1;
         if (self.due.is_empty() || is_others_turn)
             && let Some(slot) = self.missed.pop_front().or_else(|| self.first.pop_front())
         {
             self.due_in_a_row = 0;
-            self.is_crowded &= !self.due.is_empty();
+            if self.due.is_empty() {
+                self.is_crowded = false;
+            }
             return Some((slot, None));
         }
+
         let next = self.due.pop();
         self.due_in_a_row = self.due_in_a_row.saturating_add(1);
-        self.is_crowded &= !self.due.is_empty();
+        if self.due.is_empty() {
+            self.is_crowded = false;
+        }
         next.map(|Reverse((_, due, slot))| (slot, Some(due)))
     }
 
@@ -179,15 +187,16 @@ impl Pace {
     /// How long a due check may be delayed so that it starts together with others. Waking the threads for a
     /// few checks costs as much CPU time as the checks themselves.
     pub(super) fn grouping(&self) -> Duration {
-        match self.per_second() {
-            ..GROUP => Duration::ZERO,
-            rate => {
-                // `targets / rate` is the mean interval in seconds. Allow a delay of 1/500 of that interval.
-                let most = Duration::from_micros(self.targets * 2_000 / rate);
-                let most = most.clamp(*GROUPING_MAX.start(), *GROUPING_MAX.end());
-                most.min(Duration::from_micros(GROUP * 1_000_000 / rate))
-            }
+        let rate = self.per_second();
+        if rate < GROUP {
+            return Duration::ZERO;
         }
+
+        // `targets / rate` is the mean interval in seconds. Allow a delay of 1/500 of that interval.
+        let allowed = Duration::from_micros(self.targets * 2_000 / rate)
+            .clamp(*GROUPING_MAX.start(), *GROUPING_MAX.end());
+        let time_to_fill_group = Duration::from_micros(GROUP * 1_000_000 / rate);
+        allowed.min(time_to_fill_group)
     }
 
     /// The concurrency limit, if checks wait because of it.
@@ -205,16 +214,14 @@ impl Pace {
     /// dead owner missed must be run within the detection time. In the worst case, the survivor of a two-node
     /// cluster must catch up on 5 seconds of checks for half of all targets.
     fn gain(&self) -> u64 {
-        let more = if self.missed.is_empty() && self.due.len() <= LONG_QUEUE {
-            0
+        let has_backlog = !self.missed.is_empty() || self.due.len() > LONG_QUEUE;
+        let for_backlog = if has_backlog { self.steady / 4 } else { 0 };
+        let minimum = if self.first.is_empty() {
+            LEAST
         } else {
-            self.steady / 4
+            FIRST.saturating_sub(self.steady).max(LEAST)
         };
-        let least = match self.first.is_empty() {
-            true => LEAST,
-            false => FIRST.saturating_sub(self.steady).max(LEAST),
-        };
-        self.steady + self.steady / 10 + more + least
+        self.steady + self.steady / 10 + for_backlog + minimum
     }
 
     /// The bucket's capacity: the tokens for 50 ms of checks at the steady rate, plus `LEAST`.
