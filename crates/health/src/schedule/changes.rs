@@ -3,6 +3,7 @@
 use base::{Origin, Slot};
 use model::{Definition, State};
 
+use super::checks::renew_ticket;
 use super::{Effect, Scheduler, recount};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -12,7 +13,7 @@ use crate::verdicts::Verdicts;
 /// Resets the counters, and changes the ticket (check ID) so that a running probe's result is dropped.
 fn restart(active: &mut ActiveCheck, state: State) {
     active.counters = Counters::new(state);
-    active.ticket.0 = active.ticket.0.wrapping_add(1);
+    renew_ticket(active);
     active.in_flight = false;
 }
 
@@ -29,9 +30,16 @@ impl Scheduler {
         let slot = row.slot;
         let old = cx.row(row.slot);
         let active = &mut cx.active[slot.index()];
-        (active.interval, active.rule, active.owed) = (definition.interval, definition.rule, false);
+        active.interval = definition.interval;
+        active.rule = definition.rule;
+        active.owed = false;
+
         // A resumed target is `unknown` until it is checked. Mark it as unchecked, so it is checked early.
-        active.was_checked &= !old.is_suspended() || row.is_paused();
+        let is_resumed = old.is_suspended() && !row.is_paused();
+        if is_resumed {
+            active.was_checked = false;
+        }
+
         if is_check_changed && !cx.is_booting {
             restart(active, active.counters.state);
             // Check early, so that the operator sees soon whether the change works.
@@ -40,6 +48,7 @@ impl Scheduler {
             // Save the reset counters, so that a crash does not bring back the old streak from disk.
             self.streak_changed(cx, slot);
         }
+
         let active = &mut cx.active[slot.index()];
         if row.is_paused() {
             // A paused target must not count towards a watermark, so `restart` discards the result of any
@@ -50,6 +59,7 @@ impl Scheduler {
             // the counters, so reset them here.
             active.counters = Counters::new(row.state());
         }
+
         if active.role != Role::None {
             self.schedule(slot, &row.scheduled());
         }
@@ -65,10 +75,15 @@ impl Scheduler {
         is_first: bool,
     ) {
         let active = &mut cx.active[slot.index()];
-        if let Some(state) = state.filter(|it| *it != active.counters.state) {
-            (active.counters, active.has_result) = (Counters::new(state), false);
+        if let Some(state) = state
+            && state != active.counters.state
+        {
+            active.counters = Counters::new(state);
+            active.has_result = false;
         }
-        if is_first && !std::mem::replace(&mut active.was_checked, true) {
+
+        if is_first && !active.was_checked {
+            active.was_checked = true;
             // Another node has checked this new target, so cancel the early first check that is queued here.
             active.waits = false;
         }
@@ -87,14 +102,19 @@ impl Scheduler {
     ) -> bool {
         let mut owned = cx.owned(slot);
         let epoch = recount(cx, slot, owned);
+
+        let [owner, ..] = owned.three;
         let is_this_boot = cx.freshness.writes_as(cx.cluster, &entry.by, origin);
-        let is_owners =
-            owned.three[0] == cx.freshness.assignments.place(&entry.by) && !entry.is_chosen;
-        if is_owners && is_this_boot || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
+        let writer = cx.freshness.assignments.place(&entry.by);
+        let is_by_owner = writer == owner && !entry.is_chosen;
+        let is_known_to_owner = is_by_owner && is_this_boot;
+        if is_known_to_owner || Defect::WatermarkHoldsAtOnce.is_in(cx.defect) {
             return false;
         }
+
         owned.epoch = epoch.unwrap_or(owned.epoch);
-        if is_owners {
+        if is_by_owner {
+            // The owner wrote the status before its restart.
             owned.mark_rewritten(cx.now);
         }
         self.effects.push_back(Effect::Owners(slot, owned));

@@ -20,35 +20,40 @@ pub(crate) struct Lapse {
     pub(super) until: NodeTime,
 }
 
+/// The time `span` before `at`, but not before zero.
+fn before(at: NodeTime, span: Duration) -> NodeTime {
+    NodeTime(at.0.saturating_sub(micros(span)))
+}
+
+/// A target's first due time after `at`.
+fn due_after(at: NodeTime, row: &Row, interval: Duration) -> NodeTime {
+    next_due(at, interval, phase(row.name(), row.probe_tag(), interval))
+}
+
 /// Whether a streak that the target's owner sent `age` ago is its latest: no check has been due since.
 pub(super) fn is_latest(cx: &Context<'_>, row: &Row, age: Duration) -> bool {
     let now = cx.clock.node(cx.now);
-    let interval = row.pace().0;
-    let next = next_due(now, interval, phase(row.name(), row.probe_tag(), interval));
-    micros(age) + (next.0 - now.0) < micros(interval)
+    let (interval, _timeout) = row.pace();
+    let until_next = due_after(now, row, interval).0 - now.0;
+    micros(age) + until_next < micros(interval)
 }
 
 /// When the scheduled check before a target's latest one was due. The latest may have been an early check.
 pub(crate) fn previous_due(cx: &Context<'_>, slot: Slot) -> Wall {
     let row = cx.row(slot);
-    let interval = row.pace().0;
+    let (interval, _timeout) = row.pace();
     let last_start = cx.active[slot.index()].last_start;
     let started = cx.clock.node(last_start);
 
     // A scheduled check starts a moment after it was due.
-    let before = NodeTime(started.0.saturating_sub(micros(TICK.min(interval / 2))));
-    let next = next_due(
-        before,
-        interval,
-        phase(row.name(), row.probe_tag(), interval),
-    );
-    let age = (started.0 + micros(interval)).saturating_sub(next.0);
-    Wall(
-        cx.clock
-            .wall(last_start)
-            .0
-            .saturating_sub_unsigned(age / 1_000),
-    )
+    let just_before_start = before(started, TICK.min(interval / 2));
+    let latest_due = due_after(just_before_start, row, interval);
+
+    // The previous due time is one interval earlier. Convert it to the wall clock by its distance from the
+    // start of the latest check.
+    let distance_micros = (started.0 + micros(interval)).saturating_sub(latest_due.0);
+    let Wall(started_millis) = cx.clock.wall(last_start);
+    Wall(started_millis.saturating_sub_unsigned(distance_micros / 1_000))
 }
 
 impl Lapse {
@@ -58,32 +63,34 @@ impl Lapse {
         suspects: &BTreeSet<Arc<str>>,
         former: Option<&Arc<str>>,
     ) -> Self {
-        let cluster = &*cx.cluster;
+        let members = cx.members();
         let now = cx.clock.node(cx.now);
-        let began = cx.clock.node(cluster.members().began());
-        let before = |at: NodeTime, span| NodeTime(at.0.saturating_sub(micros(span)));
-        let (from, until) = match former.filter(|name| **name != cluster.members().name) {
+        let began = cx.clock.node(members.began());
+
+        let Some(former) = former.filter(|name| **name != members.name) else {
             // No other node owned the targets, so they have not been checked since this node went down.
-            None => (before(began, PEER_TIMEOUT), now),
+            return Self {
+                from: before(began, PEER_TIMEOUT),
+                until: now,
+            };
+        };
+
+        if members.living(former).is_some() && !suspects.contains(former) {
             // A live former owner keeps checking during the handover. Checks can have been missed only around
             // this node's own restart, while peers still regarded this node as the owner.
-            Some(former)
-                if cluster.members().living(former).is_some() && !suspects.contains(former) =>
-            {
-                (
-                    before(began, PEER_TIMEOUT),
-                    NodeTime(began.0 + micros(TICK)),
-                )
-            }
-            // A dead or suspected owner may have stopped right after it sent its last packet.
-            Some(former) => {
-                let long_ago = before(now, SILENT_MAX);
-                let last_packet = cluster.members().last_packet_at(former);
-                let sent = last_packet.map(|at| before(cx.clock.node(at), TRANSIT));
-                (sent.map_or(long_ago, |sent| sent.max(long_ago)), now)
-            }
+            return Self {
+                from: before(began, PEER_TIMEOUT),
+                until: NodeTime(began.0 + micros(TICK)),
+            };
+        }
+
+        // A dead or suspected owner may have stopped right after it sent its last packet.
+        let long_ago = before(now, SILENT_MAX);
+        let from = match members.last_packet_at(former) {
+            Some(received) => before(cx.clock.node(received), TRANSIT).max(long_ago),
+            None => long_ago,
         };
-        Self { from, until }
+        Self { from, until: now }
     }
 
     /// If a newly acquired target missed its last check and this node must run it now, returns the time at
@@ -100,21 +107,27 @@ impl Lapse {
         if row.is_paused() || !active.was_checked || active.waits || is_ignored {
             return None;
         }
+
         let now = cx.clock.node(cx.now);
         let (interval, timeout) = row.pace();
-        let next = next_due(now, interval, phase(row.name(), row.probe_tag(), interval));
+        let next = due_after(now, row, interval);
         let last = NodeTime(next.0.checked_sub(micros(interval))?);
-        let is_far = next.0 - now.0 > micros(TICK);
+        // If the next check is about to start, an extra one would gain nothing.
+        let is_next_far = next.0 - now.0 > micros(TICK);
+
         // This node may have run the last due check itself, as a standby or before a handover. Adding
         // `TRANSIT` (250 ms) tolerates small adjustments of the wall clock since that check.
         let is_made =
             active.last_start != Time::ZERO && active.last_start + TRANSIT >= cx.clock.time(last);
+
         // A check that was due before the lapse began is also lost if the owner failed before reporting the
         // result. Repeat such a check only if waiting for the next check would exceed `DELAY_MAX`.
         let is_reported = reported.is_some_and(|age| is_latest(cx, row, age));
         let is_lost = interval > DELAY_MAX
             && !is_reported
             && last.0 + micros(timeout * 2 + REPORT_TAKES) > self.from.0;
-        (is_far && (last > self.from || is_lost) && last <= self.until && !is_made).then_some(last)
+
+        let is_missed = (last > self.from || is_lost) && last <= self.until && !is_made;
+        (is_missed && is_next_far).then_some(last)
     }
 }

@@ -6,9 +6,10 @@
 
 use std::sync::Arc;
 
-use base::{Slot, Time};
+use base::{Duration, Slot, Time};
 use ownership::Change;
 
+use super::checks::renew_ticket;
 use super::{Effect, Lapse, Scheduler};
 use crate::context::Context;
 use crate::defect::Defect;
@@ -25,8 +26,37 @@ pub(super) struct Review {
     next: Slot,
 }
 
+/// The number that stands for this node among the owners and standbys in an `Owned` record.
 fn my_place(cx: &mut Context<'_>) -> u16 {
     cx.freshness.assignments.place(&cx.cluster.members().name)
+}
+
+/// Whether a target must be checked at once because its `former` owner has yielded it, so that the last check
+/// had no result.
+fn is_urgent_after_yield(
+    cx: &Context<'_>,
+    verdicts: &Verdicts,
+    slot: Slot,
+    former: Option<&Arc<str>>,
+) -> bool {
+    let yields = verdicts.yields();
+    let row = cx.row(slot);
+    let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
+    // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy link,
+    // the owner may have been declared dead before its yield arrived.
+    let is_assumed_to_have_yielded = |node: &Arc<str>| {
+        cx.members().living(node).is_none() && yields.nodes(row.name()).next().is_some()
+    };
+    let has_given_up =
+        former.is_some_and(|node| has_yielded(node) || is_assumed_to_have_yielded(node));
+    if !has_given_up || has_yielded(&cx.members().name) {
+        return false;
+    }
+
+    // The next due time is too late if the interval is long, or if many nodes must try the target in turn to
+    // find out that no node can check it.
+    let (interval, _timeout) = row.pace();
+    interval > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2
 }
 
 impl Scheduler {
@@ -42,30 +72,21 @@ impl Scheduler {
         let former = change.before.first();
         let is_abandoned = Defect::KeepsDeadOwners.is_in(cx.defect)
             && former.is_some_and(|name| cx.members().living(name).is_none());
-        let is_concerned = cx.owned(slot).three[..2].contains(&my_place(cx))
+        let [owner, first_standby, _] = cx.owned(slot).three;
+        let me = my_place(cx);
+        let is_concerned = me == owner
+            || me == first_standby
             || cx.active[slot.index()].role != Role::None
             || verdicts.must_retry(cx, slot);
         if is_abandoned || !is_concerned {
             return None;
         }
+
         let mut lapse = Lapse::of(cx, &self.suspects, former);
-        let yields = verdicts.yields();
-        let row = cx.row(slot);
-        let has_yielded = |node: &Arc<str>| yields.has_yielded(node, row.name());
-        // If other nodes have yielded the target, assume that a dead owner has yielded it too. On a lossy
-        // link, the owner may have been declared dead before its yield arrived.
-        let has_given_up = |node: &Arc<str>| {
-            has_yielded(node)
-                || cx.members().living(node).is_none() && yields.nodes(row.name()).next().is_some()
-        };
-        if former.is_some_and(has_given_up)
-            && !has_yielded(&cx.members().name)
-            && (row.pace().0 > PEER_TIMEOUT || yields.nodes(row.name()).count() > 2)
-        {
-            // The previous owner yielded the target, so its last check had no result. Widen `lapse` to force
-            // a check now. The next due time is too late if the interval is long, or if many nodes must try
-            // the target in turn to find out that no node can check it.
-            (lapse.from, lapse.until) = (NodeTime(0), cx.clock.node(cx.now));
+        if is_urgent_after_yield(cx, verdicts, slot, former) {
+            // Widen the lapse, so that the last due check counts as missed.
+            lapse.from = NodeTime(0);
+            lapse.until = cx.clock.node(cx.now);
         }
         Some(lapse)
     }
@@ -80,56 +101,81 @@ impl Scheduler {
         lapse: Option<Lapse>,
     ) {
         let me = my_place(cx);
-        let [first, second, _] = cx.owned(slot).three;
-        let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == first;
-        let is_active_standby =
-            second == me && self.suspects.iter().any(is_owner) || verdicts.must_retry(cx, slot);
-        let ActiveCheck { role, interval, .. } = cx.active[slot.index()];
-        match role {
+        let [owner, first_standby, _] = cx.owned(slot).three;
+        let is_owner = |name: &Arc<str>| cx.freshness.assignments.place(name) == owner;
+        let stands_in = first_standby == me && self.suspects.iter().any(is_owner);
+        let is_active_standby = stands_in || verdicts.must_retry(cx, slot);
+
+        if !cx.members().is_eligible(cx.zones_of(slot)) {
             // This node is outside the target's zones, so its results do not count, even during a handover.
-            _ if !cx.members().is_eligible(cx.zones_of(slot)) => self.stop_checking(cx, slot),
-            Role::Owner if first == me => {}
-            _ if first == me => {
-                self.set_role(cx, slot, Role::Owner, lapse);
-                self.continue_streak(cx, slot);
-                self.join_round(cx, slot);
-                self.effects.push_back(Effect::Acquired(slot));
-            }
-            Role::Owner => {
-                // Keep checking for a while, because the new owner may not know of the change yet. A
-                // duplicate check is better than a missed one.
-                let until = cx.now + interval + TICK;
-                self.handovers.insert(slot, until);
-                let active = &mut cx.active[slot.index()];
-                active.owes_streak = active.in_flight || active.dirty;
-                self.set_role(cx, slot, Role::HandingOver, None);
-                self.disown(cx, slot);
-            }
+            return self.stop_checking(cx, slot);
+        }
+
+        let role = cx.active[slot.index()].role;
+        match role {
+            Role::Owner if owner == me => {}
+            Role::Owner => self.begin_handover(cx, slot),
+            _ if owner == me => self.become_owner(cx, slot, lapse),
             Role::None if is_active_standby => self.set_role(cx, slot, Role::ActiveStandby, lapse),
             Role::ActiveStandby if !is_active_standby => self.stop_checking(cx, slot),
             Role::None | Role::ActiveStandby | Role::HandingOver => {}
         }
     }
 
+    fn become_owner(&mut self, cx: &mut Context<'_>, slot: Slot, lapse: Option<Lapse>) {
+        self.set_role(cx, slot, Role::Owner, lapse);
+        self.continue_streak(cx, slot);
+        self.join_round(cx, slot);
+        self.effects.push_back(Effect::Acquired(slot));
+    }
+
+    /// Gives up the ownership of a target, but keeps checking it for a while, because the new owner may not
+    /// know of the change yet. A duplicate check is better than a missed one.
+    fn begin_handover(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        let active = &mut cx.active[slot.index()];
+        self.handovers.insert(slot, cx.now + active.interval + TICK);
+        // The new owner needs the streak if a check is still running or a change has not been sent.
+        active.owes_streak = active.in_flight || active.dirty;
+
+        self.set_role(cx, slot, Role::HandingOver, None);
+        self.disown(cx, slot);
+    }
+
     /// Gives this node a role for the target. If the node had no role before, it starts to check the target.
     fn set_role(&mut self, cx: &mut Context<'_>, slot: Slot, role: Role, lapse: Option<Lapse>) {
-        let reported = self.streaks.age(cx.now, cx.row(slot).name());
-        if cx.active[slot.index()].role != Role::None {
-            cx.active[slot.index()].role = role;
-            // This node already checks the target, but may have begun only after the last due time. If no
-            // node ran the check at that time and the interval is long, queue the check now.
-            let missed = lapse.and_then(|it| it.missed(cx, slot, reported));
-            if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
-                self.catch_up(cx.active, slot);
-            }
-            return;
+        let streak_age = self.streaks.age(cx.now, cx.row(slot).name());
+        if cx.active[slot.index()].role == Role::None {
+            return self.start_checking(cx, slot, role, lapse, streak_age);
         }
+
+        cx.active[slot.index()].role = role;
+        // This node already checks the target, but may have begun only after the last due time. If no node
+        // ran the check at that time and the interval is long, queue the check now.
+        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, streak_age));
+        if missed.is_some() && cx.active[slot.index()].interval > PEER_TIMEOUT {
+            self.catch_up(cx.active, slot);
+        }
+    }
+
+    /// Schedules a target for which this node had no role, and makes up for a check missed during `lapse`.
+    /// `streak_age` is the age of the last streak that the previous owner sent.
+    fn start_checking(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        role: Role,
+        lapse: Option<Lapse>,
+        streak_age: Option<Duration>,
+    ) {
         let row = cx.row(slot);
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
+
+        // A target is *uncovered* if no other node has checked it while this node was restarting.
         let last_start = self.stopped.remove(slot);
         let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
-        let is_uncovered = cx.is_alone || is_starting && !cx.cluster.was_covered(slot);
+        let is_uncovered = cx.is_alone || (is_starting && !cx.cluster.was_covered(slot));
+
         let (counters, onset) = self.inherit_streak(cx, row, is_uncovered);
         let active = ActiveCheck {
             counters,
@@ -144,15 +190,18 @@ impl Scheduler {
             ..ActiveCheck::default()
         };
         cx.active.activate(slot, active);
-        cx.active.onsets.extend(onset.map(|onset| (slot, onset)));
-        let ticket = &mut cx.active[slot.index()].ticket;
-        ticket.0 = ticket.0.wrapping_add(1);
+        if let Some(onset) = onset {
+            cx.active.onsets.insert(slot, onset);
+        }
+        renew_ticket(&mut cx.active[slot.index()]);
+
         if ignores_phase {
             self.check_soon(cx.active, slot);
         }
         self.schedule(slot, &definition);
-        let missed = lapse.and_then(|lapse| lapse.missed(cx, slot, reported));
-        self.missed.extend(missed.map(|at| (at, slot)));
+        if let Some(due) = lapse.and_then(|lapse| lapse.missed(cx, slot, streak_age)) {
+            self.missed.push((due, slot));
+        }
         self.effects
             .push_back(Effect::Define(slot, definition, row.source));
     }
@@ -171,6 +220,7 @@ impl Scheduler {
                 }
             }
         }
+
         self.unschedule(slot, &cx.row(slot).scheduled());
         self.stopped
             .insert(slot, cx.active[slot.index()].last_start);
@@ -196,10 +246,12 @@ impl Scheduler {
     /// Ends one expired handover. Returns the target if this node has stopped checking it as a result.
     pub(crate) fn end_handover(&mut self, cx: &mut Context<'_>) -> Option<Slot> {
         let slot = self.handovers.take_due(cx.now)?;
-        (cx.active[slot.index()].role == Role::HandingOver).then(|| {
-            self.stop_checking(cx, slot);
-            slot
-        })
+        // The target may have returned to this node, or been deleted, during the handover.
+        if cx.active[slot.index()].role != Role::HandingOver {
+            return None;
+        }
+        self.stop_checking(cx, slot);
+        Some(slot)
     }
 
     /// Drops the entries of `stopped` that are older than [`SILENT_MAX`], because no takeover needs them.
@@ -240,20 +292,31 @@ impl Scheduler {
             && let Some(Review { suspect, next }) = self.reviews.front_mut()
         {
             let me = my_place(cx);
-            let owner = suspect
+            let suspect_place = suspect
                 .as_ref()
-                .map(|it| cx.freshness.assignments.place(it));
+                .map(|name| cx.freshness.assignments.place(name));
+
             while next.index() < cx.targets.rows().capacity() {
                 let slot = *next;
-                let is_live = cx.is_live(*next);
-                if is_live && !cx.cluster.slice.take() {
+                if !cx.is_live(slot) {
+                    next.0 += 1;
+                    continue;
+                }
+                if !cx.cluster.slice.take() {
+                    // The next call resumes at this slot.
                     return None;
                 }
                 next.0 += 1;
-                if is_live && owner.is_none_or(|owner| cx.owned(slot).three[..2] == [owner, me]) {
+
+                let is_affected = suspect_place.is_none_or(|suspect| {
+                    let [owner, first_standby, _] = cx.owned(slot).three;
+                    owner == suspect && first_standby == me
+                });
+                if is_affected {
                     return Some((slot, Lapse::of(cx, &self.suspects, suspect.as_ref())));
                 }
             }
+
             self.reviews.pop_front();
         }
         None

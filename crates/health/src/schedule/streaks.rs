@@ -105,6 +105,17 @@ fn current_onset(cx: &Context<'_>, slot: Slot) -> Option<Onset> {
     cx.active.onsets.get(&slot).copied().filter(|_| is_failing)
 }
 
+/// Whether a check has passed on this node that is not known to precede the last pass in another node's `onset`.
+fn may_have_passed_later(cx: &Context<'_>, slot: Slot, onset: Option<Onset>) -> bool {
+    let Some(passed) = cx.active[slot.index()].passed.get() else {
+        return false;
+    };
+    match (passed.time(), onset) {
+        (Some(at), Some(onset)) => cx.clock.wall(at) >= onset.passed_at,
+        _ => true,
+    }
+}
+
 /// Converts an inherited streak to counters, capped so that a verdict needs a check by this node.
 fn counters_of(streak: &Streak, state: State, rule: Rule) -> Counters {
     let mut counters = Counters::new(state);
@@ -120,8 +131,14 @@ pub(crate) fn pass_on_streak(cx: &mut Context<'_>, slot: Slot) {
     let active = &cx.active[slot.index()];
     if active.role == Role::Owner && !active.counters.is_at_rest() {
         let streak = current_streak(cx, cx.row(slot));
-        cx.cluster.send_streak(slot, &streak, false);
+        let to_senders = false;
+        cx.cluster.send_streak(slot, &streak, to_senders);
     }
+}
+
+fn interval_of(row: &Row) -> Duration {
+    let (interval, _timeout) = row.pace();
+    interval
 }
 
 /// Whether a streak of this age may still be used. An older one probably lacks the results of later checks.
@@ -159,6 +176,7 @@ impl Scheduler {
         if streak.is_at_rest() {
             return false;
         }
+
         // On a standalone node the streak's age is irrelevant, because no other node has checked the target.
         let saved_at = saved.at.filter(|_| !cx.is_alone);
         let age = Duration::from_millis(saved_at.map_or(0, |at| cx.wall().0.abs_diff(at.0)));
@@ -172,63 +190,76 @@ impl Scheduler {
         self.streaks.saved.insert(Arc::clone(name))
     }
 
+    /// Handles a streak from another node, which is or was the target's owner.
     pub(crate) fn receive_streak(&mut self, cx: &mut Context<'_>, streak: Streak) {
         let slot = cx.known(&streak.target).map(|entry| entry.slot);
-        if let Some(slot) = slot.filter(|it| cx.is_live(*it) && cx.owns(*it)) {
-            // This node already owns the target, but the previous owner may have run one more check. Adopt
-            // the received streak if it has more failures and this node knows of no later pass, or if
-            // it has no failures and no check has failed here.
-            let is_current = streak.transition == cx.row(slot).transition();
-            let passed = cx.active[slot.index()].passed.get();
-            let passed_at = passed.and_then(|at| at.time()).map(|at| cx.clock.wall(at));
-            let is_older = passed_at
-                .zip(streak.onset)
-                .is_some_and(|(at, onset)| at < onset.passed_at);
-            let has_passed = passed.is_some() && !is_older;
-            let active = &mut cx.active[slot.index()];
-            let is_longer = !has_passed && streak.failures > active.counters.failures;
-            let is_ended =
-                !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
-            if is_current && (is_longer || is_ended) {
-                active.counters = counters_of(&streak, active.counters.state, active.rule);
-                cx.active
-                    .onsets
-                    .extend(streak.onset.map(|onset| (slot, onset)));
-                self.streak_changed(cx, slot);
-            } else if is_current
-                && let Some(reported) = streak.onset
-                && let Some(own) = cx.active.onsets.get_mut(&slot)
-            {
-                // Both nodes have checked the target, as during a partition.
-                own.passed_at = own.passed_at.max(reported.passed_at);
-                own.failed_at = own.failed_at.min(reported.failed_at);
+        if let Some(slot) = slot
+            && cx.is_live(slot)
+            && cx.owns(slot)
+        {
+            return self.merge_streak(cx, slot, &streak);
+        }
+
+        // If the sender is in the middle of a check, the streak is already one interval old.
+        let age = match slot {
+            Some(slot) if streak.is_checking => interval_of(cx.row(slot)),
+            _ => Duration::ZERO,
+        };
+        self.remember_streak(streak.clone(), cx.now, age);
+        self.save_received_streak(cx, &streak);
+    }
+
+    /// Merges a received streak into the counters of a target that this node already owns. The previous
+    /// owner may have run one more check.
+    fn merge_streak(&mut self, cx: &mut Context<'_>, slot: Slot, streak: &Streak) {
+        // A streak is valid only for the status during which it was counted.
+        if streak.transition != cx.row(slot).transition() {
+            return;
+        }
+
+        // Adopt the received streak if it has more failures and this node knows of no later pass, or if it
+        // has no failures and no check has failed here.
+        let has_passed = may_have_passed_later(cx, slot, streak.onset);
+        let active = &mut cx.active[slot.index()];
+        let is_longer = !has_passed && streak.failures > active.counters.failures;
+        let is_ended = !active.has_failed && streak.failures == 0 && active.counters.failures > 0;
+
+        if is_longer || is_ended {
+            active.counters = counters_of(streak, active.counters.state, active.rule);
+            if let Some(onset) = streak.onset {
+                cx.active.onsets.insert(slot, onset);
             }
-        } else {
-            // If the sender is in the middle of a check, the streak is already one interval old.
-            let age = slot
-                .filter(|_| streak.is_checking)
-                .map(|it| cx.row(it).pace().0);
-            self.remember_streak((cx.now, age.unwrap_or_default()), streak.clone());
-            self.save_received_streak(cx, &streak);
+            self.streak_changed(cx, slot);
+        } else if let Some(reported) = streak.onset
+            && let Some(own) = cx.active.onsets.get_mut(&slot)
+        {
+            // Both nodes have checked the target, as during a partition.
+            own.passed_at = own.passed_at.max(reported.passed_at);
+            own.failed_at = own.failed_at.min(reported.failed_at);
         }
     }
 
+    /// Saves a received streak to disk if it would take long to count again, and else deletes any saved one.
     fn save_received_streak(&mut self, cx: &Context<'_>, streak: &Streak) {
-        let row = cx.known(&streak.target).map(|it| cx.row(it.slot));
-        let Some(row) = row.filter(|row| {
-            // `expire_streaks` deletes only the streaks in `held` from disk, so do not save any other streak.
-            self.streaks.held.contains_key(row.name())
-                && row.transition() == streak.transition
-                && !row.is_outage()
-                && is_costly(row.pace().0, streak.failures)
-        }) else {
+        let Some(entry) = cx.known(&streak.target) else {
             return self.delete_streak(&streak.target);
         };
+        let row = cx.row(entry.slot);
+
+        // `expire_streaks` deletes only the streaks in `held` from disk, so do not save any other streak.
+        let is_worth_saving = self.streaks.held.contains_key(row.name())
+            && row.transition() == streak.transition
+            && !row.is_outage()
+            && is_costly(interval_of(row), streak.failures);
+        if !is_worth_saving {
+            return self.delete_streak(&streak.target);
+        }
+
         // While the sender's check is running, the streak lacks the result of that check. The disk record
         // cannot store the `is_checking` flag that says so. Save the streak only after the check has ended.
         if !streak.is_checking {
             let counters = counters_of(streak, row.state(), row.scheduled().rule);
-            self.write_streak(cx, row, &row.status(), (counters, streak.onset));
+            self.write_streak(cx, row, &row.status(), counters, streak.onset);
         }
     }
 
@@ -245,24 +276,26 @@ impl Scheduler {
         row: &Row,
         is_uncovered: bool,
     ) -> (Counters, Option<Onset>) {
-        let interval = row.pace().0;
+        let interval = interval_of(row);
         // A streak from disk is usable only if no other node can have checked the target since the streak was
         // saved. That holds if no check has been due, or if no peer took the target over.
-        let has_lasted = |it: &Held| {
-            is_latest(cx, row, it.age(cx.now)) || is_uncovered && is_valid(interval, it.age_then)
+        let has_lasted = |held: &Held| {
+            is_latest(cx, row, held.age(cx.now))
+                || (is_uncovered && is_valid(interval, held.age_then))
         };
-        let held = self.streaks.held.get(row.name()).filter(|it| {
+        let is_usable = |held: &Held| {
             // Ignore a streak that was counted before the target's last change of state.
-            it.streak.transition == row.transition()
-                && is_valid(interval, cx.now.since(it.since))
-                && (!it.is_restored || has_lasted(it))
-        });
-        match held {
-            Some(it) => (
-                counters_of(&it.streak, row.state(), row.scheduled().rule),
-                it.streak.onset,
-            ),
-            None => (Counters::new(row.state()), None),
+            held.streak.transition == row.transition()
+                && is_valid(interval, cx.now.since(held.since))
+                && (!held.is_restored || has_lasted(held))
+        };
+
+        match self.streaks.held.get(row.name()) {
+            Some(held) if is_usable(held) => {
+                let counters = counters_of(&held.streak, row.state(), row.scheduled().rule);
+                (counters, held.streak.onset)
+            }
+            _ => (Counters::new(row.state()), None),
         }
     }
 
@@ -270,13 +303,15 @@ impl Scheduler {
     pub(super) fn continue_streak(&mut self, cx: &mut Context<'_>, slot: Slot) {
         let row = cx.row(slot);
         let active = &cx.active[slot.index()];
-        let held = self.streaks.held.remove(row.name()).map(|it| it.streak);
-        let held = held.filter(|it| it.transition == row.transition());
-        let failures = held.map_or(0, |it| it.failures);
         let is_at_rest = active.counters.is_at_rest();
+        let inherited_failures = match self.streaks.held.remove(row.name()) {
+            Some(held) if held.streak.transition == row.transition() => held.streak.failures,
+            _ => 0,
+        };
+
         // A standby or the previous owner may have counted enough failures for `down` without writing that
         // status. If the interval is long, check again soon to reach the verdict.
-        let is_decided = failures.max(active.counters.failures) >= active.rule.fall;
+        let is_decided = inherited_failures.max(active.counters.failures) >= active.rule.fall;
         if is_decided && !is_at_rest && !row.is_outage() && active.interval > DELAY_MAX {
             let at = active.last_start + RECHECK;
             if active.last_start != Time::ZERO && at > cx.now {
@@ -285,9 +320,11 @@ impl Scheduler {
                 self.catch_up(cx.active, slot);
             }
         }
-        match is_at_rest {
-            true => self.delete_streak(row.name()),
-            false => self.streak_changed(cx, slot),
+
+        if is_at_rest {
+            self.delete_streak(row.name());
+        } else {
+            self.streak_changed(cx, slot);
         }
     }
 
@@ -300,11 +337,12 @@ impl Scheduler {
                 is_checking: false,
                 ..current_streak(cx, row)
             };
-            self.remember_streak((active.last_start, Duration::ZERO), streak);
+            self.remember_streak(streak, active.last_start, Duration::ZERO);
         }
     }
 
-    fn remember_streak(&mut self, (since, age_then): (Time, Duration), streak: Streak) {
+    /// Holds a streak that was `age_then` old at `since`, for a later takeover.
+    fn remember_streak(&mut self, streak: Streak, since: Time, age_then: Duration) {
         let held = &mut self.streaks.held;
         if streak.is_at_rest() {
             held.remove(&streak.target);
@@ -324,16 +362,22 @@ impl Scheduler {
         if !cx.members().is_ready() {
             return;
         }
+
+        // Continue after the name at which the previous call stopped. If this call reaches the end, `tested`
+        // stays empty, so that the next call starts from the beginning.
         let Streaks { held, tested, .. } = &mut self.streaks;
         let from = Excluded(std::mem::take(tested));
-        let last = held.range((from.clone(), Unbounded)).nth(self.scan_max);
-        let until = last.map_or(Unbounded, |(name, _)| {
-            *tested = Arc::clone(name);
-            Included(Arc::clone(name))
-        });
-        let expired = held.extract_if((from, until), |name, it| {
-            let interval = cx.known(name).map(|entry| cx.row(entry.slot).pace().0);
-            !is_valid(interval.unwrap_or_default(), cx.now.since(it.since))
+        let until = match held.range((from.clone(), Unbounded)).nth(self.scan_max) {
+            Some((last, _)) => {
+                *tested = Arc::clone(last);
+                Included(Arc::clone(last))
+            }
+            None => Unbounded,
+        };
+
+        let expired = held.extract_if((from, until), |name, streak| {
+            let interval = cx.known(name).map(|entry| interval_of(cx.row(entry.slot)));
+            !is_valid(interval.unwrap_or_default(), cx.now.since(streak.since))
         });
         for (name, _) in Vec::from_iter(expired) {
             self.delete_streak(&name);
@@ -360,22 +404,30 @@ impl Scheduler {
 
     /// Whether any target that this node owns or is a standby for has begun to fail but is not down yet.
     pub(crate) fn is_any_failing(&self, cx: &Context<'_>) -> bool {
+        let is_owned_failing = |slot: &Slot| is_failing(&cx.active[slot.index()]);
+        if self.streaks.failing.iter().any(is_owned_failing) {
+            return true;
+        }
+
+        // For the targets of other owners, rely on the streaks that those have sent recently.
         let is_up = |name: &str| {
-            let row = cx.known(name).and_then(|it| cx.targets.rows().get(it.slot));
+            let row = cx
+                .known(name)
+                .and_then(|entry| cx.targets.rows().get(entry.slot));
             row.is_some_and(|row| !row.is_outage() && row.state() != State::Paused)
         };
-        let mut current = (self.streaks.held.values())
-            .filter(|it| !it.is_restored && cx.now.since(it.since) < CURRENT_FOR)
-            .map(|it| &it.streak);
-        let mut failing = self.streaks.failing.iter();
-        failing.any(|slot| is_failing(&cx.active[slot.index()]))
-            || current.any(|streak| streak.failures > 0 && is_up(&streak.target))
+        self.streaks
+            .held
+            .values()
+            .filter(|held| !held.is_restored && cx.now.since(held.since) < CURRENT_FOR)
+            .any(|held| held.streak.failures > 0 && is_up(&held.streak.target))
     }
 
     /// Schedules a target's streak to be sent or saved within [`TICK`].
     pub(crate) fn streak_changed(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.update_failing(cx.active, slot);
-        if !std::mem::replace(&mut cx.active[slot.index()].dirty, true) {
+        let was_dirty = std::mem::replace(&mut cx.active[slot.index()].dirty, true);
+        if !was_dirty {
             if self.streaks.dirty.is_empty() {
                 self.streaks.flush_at = cx.now + TICK;
             }
@@ -392,9 +444,8 @@ impl Scheduler {
     }
 
     pub(crate) fn is_flush_due(&self, now: Time) -> bool {
-        self.streaks.deadline().is_some_and(|due| due <= now)
-            || self.is_stopping
-                && !(self.streaks.flushing.is_empty() && self.streaks.unsaved.is_empty())
+        let has_unwritten = !self.streaks.flushing.is_empty() || !self.streaks.unsaved.is_empty();
+        self.streaks.deadline().is_some_and(|due| due <= now) || (self.is_stopping && has_unwritten)
     }
 
     /// Begins to send the changed streaks to the standbys and the disk.
@@ -422,6 +473,7 @@ impl Scheduler {
         let Some((member, from)) = self.streaks.repeats.pop_first() else {
             return;
         };
+
         let mut failing = self.streaks.failing.range(from..);
         for slot in failing.by_ref().take(self.slice) {
             let row = cx.row(*slot);
@@ -431,8 +483,11 @@ impl Scheduler {
                 cx.cluster.repeat_streak(*slot, streak, member);
             }
         }
-        let next = failing.next().map(|slot| (member, *slot));
-        self.streaks.repeats.extend(next);
+
+        // The next tick continues where this one has stopped.
+        if let Some(next) = failing.next() {
+            self.streaks.repeats.insert(member, *next);
+        }
     }
 
     /// Saves and sends as many changed streaks as a turn allows. At shutdown it handles all of them, because
@@ -447,29 +502,39 @@ impl Scheduler {
             let Some(slot) = self.streaks.flushing.pop_front() else {
                 return self.streaks.flushing.shrink_to_fit();
             };
-            // The target may have been removed or handed over since it was queued for the flush.
-            let active = &mut cx.active[slot.index()];
-            let is_owner = active.role == Role::Owner;
-            // After a handover, the former owner sends the streak from its last check. It does not send a
-            // streak that an inconclusive check has reset, so that the new owner keeps the earlier failures.
-            let is_owed =
-                active.owes_streak && (active.has_result || !active.counters.is_at_rest());
-            if !std::mem::take(&mut active.dirty) || !(is_owner || is_owed) {
-                continue;
-            }
-            active.owes_streak &= active.in_flight;
-            let row = cx.row(slot);
-            if is_owner {
-                self.save_streak(cx, verdicts, row);
-            }
-            let streak = current_streak(cx, row);
-            self.inform_dependencies(cx, verdicts, slot, &streak);
-            if !cx.is_alone {
-                // If the target is restricted to zones, its standbys may fail together with its owner.
-                let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
-                let to_senders = is_local || self.dependencies.contains(slot);
-                cx.cluster.send_streak(slot, &streak, to_senders);
-            }
+            self.flush_streak(cx, verdicts, slot);
+        }
+    }
+
+    /// Saves and sends the changed streak of one target.
+    fn flush_streak(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, slot: Slot) {
+        // The target may have been removed or handed over since it was queued for the flush.
+        let active = &mut cx.active[slot.index()];
+        let was_dirty = std::mem::take(&mut active.dirty);
+        let is_owner = active.role == Role::Owner;
+        // After a handover, the former owner sends the streak from its last check. It does not send a streak
+        // that an inconclusive check has reset, so that the new owner keeps the earlier failures.
+        let is_owed = active.owes_streak && (active.has_result || !active.counters.is_at_rest());
+        if !was_dirty || !(is_owner || is_owed) {
+            return;
+        }
+        // While a check is running, the streak with its result is still owed.
+        if !active.in_flight {
+            active.owes_streak = false;
+        }
+
+        let row = cx.row(slot);
+        if is_owner {
+            self.save_streak(cx, verdicts, row);
+        }
+
+        let streak = current_streak(cx, row);
+        self.inform_dependencies(cx, verdicts, slot, &streak);
+        if !cx.is_alone {
+            // If the target is restricted to zones, its standbys may fail together with its owner.
+            let is_local = cx.zones_of(slot).is_some() && row.zone().is_none();
+            let to_senders = is_local || self.dependencies.contains(slot);
+            cx.cluster.send_streak(slot, &streak, to_senders);
         }
     }
 
@@ -489,23 +554,27 @@ impl Scheduler {
             || self.is_stopping
     }
 
+    /// Makes the disk agree with an owned target's streak: writes the streak, or deletes an outdated one.
     fn save_streak(&mut self, cx: &Context<'_>, verdicts: &Verdicts, row: &Row) {
         let active = &cx.active[row.slot.index()];
         if active.counters == Counters::new(active.counters.state) {
             self.streaks.unsaved.remove(&row.slot);
             return self.delete_streak(row.name());
         }
+
         if !self.is_worth_saving(cx, active) {
             self.streaks.unsaved.insert(row.slot);
             // Delete any older streak from disk, because it could cause a false verdict after a crash.
             return self.delete_streak(row.name());
         }
+
         let status = verdicts.newest_of(row, cx.cluster);
         self.write_streak(
             cx,
             row,
             &status,
-            (active.counters, current_onset(cx, row.slot)),
+            active.counters,
+            current_onset(cx, row.slot),
         );
     }
 
@@ -514,7 +583,8 @@ impl Scheduler {
         cx: &Context<'_>,
         row: &Row,
         status: &Status,
-        (counters, onset): (Counters, Option<Onset>),
+        counters: Counters,
+        onset: Option<Onset>,
     ) {
         let saved = SavedStreak {
             counters,
