@@ -5,6 +5,7 @@
 //! result is the progress watermark. Finding it takes a scan, so this is done only while the settled
 //! watermark lags.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BinaryHeap};
 
 use base::{Duration, Slot, Time, hash64};
@@ -42,17 +43,17 @@ impl Progress {
         if self.scan.is_running() {
             return;
         }
+
         let now = cx.now;
-        let renewals = &mut self.renewals;
-        renewals.retain(|_, at| *at > now);
-        let lagging = cx
-            .freshness
-            .rounds
-            .lagging(now)
-            .map(|(interval, _)| interval);
-        let due = lagging.filter(|interval| !renewals.contains_key(interval));
-        let due: BTreeMap<_, _> = due.map(|interval| (interval, Oldest::new())).collect();
-        renewals.extend(due.keys().map(|it| (*it, now + renewal(*it))));
+        self.renewals.retain(|_, at| *at > now);
+
+        let mut due = BTreeMap::new();
+        for (interval, _total) in cx.freshness.rounds.lagging(now) {
+            if let Entry::Vacant(timer) = self.renewals.entry(interval) {
+                timer.insert(now + renewal(interval));
+                due.insert(interval, Oldest::new());
+            }
+        }
         self.scan.begin(due);
     }
 
@@ -60,54 +61,74 @@ impl Progress {
     pub(super) fn advance(&mut self, cx: &Context<'_>, limit: usize) -> Vec<OwnWatermark> {
         let visit =
             |oldest: &mut Oldest, slot, active: &ActiveCheck| keep_if_old(cx, oldest, slot, active);
-        let now = cx.now;
         let mut found = self.scan.advance(cx.active, limit, visit);
         if found.is_empty() {
             return Vec::new();
         }
-        let each = cx
-            .freshness
-            .rounds
-            .lagging(now)
+
+        let lagging = cx.freshness.rounds.lagging(cx.now);
+        lagging
             .filter_map(|(interval, total)| {
-                let oldest = found.remove(&interval)?.into_sorted_vec();
-                let is_late = |(at, _): &(Dated, Slot)| at.age(now) > Rounds::age_max(interval);
-                let late = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
-                // Skip any target that was removed during the scan, and so has no row.
-                let rows = oldest[..late]
-                    .iter()
-                    .filter_map(|it| cx.targets.rows().get(it.1));
-                Some(OwnWatermark {
-                    interval,
-                    basis: Basis::Progress,
-                    at: oldest.get(late)?.0,
-                    total,
-                    except: rows.map(|row| hash64(row.name().as_bytes())).collect(),
-                })
-            });
-        each.collect()
+                watermark(cx, interval, total, found.remove(&interval)?)
+            })
+            .collect()
     }
 }
 
+/// Builds the progress watermark for the `total` targets of one interval. The targets with late results become
+/// its exceptions, as far as there is room, and the oldest result of the others becomes its time.
+fn watermark(
+    cx: &Context<'_>,
+    interval: Duration,
+    total: usize,
+    oldest: Oldest,
+) -> Option<OwnWatermark> {
+    let oldest = oldest.into_sorted_vec();
+    let is_late = |(at, _): &(Dated, Slot)| at.age(cx.now) > Rounds::age_max(interval);
+    let exception_count = oldest.partition_point(is_late).min(EXCEPTIONS_MAX);
+    let (exceptions, covered) = oldest.split_at(exception_count);
+    let &(at, _) = covered.first()?;
+
+    // Skip any target that was removed during the scan, and so has no row.
+    let except = exceptions
+        .iter()
+        .filter_map(|(_, slot)| cx.targets.rows().get(*slot))
+        .map(|row| hash64(row.name().as_bytes()))
+        .collect();
+    Some(OwnWatermark {
+        interval,
+        basis: Basis::Progress,
+        at,
+        total,
+        except,
+    })
+}
+
+/// Adds a target to `oldest` if its last result is among the oldest so far.
 fn keep_if_old(cx: &Context<'_>, oldest: &mut Oldest, slot: Slot, active: &ActiveCheck) {
+    // The evidence below can only make the result newer, so most targets are rejected without reading a row.
     let is_full = oldest.len() > EXCEPTIONS_MAX;
-    let newest = oldest.peek().filter(|_| is_full).map(|(at, _)| *at);
     let own = own_evidence(active);
-    if newest.is_some() && own >= newest {
+    if is_full
+        && let Some(&(newest_kept, _)) = oldest.peek()
+        && own >= Some(newest_kept)
+    {
         return;
     }
+
     let row = cx.row(slot);
     let owned = cx.owned(slot);
     if row.is_paused() || owned.is_fallback {
         return;
     }
+
     // A status changes only at a check or when the target is created, so count the time of the last status
     // change as the time of a result.
     let status_age = Duration::from_millis(cx.wall().0.abs_diff(row.since().0));
-    let status = Dated::ago(cx.now, status_age);
-    let at = own
-        .max(owned.carried.get())
-        .map_or(status, |at| at.max(status));
+    let status_changed = Dated::ago(cx.now, status_age);
+    let checked = own.max(owned.carried.get());
+    let at = checked.map_or(status_changed, |checked| checked.max(status_changed));
+
     oldest.push((at, slot));
     if is_full {
         oldest.pop();

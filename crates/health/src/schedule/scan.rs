@@ -22,7 +22,8 @@ impl<T> Scan<T> {
     }
 
     pub(super) fn begin(&mut self, intervals: BTreeMap<Duration, T>) {
-        (self.found, self.next) = (intervals, 0);
+        self.found = intervals;
+        self.next = 0;
     }
 
     /// Makes a running pass visit a target again.
@@ -42,7 +43,11 @@ impl<T> Scan<T> {
         if !self.is_running() {
             return BTreeMap::new();
         }
-        let changed = self.changed.drain(..).map(|it| (it, &checks[it.index()]));
+
+        let changed = self
+            .changed
+            .drain(..)
+            .map(|slot| (slot, &checks[slot.index()]));
         for (slot, active) in changed.chain(checks.part(self.next, limit)) {
             if active.role == Role::Owner
                 && let Some(found) = self.found.get_mut(&active.interval)
@@ -50,6 +55,7 @@ impl<T> Scan<T> {
                 visit(found, slot, active);
             }
         }
+
         self.next = self.next.saturating_add(limit);
         if self.next < checks.positions() {
             return BTreeMap::new();

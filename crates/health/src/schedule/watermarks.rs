@@ -34,25 +34,27 @@ impl Hanging {
         let rounds = &cx.freshness.rounds;
         // When a watermark is about to become stale (`expiring`), exclude the targets with a pending verdict
         // from it. This keeps one failing target from making all other targets stale.
-        let expiring = rounds.expiring(cx.now).into_iter().map(|it| (it, false));
-        let overdue = rounds.overdue(cx.now).into_iter().map(|it| (it, true));
-        let mut all = BTreeMap::new();
-        for ((interval, round), is_overdue) in expiring.chain(overdue) {
-            if rounds.behind(interval).len() < EXCEPTIONS_MAX {
-                let slots = Vec::new();
-                all.insert(
-                    interval,
-                    Self {
+        let expiring = rounds.expiring(cx.now);
+        let overdue = rounds.overdue(cx.now);
+
+        // If an interval is in both lists, the wider search for an overdue round replaces the other.
+        let mut searches = BTreeMap::new();
+        for (late_rounds, is_overdue) in [(expiring, false), (overdue, true)] {
+            for (interval, round) in late_rounds {
+                if rounds.behind(interval).len() < EXCEPTIONS_MAX {
+                    let search = Self {
                         round,
                         is_overdue,
-                        slots,
-                    },
-                );
+                        slots: Vec::new(),
+                    };
+                    searches.insert(interval, search);
+                }
             }
         }
-        all
+        searches
     }
 
+    /// Whether the round waits for this target, and this search is meant to find it.
     fn includes(&self, cx: &Context<'_>, slot: Slot, active: &ActiveCheck) -> bool {
         active.stamp != self.round
             && (self.is_overdue || !active.counters.is_at_rest())
@@ -75,6 +77,7 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
     let Some(row) = cx.targets.rows().get(slot) else {
         return owned;
     };
+
     // A `Settled` watermark lags the last check by an interval, or by more while a verdict is pending. To
     // estimate the time of the last check, add the time that a verdict takes.
     let settled = covered(cx, owned, row, Basis::Settled);
@@ -87,33 +90,43 @@ fn with_freshness(cx: &Context<'_>, slot: Slot) -> Owned {
 
 /// Returns the time of the owner's latest watermark that covers a target, even if no view shows it yet.
 fn covered(cx: &Context<'_>, owned: Owned, row: &Row, basis: Basis) -> Option<Dated> {
-    let cluster = &*cx.cluster;
-    let interval = row.pace().0;
-    let shown = cx.view().cluster();
-    let shown =
-        shown.and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
-    let owner = cx
+    let (interval, _timeout) = row.pace();
+    let shown = cx
+        .view()
+        .cluster()
+        .and_then(|cluster_view| cluster_view.covered(owned, row.name(), interval, basis));
+
+    let [owner_place, ..] = owned.three;
+    let owner_name = cx
         .freshness
         .assignments
         .names()
-        .get(usize::from(owned.three[0]));
-    let owner = owner.and_then(|name| cluster.members().living(name));
-    let held = owner.and_then(|id| cx.freshness.watermarks.get((id, interval, basis)));
-    let held = held.filter(|it| owned.is_covered(row.name(), it.epoch, &it.except));
-    shown.max(held.map(|it| it.at))
+        .get(usize::from(owner_place));
+    let accepted = owner_name
+        .and_then(|name| cx.members().living(name))
+        .and_then(|owner| cx.freshness.watermarks.get((owner, interval, basis)))
+        .filter(|watermark| owned.is_covered(row.name(), watermark.epoch, &watermark.except))
+        .map(|watermark| watermark.at);
+
+    shown.max(accepted)
 }
 
 /// Updates a target's part of the checksum that identifies its owner's targets. If the checksum changes,
 /// returns the target's new `Owned::epoch`, which counts such changes.
 pub(crate) fn recount(cx: &mut Context<'_>, slot: Slot, owned: Owned) -> Option<u32> {
     let row = cx.targets.rows().get(slot)?;
-    let place = owned.three[0];
-    let of = is_watermarked(row, owned).then_some((place, row.pace().0));
+    let [owner_place, ..] = owned.three;
+    let (interval, _timeout) = row.pace();
+    // There is one checksum for each owner and interval.
+    let checksum_key = is_watermarked(row, owned).then_some((owner_place, interval));
+
+    // A status that the owner did not write is part of the checksum, because the owner may not know it.
     let assignments = &mut cx.freshness.assignments;
-    let owner = assignments.names().get(usize::from(place));
-    let owner = owner.filter(|_| !Defect::WatermarkHoldsAtOnce.is_in(cx.defect));
-    let foreign = owner.map_or(0, |owner| row.foreign_to(owner));
-    assignments.count(cx.now, slot, row.name(), of, foreign)
+    let foreign_status = match assignments.names().get(usize::from(owner_place)) {
+        Some(owner) if !Defect::WatermarkHoldsAtOnce.is_in(cx.defect) => row.foreign_to(owner),
+        _ => 0,
+    };
+    assignments.count(cx.now, slot, row.name(), checksum_key, foreign_status)
 }
 
 impl Scheduler {
@@ -126,16 +139,23 @@ impl Scheduler {
                 *place = cx.freshness.assignments.place(name);
             }
         }
-        let mut owned = match cx.owned(slot) {
-            before if before.three[0] == three[0] => before,
-            _ => with_freshness(cx, slot),
-        };
+
+        // The former owner's watermarks stop covering the target, so keep the check time that they prove.
+        let mut owned = cx.owned(slot);
+        let has_new_owner = owned.three[0] != three[0];
+        if has_new_owner {
+            owned = with_freshness(cx, slot);
+        }
+
+        // A target that no node can probe (`is_fallback`) is not part of the watermark's round.
         let changes_rounds = cx.owns(slot) && owned.is_fallback != change.is_fallback;
-        (owned.three, owned.is_fallback) = (three, change.is_fallback);
+        owned.three = three;
+        owned.is_fallback = change.is_fallback;
         if changes_rounds {
             self.leave_round(cx, cx.row(slot));
             self.join_round_as(cx, slot, owned);
         }
+
         owned.epoch = recount(cx, slot, owned).unwrap_or(owned.epoch);
         self.effects.push_back(Effect::Owners(slot, owned));
     }
@@ -200,24 +220,25 @@ impl Scheduler {
     }
 
     pub(super) fn scan_hanging(&mut self, cx: &mut Context<'_>) {
-        let visit = |it: &mut Hanging, slot, active: &ActiveCheck| {
-            if it.slots.len() <= EXCEPTIONS_MAX && it.includes(cx, slot, active) {
-                it.slots.push(slot);
+        let visit = |search: &mut Hanging, slot, active: &ActiveCheck| {
+            if search.slots.len() <= EXCEPTIONS_MAX && search.includes(cx, slot, active) {
+                search.slots.push(slot);
             }
         };
         let found = self.hanging.advance(cx.active, self.scan_max, visit);
         if found.is_empty() {
             return;
         }
+
         // The scan can span several turns, so verify that each found target still holds its watermark back.
         let current = Hanging::rounds(cx);
         for (interval, Hanging { mut slots, .. }) in found {
             slots.retain(|&slot| {
                 let active = &cx.active[slot.index()];
-                let round = current.get(&interval);
+                let search = current.get(&interval);
                 cx.owns(slot)
                     && active.interval == interval
-                    && round.is_some_and(|it| it.includes(cx, slot, active))
+                    && search.is_some_and(|search| search.includes(cx, slot, active))
             });
             if !slots.is_empty() {
                 cx.freshness.rounds.leave_behind(cx.now, interval, &slots);
@@ -225,12 +246,14 @@ impl Scheduler {
         }
     }
 
+    /// Publishes this node's settled watermarks, and any progress watermarks that are ready.
     pub(crate) fn publish_watermarks(&mut self, cx: &mut Context<'_>) {
         if !cx.members().is_ready() {
             return;
         }
         self.progress.begin(cx);
         let progress = self.progress.advance(cx, self.scan_max);
+
         let hash = |slot: &Slot| hash64(cx.row(*slot).name().as_bytes());
         let watermarks = cx.freshness.rounds.watermarks();
         let settled = watermarks.map(|(interval, at, total, behind)| OwnWatermark {
@@ -240,6 +263,7 @@ impl Scheduler {
             total,
             except: behind.iter().map(hash).collect(),
         });
+
         let own = settled.chain(progress).collect();
         cx.freshness.publish(cx.cluster, cx.now, own);
     }
