@@ -1,6 +1,7 @@
 //! Uses the [`Uplink`](crate::uplink::Uplink) to tell a target's failure from a loss of this node's network.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use base::{Duration, Slot, Time};
@@ -20,7 +21,8 @@ use crate::uplink::{self, Attempt, Contact, Path, PathId, Proof, Route, Symptom}
 const NO_ROUTE: &str = "only other nodes have a route to this network";
 const STALE: &str = "the last known address responds, but the name does not resolve";
 
-fn has_expired(now: Time, (attempt, probed): &(Attempt, Probed)) -> bool {
+/// Whether a failed check has waited too long for the test of its path.
+fn has_expired(now: Time, attempt: &Attempt, probed: &Probed) -> bool {
     now.since(attempt.started) >= probed.timeout + TEST_TIMEOUT
 }
 
@@ -30,21 +32,36 @@ fn symptom(probed: &Probed, result: CheckResult, path: Option<PathId>) -> Option
         return None;
     };
     let transit = &probed.transit;
+
+    if transit.is_forwarded {
+        return Some(Symptom::Unknown);
+    }
+    // A check that has an address but no path has stayed on this machine.
+    if path.is_none() && (probed.local || probed.address.is_some()) {
+        return None;
+    }
+    if lacks_proxy(probed) {
+        return Some(Symptom::Silence);
+    }
+    // The resolver reports this only after its name servers have answered for another name.
+    if reason == Reason::NameServer {
+        return Some(Symptom::Stall);
+    }
+    let Some(path) = path else {
+        return Some(Symptom::Unknown);
+    };
+
     let is_proxied = transit.proxy.is_some();
-    let has_connected = !is_proxied && transit.handshake.is_some_and(|it| it <= PROMPT);
-    Some(match reason {
-        _ if transit.is_forwarded => Symptom::Unknown,
-        _ if path.is_none() && (probed.local || probed.address.is_some()) => return None,
-        _ if lacks_proxy(probed) => Symptom::Silence,
-        // The resolver reports this only after its name servers have answered for another name.
-        Reason::NameServer => Symptom::Stall,
-        _ if path.is_none() => Symptom::Unknown,
-        Reason::Timeout(_) if has_connected => Symptom::Stall,
-        _ if reason.is_timeout() => Symptom::Silence,
-        Reason::Status(500 | 502..=504) if is_proxied => Symptom::Unknown,
-        Reason::Refused if path.is_some_and(uplink::is_outward) => Symptom::Refusal,
-        _ => return None,
-    })
+    let has_connected = !is_proxied && transit.handshake.is_some_and(|took| took <= PROMPT);
+    match reason {
+        Reason::Timeout(_) if has_connected => Some(Symptom::Stall),
+        _ if reason.is_timeout() => Some(Symptom::Silence),
+        // The error page may be the proxy's own.
+        Reason::Status(500 | 502..=504) if is_proxied => Some(Symptom::Unknown),
+        // A router that is offline may refuse connections to the internet.
+        Reason::Refused if uplink::is_outward(path) => Some(Symptom::Refusal),
+        _ => None,
+    }
 }
 
 /// Whether the check did not get past its proxy, which says nothing about the target.
@@ -59,7 +76,57 @@ fn lacks_proxy(probed: &Probed) -> bool {
 }
 
 fn is_prompt(probed: &Probed) -> bool {
-    probed.transit.handshake.is_none_or(|it| it <= PROMPT)
+    probed.transit.handshake.is_none_or(|took| took <= PROMPT)
+}
+
+/// What a probe with this symptom shows about the connection to a target that serves as a witness.
+fn connection_of(probed: &Probed, symptom: Option<Symptom>) -> Connection {
+    match symptom {
+        Some(Symptom::Silence) => Connection::Failed("".into()),
+        Some(Symptom::Refusal) => Connection::Refused,
+        Some(Symptom::Stall | Symptom::Unknown) => Connection::Untestable,
+        None if is_prompt(probed) => Connection::Prompt,
+        None => Connection::Slow,
+    }
+}
+
+fn is_timeout(result: CheckResult) -> bool {
+    matches!(result, CheckResult::Failed(reason) if reason.is_timeout())
+}
+
+fn path_of(route: Option<Route>) -> Option<PathId> {
+    route.map(|(path, _host)| path)
+}
+
+/// The earliest start of a test that can prove the path of a failed check.
+fn proof_needed_since(cx: &Context<'_>, probed: &Probed) -> Time {
+    let active = &cx.active[probed.slot.index()];
+    let has_timed_out = is_timeout(probed.result);
+
+    if has_timed_out && active.rule.fall == 1 && probed.timeout >= RETRANSMISSION * 2 {
+        // The uplink may have failed after the test that ran during this check, so require a new test.
+        cx.now
+    } else if !has_timed_out && active.counters.failures > 0 {
+        // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
+        active.last_start - active.interval
+    } else {
+        active.last_start
+    }
+}
+
+/// How a report names a witness; `None` if it is a node without a name or a target that is gone.
+fn witness_label(cx: &Context<'_>, contact: &Contact, name: Option<&str>) -> Option<String> {
+    let label = match (contact, name) {
+        (Contact::Server(server, _), _) if server.is_name_server => {
+            format!("name server {}", server.address)
+        }
+        (Contact::Server(server, _), None) => format!("node.uplink {}", server.address),
+        // A sink's address may be secret, so the sink is named instead.
+        (Contact::Server(..), Some(name)) => format!("sink {name}"),
+        (Contact::Peer(_), name) => format!("node {}", name?),
+        (Contact::Target(slot), _) => format!("target {}", cx.targets.rows().get(*slot)?.name()),
+    };
+    Some(label)
 }
 
 impl Verdicts {
@@ -68,14 +135,23 @@ impl Verdicts {
     /// uplink outage that has ended by then.
     pub(crate) fn check_started(&mut self, cx: &Context<'_>, check: &Check) {
         let active = &cx.active[check.slot.index()];
-        if active.rule.fall == 1
-            && active.counters.state != State::Down
-            && !active.was_slow
-            && cx.row(check.slot).pace().1 >= RETRANSMISSION * 2
-        {
+        let is_decisive = active.rule.fall == 1 && active.counters.state != State::Down;
+        if !is_decisive || active.was_slow {
+            return;
+        }
+
+        let (_, timeout) = cx.row(check.slot).pace();
+        if timeout >= RETRANSMISSION * 2 {
             let due = cx.now + RETRANSMISSION;
             self.decisive.push_back((due, check.slot, check.ticket));
         }
+    }
+
+    /// Requests a test of `path`, or of all paths if it is `None`. The test can wait a second.
+    fn request_test(&mut self, now: Time, path: Option<PathId>) {
+        let is_urgent = false;
+        self.uplink
+            .handle(now, uplink::Input::Suspicion(path, is_urgent));
     }
 
     /// Tests the uplink after a sleep, because the network may not be back yet.
@@ -83,17 +159,19 @@ impl Verdicts {
         for slot in std::mem::take(&mut self.unproven).into_keys() {
             self.yields.retry_at(now, slot);
         }
-        (self.uplink).handle(now, uplink::Input::Suspicion(None, false));
+        self.request_test(now, None);
     }
 
+    /// Requests the tests that [`Self::check_started`] has scheduled, for the checks that are still running.
     fn test_for_slow_checks(&mut self, cx: &mut Context<'_>) {
         while let Some(&(due, slot, ticket)) = self.decisive.front() {
             let active = &cx.active[slot.index()];
-            if active.in_flight && active.ticket == ticket {
+            let is_running = active.in_flight && active.ticket == ticket;
+            if is_running {
                 if due > cx.now {
                     return;
                 }
-                (self.uplink).handle(cx.now, uplink::Input::Suspicion(active.path, false));
+                self.request_test(cx.now, active.path);
             }
             self.decisive.pop_front();
         }
@@ -103,51 +181,68 @@ impl Verdicts {
     pub(crate) fn count(&mut self, cx: &mut Context<'_>, mut probed: Probed) {
         let slot = probed.slot;
         let mut result = streak::evaluate(&probed);
+
         let active = &mut cx.active[slot.index()];
-        let path = self.uplink.route(cx.now, &probed, active.interval);
-        active.path = path.map(|it| it.0);
-        let mut proof = match symptom(&probed, result, active.path) {
-            Some(symptom) => self.prove(cx, &probed, path, symptom),
-            None => self.note_response(cx, &probed, path, result),
+        let route = self.uplink.route(cx.now, &probed, active.interval);
+        active.path = path_of(route);
+
+        // A failure that this node's network may have caused counts only if the path is proven to work.
+        let mut proof = if let Some(symptom) = symptom(&probed, result, active.path) {
+            self.prove(cx, &probed, route, symptom)
+        } else {
+            self.note_response(cx, &probed, route, result);
+            Proof::Given
         };
+
         let excuse = self.excuse(cx, &probed, result);
         let is_unresolved = result == CheckResult::Inconclusive(InconclusiveReason::NameServer);
         let is_doubted = proof != Proof::Given || excuse.is_some() || is_unresolved;
         if is_doubted && result != CheckResult::Passed && cx.row(slot).definition().ignore_uplink {
+            // With `ignore_uplink`, a failure counts whatever may have caused it.
             proof = Proof::Given;
             if is_unresolved {
                 result = CheckResult::Failed(Reason::NameServer);
             }
-        } else if let Some((reason, why)) = excuse {
-            (proof, result) = (Proof::Given, CheckResult::Inconclusive(reason));
-            probed.detail = Some(why);
+        } else if let Some((reason, detail)) = excuse {
+            // An excused result is inconclusive whatever a test would show, so it waits for none.
+            proof = Proof::Given;
+            result = CheckResult::Inconclusive(reason);
+            probed.detail = Some(detail);
         }
+
         let judged = match proof {
             Proof::Given | Proof::Pending => result,
-            _ => CheckResult::Inconclusive(InconclusiveReason::NothingAnswers),
+            Proof::Outdated | Proof::Missing => {
+                CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
+            }
         };
         self.effects.push_back(Effect::Judged(slot, judged));
+
         if proof != Proof::Pending {
             self.unproven.remove(&slot);
-            self.apply_proof(cx, slot, proof, (result, probed.detail));
+            self.apply_proof(cx, slot, proof, result, probed.detail);
         }
     }
 
+    /// Counts a result, counts it as inconclusive, or discards it, depending on the proof of its path.
     fn apply_proof(
         &mut self,
         cx: &mut Context<'_>,
         slot: Slot,
         proof: Proof,
-        (result, detail): (CheckResult, Option<Arc<str>>),
+        result: CheckResult,
+        detail: Option<Arc<str>>,
     ) {
         let silence = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
         match proof {
             Proof::Given => self.apply_result(cx, slot, result, detail),
             Proof::Missing => self.apply_result(cx, slot, silence, None),
-            _ if cx.active[slot.index()].interval > RETRY_AFTER => {
-                self.effects.push_back(Effect::CheckSoon(slot));
+            // The check must be repeated. With a short interval, the next regular check is soon enough.
+            Proof::Outdated | Proof::Pending => {
+                if cx.active[slot.index()].interval > RETRY_AFTER {
+                    self.effects.push_back(Effect::CheckSoon(slot));
+                }
             }
-            Proof::Outdated | Proof::Pending => {}
         }
     }
 
@@ -160,19 +255,21 @@ impl Verdicts {
     ) -> Option<(InconclusiveReason, Arc<str>)> {
         let path = self.uplink.get(cx.active[probed.slot.index()].path);
         let why = match result {
+            // A pass at the last known address does not end an outage while the name does not resolve.
             CheckResult::Passed
                 if probed.transit.is_address_stale && cx.row(probed.slot).is_outage() =>
             {
                 return Some((InconclusiveReason::NameServer, STALE.into()));
             }
             CheckResult::Passed => self.outage_elsewhere(cx, probed.slot)?,
+            // The only status that counts as a failure of the proxy is 407, Proxy Authentication Required.
             CheckResult::Failed(Reason::Status(_)) if lacks_proxy(probed) => {
                 let (proxy, _) = probed.transit.proxy.as_ref()?;
                 format!("the proxy {} rejects the credentials", proxy.name).into()
             }
             CheckResult::Failed(_) if lacks_proxy(probed) => probed.detail.clone()?,
             CheckResult::Failed(reason)
-                if reason.is_timeout() && path.is_some_and(|it| it.is_foreign()) =>
+                if reason.is_timeout() && path.is_some_and(Path::is_foreign) =>
             {
                 NO_ROUTE.into()
             }
@@ -181,26 +278,35 @@ impl Verdicts {
         Some((InconclusiveReason::Unable, why))
     }
 
+    /// Records that a target has responded, which is evidence that its path works.
     fn note_response(
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        path: Option<Route>,
+        route: Option<Route>,
         result: CheckResult,
-    ) -> Proof {
-        let active = &mut cx.active[probed.slot.index()];
-        if !matches!(result, CheckResult::Inconclusive(_)) {
-            active.was_slow |= probed.latency > Some(RETRANSMISSION);
-            let is_silent = self.uplink.seems_silent(active.path);
-            // Frequent checks count once per period, so that the silent hosts are retested in between.
-            let period = |at: Time| at.0 / crate::timing::micros(RECHECK / 2);
-            let counts = period(active.last_start) != period(active.last_start - active.interval);
-            active.responses = active.responses.saturating_add(counts.into()) * u8::from(is_silent);
-            if let Some(path) = path {
-                self.uplink.responded(probed.slot, path, active.last_start);
-            }
+    ) {
+        if matches!(result, CheckResult::Inconclusive(_)) {
+            return;
         }
-        Proof::Given
+        let active = &mut cx.active[probed.slot.index()];
+        active.was_slow |= probed.latency > Some(RETRANSMISSION);
+
+        // Count how often in a row the target responds while the other hosts on its path are silent.
+        if self.uplink.seems_silent(active.path) {
+            // Frequent checks count once per period, so that the silent hosts are retested in between.
+            let period_of = |Time(micros)| micros / crate::timing::micros(RECHECK / 2);
+            let previous_start = active.last_start - active.interval;
+            if period_of(active.last_start) != period_of(previous_start) {
+                active.responses = active.responses.saturating_add(1);
+            }
+        } else {
+            active.responses = 0;
+        }
+
+        if let Some(route) = route {
+            self.uplink.responded(probed.slot, route, active.last_start);
+        }
     }
 
     /// Decides whether a failure counts, or may have been caused by this node's network.
@@ -208,59 +314,67 @@ impl Verdicts {
         &mut self,
         cx: &mut Context<'_>,
         probed: &Probed,
-        path: Option<Route>,
+        route: Option<Route>,
         symptom: Symptom,
     ) -> Proof {
-        let active = &mut cx.active[probed.slot.index()];
-        let mut counters = active.counters;
-        let rule = active.rule;
-        let role = active.role;
-        // The usual pause between two tests would outlast a loss that spans `fall` such checks.
-        let is_frequent = active.interval < RETRANSMISSION;
-        // A repeated failure other than a timeout reuses the previous check's test instead of waiting.
-        let is_timeout = matches!(probed.result, CheckResult::Failed(it) if it.is_timeout());
-        let is_repeated = !is_timeout && counters.failures > 0;
-        let since = match is_timeout && rule.fall == 1 && probed.timeout >= RETRANSMISSION * 2 {
-            // The uplink may have failed after the test that ran during this check, so require a new test.
-            true => cx.now,
-            false => active.last_start - active.interval * u32::from(is_repeated),
-        };
+        let slot = probed.slot;
+        let since = proof_needed_since(cx, probed);
+        let active = &mut cx.active[slot.index()];
         let attempt = Attempt {
-            slot: probed.slot,
-            route: path,
+            slot,
+            route,
             symptom,
-            state: counters.state,
+            state: active.counters.state,
             started: active.last_start,
             since,
         };
-        match (self.uplink).evaluate(cx.now, &attempt, &mut active.responses) {
-            _ if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) => return Proof::Given,
-            Proof::Pending => {}
-            proof => return proof,
-        }
-        // Isolated timeouts are common, so only the last two failures before a `down` trigger a test.
-        // Only the last failure (`decides`) waits for the test's result. If the previous check had no result,
-        // even the first failure waits (`confirms`) in two cases: the target is already down, or a node has
-        // yielded the target. In the second case, this node may have to yield the target promptly too.
-        let has_result = active.has_result;
-        let is_yielded = || {
-            self.yields
-                .nodes(cx.row(probed.slot).name())
-                .next()
-                .is_some()
-        };
-        let confirms = !has_result && (counters.state == State::Down || is_yielded());
-        let decides = confirms || counters.step(rule, false) == Some(State::Down);
-        if decides || counters.step(rule, false) == Some(State::Down) {
-            let is_urgent = decides && !is_timeout || is_frequent;
-            let suspicion = uplink::Input::Suspicion(path.map(|it| it.0), is_urgent);
-            self.uplink.handle(cx.now, suspicion);
-        }
-        if !decides || role == Role::ActiveStandby {
+
+        // What the uplink already knows may settle the question.
+        let proof = self
+            .uplink
+            .evaluate(cx.now, &attempt, &mut active.responses);
+        if Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
-        (self.unproven.entry(probed.slot)).or_insert_with(|| (attempt, probed.clone()));
+        if proof != Proof::Pending {
+            return proof;
+        }
+
+        // Isolated timeouts are common, so only the last two failures before a `down` trigger a test, and
+        // only the last one waits for the test's result. Look ahead on a copy of the counters to find them.
+        let active = &cx.active[slot.index()];
+        let mut counters = active.counters;
+        let mut next_failure_is_down = || counters.step(active.rule, false) == Some(State::Down);
+        let is_decisive = self.first_failure_decides(cx, slot) || next_failure_is_down();
+        let needs_test = is_decisive || next_failure_is_down();
+
+        if needs_test {
+            // The usual pause between two tests would outlast a loss that spans `fall` such checks.
+            let is_frequent = active.interval < RETRANSMISSION;
+            let is_urgent = is_frequent || (is_decisive && !is_timeout(probed.result));
+            let suspicion = uplink::Input::Suspicion(path_of(route), is_urgent);
+            self.uplink.handle(cx.now, suspicion);
+        }
+
+        // A standby writes no status, so it need not wait.
+        if !is_decisive || active.role == Role::ActiveStandby {
+            return Proof::Given;
+        }
+        self.unproven
+            .entry(slot)
+            .or_insert_with(|| (attempt, probed.clone()));
         Proof::Pending
+    }
+
+    /// Whether even the first failure of a target must wait for a test. If the previous check had no result,
+    /// it must in two cases: the target is already down, or a node has yielded the target. In the second
+    /// case, this node may have to yield the target promptly too.
+    fn first_failure_decides(&self, cx: &Context<'_>, slot: Slot) -> bool {
+        let active = &cx.active[slot.index()];
+        if active.has_result {
+            return false;
+        }
+        active.counters.state == State::Down || self.yields.is_yielded(cx.row(slot).name())
     }
 
     /// Converts the result of an extra probe into a vote. A timeout needs no test, because the requesting
@@ -271,36 +385,48 @@ impl Verdicts {
         probed: &Probed,
         result: CheckResult,
     ) -> CheckResult {
-        let now = cx.now;
-        let slot = probed.slot;
-        let path = self.uplink.route(now, probed, Duration::ZERO);
-        let symptom = symptom(probed, result, path.map(|it| it.0));
-        let is_known = path.is_some() && !matches!(result, CheckResult::Inconclusive(_));
+        let route = self.uplink.route(cx.now, probed, Duration::ZERO);
+        let symptom = symptom(probed, result, path_of(route));
         self.note_witness(cx, probed);
-        if self.uplink.is_probing(slot) {
-            let connection = match symptom {
-                _ if !is_known => Connection::Untestable,
-                Some(Symptom::Silence) => Connection::Failed("".into()),
-                Some(Symptom::Refusal) => Connection::Refused,
-                Some(Symptom::Stall | Symptom::Unknown) => Connection::Untestable,
-                None if is_prompt(probed) => Connection::Prompt,
-                None => Connection::Slow,
-            };
-            let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
-            self.uplink.handle(now, input);
-        } else if let Some(path) = path.filter(|_| is_known && symptom.is_none()) {
-            let started = now - probed.latency.unwrap_or(probed.timeout);
-            self.uplink.responded(slot, path, started);
-        }
-        let is_timeout = matches!(result, CheckResult::Failed(reason) if reason.is_timeout());
+
+        // Only a conclusive result says something about the route.
+        let tested_route = route.filter(|_| !matches!(result, CheckResult::Inconclusive(_)));
+        self.report_extra_probe(cx.now, probed, tested_route, symptom);
+
         if lacks_proxy(probed) {
             CheckResult::Inconclusive(InconclusiveReason::Unable)
         } else if result == CheckResult::Passed && probed.transit.is_address_stale {
             CheckResult::Inconclusive(InconclusiveReason::NameServer)
-        } else if is_timeout && symptom.is_some() && self.uplink.is_contradicted() {
+        } else if is_timeout(result) && symptom.is_some() && self.uplink.is_contradicted() {
+            // Peers keep reaching the targets that time out here, so this timeout means nothing.
             CheckResult::Inconclusive(InconclusiveReason::NothingAnswers)
         } else {
             result
+        }
+    }
+
+    /// Tells the uplink what an extra probe has shown about `tested_route`.
+    fn report_extra_probe(
+        &mut self,
+        now: Time,
+        probed: &Probed,
+        tested_route: Option<Route>,
+        symptom: Option<Symptom>,
+    ) {
+        let slot = probed.slot;
+        if self.uplink.is_probing(slot) {
+            // The uplink is testing this target as a witness, and waits for the result.
+            let connection = match tested_route {
+                Some(_) => connection_of(probed, symptom),
+                None => Connection::Untestable,
+            };
+            let input = uplink::Input::Contacted(Contact::Target(slot), None, connection);
+            self.uplink.handle(now, input);
+        } else if let Some(route) = tested_route
+            && symptom.is_none()
+        {
+            let started = now - probed.latency.unwrap_or(probed.timeout);
+            self.uplink.responded(slot, route, started);
         }
     }
 
@@ -312,8 +438,7 @@ impl Verdicts {
     /// miss a loss that has ended by then.
     pub(crate) fn update_witnesses(&mut self, cx: &mut Context<'_>) {
         if cx.members().missing().next().is_some() {
-            self.uplink
-                .handle(cx.now, uplink::Input::Suspicion(None, false));
+            self.request_test(cx.now, None);
         }
     }
 
@@ -324,24 +449,14 @@ impl Verdicts {
             .witnesses
             .iter()
             .chain(self.uplink.indirect_witnesses(path));
-        let hosts = witnesses.filter_map(|it| {
-            let (finding, tested) = it.finding.zip(it.tested)?;
-            // A sink's address may be secret, so the sink is named instead.
-            let host = match (&it.contact, it.name.as_deref()) {
-                (Contact::Server(server, _), _) if server.is_name_server => {
-                    format!("name server {}", server.address)
-                }
-                (Contact::Server(server, _), None) => format!("node.uplink {}", server.address),
-                (Contact::Server(..), Some(name)) => format!("sink {name}"),
-                (Contact::Peer(_), name) => format!("node {}", name?),
-                (Contact::Target(slot), _) => {
-                    format!("target {}", cx.targets.rows().get(*slot)?.name())
-                }
-            };
-            let host = host.into();
-            let age = cx.now.since(tested);
+
+        let hosts = witnesses.filter_map(|witness| {
+            let finding = witness.finding?;
+            let age = cx.now.since(witness.tested?);
+            let host = witness_label(cx, &witness.contact, witness.name.as_deref())?.into();
             Some(Consulted { host, finding, age })
         });
+
         Some(PathReport {
             name: Arc::clone(&path.name),
             is_lost: path.is_lost(),
@@ -358,7 +473,7 @@ impl Verdicts {
 
     fn lost_path<'a>(&'a self, own: Option<&'a Path>) -> Option<&'a Path> {
         let mut paths = own.into_iter().chain(self.uplink.outermost());
-        paths.find(|it| it.is_cut())
+        paths.find(|path| path.is_cut())
     }
 
     /// Runs the uplink's timers and executes its outputs.
@@ -367,31 +482,19 @@ impl Verdicts {
         if self.uplink.deadline().is_some_and(|due| due <= cx.now) {
             self.uplink.handle(cx.now, uplink::Input::Tick);
         }
+
         while let Some(output) = self.uplink.poll() {
             match output {
-                uplink::Output::Contact(Contact::Server(server, is_ipv6), address) => {
-                    let dial = Box::new(Dial {
-                        is_query: self.uplink.needs_query(&server),
-                        server,
-                        is_ipv6,
-                        address,
-                    });
-                    (self.effects).push_back(Effect::Connect(dial));
-                }
-                uplink::Output::Contact(Contact::Peer(peer), _) => {
-                    cx.cluster.send_section(peer, &Section::Ping);
-                }
-                uplink::Output::Contact(Contact::Target(slot), _) => {
-                    match cx.is_live(slot) && cx.may_probe(slot) {
-                        true => self.probe_for(cx, cx.members().me, 0, slot),
-                        false => self.uplink.handle(cx.now, uplink::Input::Forget(slot)),
-                    }
+                uplink::Output::Contact(contact, address) => {
+                    self.contact_witness(cx, contact, address)
                 }
                 uplink::Output::Progress => self.decide_unproven(cx),
                 uplink::Output::Cut(is_cut) => {
+                    // The cause of a masked target's gap depends on whether this node is connected.
                     let masked = cx.targets.masked().keys();
                     self.effects
                         .extend(masked.map(|slot| Effect::GapChanged(*slot)));
+
                     if !is_cut {
                         self.uplink_returned(cx);
                     } else if cx.cluster.living_in(None) > 1 {
@@ -404,51 +507,82 @@ impl Verdicts {
         }
     }
 
+    /// Tests a witness: dials a server, pings a peer or probes a target.
+    fn contact_witness(&mut self, cx: &mut Context<'_>, contact: Contact, address: Option<IpAddr>) {
+        match contact {
+            Contact::Server(server, is_ipv6) => {
+                let dial = Box::new(Dial {
+                    is_query: self.uplink.needs_query(&server),
+                    server,
+                    is_ipv6,
+                    address,
+                });
+                self.effects.push_back(Effect::Connect(dial));
+            }
+            Contact::Peer(peer) => cx.cluster.send_section(peer, &Section::Ping),
+            Contact::Target(slot) => {
+                if cx.is_live(slot) && cx.may_probe(slot) {
+                    self.probe_for_self(cx, slot);
+                } else {
+                    self.uplink.handle(cx.now, uplink::Input::Forget(slot));
+                }
+            }
+        }
+    }
+
+    /// Reports each path that was lost or is no longer lost, and then the state of all paths in use.
     fn report_paths(&mut self, now: Time, paths: uplink::States) {
-        let lost = paths
+        let lost_since: BTreeMap<Arc<str>, Time> = paths
             .iter()
-            .filter_map(|(name, at)| Some((Arc::clone(name), (*at)?)));
-        let lost = BTreeMap::from_iter(lost);
-        let before = std::mem::replace(&mut self.lost_paths, lost.keys().cloned().collect());
-        for path in before.symmetric_difference(&self.lost_paths) {
-            let at = lost.get(path).copied();
-            let path = Arc::clone(path);
-            let change = Effect::PathChanged(at.unwrap_or(now), path, at.is_some());
+            .filter_map(|(name, lost_at)| lost_at.map(|at| (Arc::clone(name), at)))
+            .collect();
+        let lost_now = lost_since.keys().cloned().collect();
+        let lost_before = std::mem::replace(&mut self.lost_paths, lost_now);
+
+        for name in lost_before.symmetric_difference(&self.lost_paths) {
+            let lost_at = lost_since.get(name).copied();
+            let is_lost = lost_at.is_some();
+            let change = Effect::PathChanged(lost_at.unwrap_or(now), Arc::clone(name), is_lost);
             self.effects.push_back(change);
         }
-        let states = paths.into_iter().map(|(name, at)| (name, at.is_some()));
-        (self.effects).push_back(Effect::Paths(states.collect()));
+
+        let states = paths
+            .into_iter()
+            .map(|(name, lost_at)| (name, lost_at.is_some()));
+        self.effects.push_back(Effect::Paths(states.collect()));
     }
 
     /// Decides the failures that have waited too long for a test. Call it once a second.
     pub(super) fn expire_unproven(&mut self, cx: &mut Context<'_>) {
-        let expired = self
-            .unproven
-            .extract_if(.., |_, it| has_expired(cx.now, it));
+        let expired = self.unproven.extract_if(.., |_, (attempt, probed)| {
+            has_expired(cx.now, attempt, probed)
+        });
         for (slot, (attempt, probed)) in Vec::from_iter(expired) {
-            let proof = match self.uplink.judges(&attempt).any(Path::is_responding) {
-                true => Proof::Given,
-                false => Proof::Missing,
+            let is_responding = self.uplink.judges(&attempt).any(Path::is_responding);
+            let proof = if is_responding {
+                Proof::Given
+            } else {
+                Proof::Missing
             };
-            self.apply_proof(cx, slot, proof, (probed.result, probed.detail));
+            self.apply_proof(cx, slot, proof, probed.result, probed.detail);
         }
     }
 
+    /// Evaluates the waiting failures again, because a test has made progress.
     fn decide_unproven(&mut self, cx: &mut Context<'_>) {
         let mut waiting = BTreeSet::new();
         for slot in self.unproven.keys().copied().collect::<Vec<Slot>>() {
-            let attempt = self.unproven[&slot].0;
+            let (attempt, _) = self.unproven[&slot];
             let responses = &mut cx.active[slot.index()].responses;
             let proof = self.uplink.evaluate(cx.now, &attempt, responses);
             if proof == Proof::Pending {
-                waiting.insert((
-                    attempt.route.map(|it| it.0),
-                    attempt.symptom == Symptom::Refusal,
-                ));
+                let is_urgent = attempt.symptom == Symptom::Refusal;
+                waiting.insert((path_of(attempt.route), is_urgent));
             } else if let Some((_, probed)) = self.unproven.remove(&slot) {
-                self.apply_proof(cx, slot, proof, (probed.result, probed.detail));
+                self.apply_proof(cx, slot, proof, probed.result, probed.detail);
             }
         }
+
         // The checks that still wait may have started after the last test, so request a new one.
         for (path, is_urgent) in waiting {
             self.uplink

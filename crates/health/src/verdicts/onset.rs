@@ -36,7 +36,8 @@ impl Verdicts {
             return;
         }
 
-        let is_yielded = self.yields.nodes(row.name()).next().is_some();
+        // A failure continues the onset of an open streak, and otherwise begins a new one.
+        let is_yielded = self.yields.is_yielded(row.name());
         let witnessed_at = self.witnessed.remove(&slot);
         let continued = cx
             .active
@@ -79,6 +80,8 @@ impl Verdicts {
         let Some(noted) = noted.or_else(|| self.onset_in_zones(cx, slot)) else {
             return status.onset;
         };
+
+        // An outage that continues keeps the times of its onset, and only its address is updated.
         Some(Onset {
             address: noted.address,
             ..status.onset.unwrap_or(noted)
@@ -104,10 +107,11 @@ impl Verdicts {
 fn begin(cx: &Context<'_>, slot: Slot, due: Wall, is_yielded: bool) -> Onset {
     let active = &cx.active[slot.index()];
     let interval = i64::try_from(active.interval.as_millis()).expect("at most a day");
+    // Failures that are already counted place the first one that many intervals earlier.
     let inherited = interval * i64::from(active.counters.failures);
     let failed_at = Wall(cx.clock.wall(active.last_start).0 - inherited);
 
-    let passed_here = active.passed.get().and_then(|it| it.time());
+    let passed_here = active.passed.get().and_then(|passed| passed.time());
     let was_away = passed_here.is_some_and(|at| cx.continuity.was_behind_since(at));
     let passed_at = match passed_here.map(|at| cx.clock.wall(at)) {
         // Peers take the checks of a node that is cut off. A former owner makes the one that an early check replaces.

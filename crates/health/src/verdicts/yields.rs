@@ -35,6 +35,14 @@ pub(super) enum Unable {
     Inherited,
 }
 
+/// One of this node's own yields.
+#[derive(Clone, Copy, Debug)]
+struct Yield {
+    /// When the yield expires.
+    until: Time,
+    why: Unable,
+}
+
 /// Tracks a target that one owner after another yields for lack of a result. This allows the target's gap to
 /// be reported before every node has yielded the target.
 #[derive(Debug)]
@@ -53,8 +61,8 @@ struct Relay {
 pub(crate) struct Yields {
     /// For each target, the nodes that have yielded it.
     unable: BTreeMap<Arc<str>, BTreeSet<Arc<str>>>,
-    /// Maps each target that this node has yielded to the yield's expiry time and reason.
-    yielded: BTreeMap<Arc<str>, (Time, Unable)>,
+    /// This node's yields, by target name.
+    yielded: BTreeMap<Arc<str>, Yield>,
     /// Maps each target whose checks here are inconclusive to the time of the first such check, and the
     /// cause.
     inconclusive: BTreeMap<Slot, (Time, Cause)>,
@@ -100,8 +108,15 @@ impl Yields {
         self.unable.get(target).into_iter().flatten()
     }
 
+    /// Whether any node has yielded a target.
+    pub(super) fn is_yielded(&self, target: &str) -> bool {
+        self.nodes(target).next().is_some()
+    }
+
     pub(crate) fn has_yielded(&self, node: &str, target: &str) -> bool {
-        self.unable.get(target).is_some_and(|it| it.contains(node))
+        self.unable
+            .get(target)
+            .is_some_and(|nodes| nodes.contains(node))
     }
 
     /// The targets that a node has yielded.
@@ -112,7 +127,9 @@ impl Yields {
 
     /// Whether the uplink is the reason why any target has no result.
     pub(crate) fn lack_uplink(&self) -> bool {
-        self.inconclusive.values().any(|it| it.1.is_no_uplink())
+        self.inconclusive
+            .values()
+            .any(|(_, cause)| cause.is_no_uplink())
     }
 
     /// Forgets the inconclusive checks of a target, and returns whether there were any.
@@ -132,6 +149,15 @@ impl Yields {
 
     pub(super) fn retry_at(&mut self, at: Time, slot: Slot) {
         self.retries.insert((at, slot));
+    }
+
+    /// Advances `tried` to the next target that this node has yielded, and wraps around after the last.
+    fn advance_tried(&mut self) {
+        let later = self
+            .yielded
+            .range::<str, _>((Excluded(&*self.tried), Unbounded));
+        let next = later.chain(&self.yielded).next();
+        self.tried = next.map(|(name, _)| Arc::clone(name)).unwrap_or_default();
     }
 }
 
@@ -160,12 +186,16 @@ fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     w.finish()
 }
 
+/// Decodes the cause of a yield, and its delay if [`encode`] has included one.
 fn decode(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
     let reason = r.text().ok()?;
-    let detail = r.text().ok().filter(|it| !it.is_empty());
-    let delay = r.number().ok().and_then(|it| u32::try_from(it).ok());
-    let delay = delay.map(|it| Duration::from_secs(it.into()));
+    let detail = r.text().ok().filter(|text| !text.is_empty());
+    let seconds = r
+        .number()
+        .ok()
+        .and_then(|number| u32::try_from(number).ok());
+    let delay = seconds.map(|seconds| Duration::from_secs(seconds.into()));
     Some((Cause::new(reason, detail.map(Arc::from)), delay))
 }
 
@@ -178,40 +208,51 @@ impl Verdicts {
         target: &Arc<str>,
         key: &[u8],
     ) {
-        let now = cx.now;
         let is_unable = cx.cluster.store.get(key).is_some();
         let nodes = self.yields.unable.entry(Arc::clone(target)).or_default();
-        let is_new = is_unable && nodes.insert(Arc::clone(node));
-        if !is_unable {
+        let mut is_new = false;
+        if is_unable {
+            is_new = nodes.insert(Arc::clone(node));
+        } else {
             nodes.remove(node);
         }
         if nodes.is_empty() {
             self.yields.unable.remove(target);
         }
+
+        // Peers can also write and delete this node's yields, so update the local copy from the store.
         if *node == cx.members().name {
-            // Peers can also write and delete this node's yields, so update the local copy from the store.
-            let yielded = &mut self.yields.yielded;
             if is_unable {
-                let entry = yielded.entry(Arc::clone(target));
-                entry.or_insert((now + PASSED_OVER_FOR, Unable::Inherited));
+                let inherited = Yield {
+                    until: cx.now + PASSED_OVER_FOR,
+                    why: Unable::Inherited,
+                };
+                self.yields
+                    .yielded
+                    .entry(Arc::clone(target))
+                    .or_insert(inherited);
             } else {
-                yielded.remove(target);
+                self.yields.yielded.remove(target);
             }
         }
-        if let Some(entry) = cx.known(target) {
-            let slot = entry.slot;
-            if !is_unable && self.yields.end_relay(slot) {
-                // The node withdrew its yield, so it probably has a result again. Re-evaluate the gap.
-                self.effects.push_back(Effect::GapChanged(slot));
-            }
-            if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
-                self.extend_relay(cx, slot, cause, delay);
-            }
-            let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
-            cx.cluster.own_target(now, input);
+
+        let Some(slot) = cx.known(target).map(|entry| entry.slot) else {
+            return;
+        };
+        if !is_unable && self.yields.end_relay(slot) {
+            // The node withdrew its yield, so it probably has a result again. Re-evaluate the gap.
+            self.effects.push_back(Effect::GapChanged(slot));
         }
+        if is_new && let Some((cause, delay)) = cx.cluster.store.get(key).and_then(decode) {
+            self.extend_relay(cx, slot, cause, delay);
+        }
+
+        let input = ownership::Input::Unable(slot, Arc::clone(node), is_unable);
+        cx.cluster.own_target(cx.now, input);
     }
 
+    /// Adds a new yield to the target's [`Relay`]. Only a node that has had results reports a `delay`, and
+    /// only its yield can begin a relay.
     fn extend_relay(
         &mut self,
         cx: &Context<'_>,
@@ -229,11 +270,14 @@ impl Verdicts {
                 is_long: false,
             });
         }
+
         if let Some(relay) = relays.get_mut(&slot) {
             let definition = cx.row(slot).definition();
-            let verdict = definition.interval * u32::from(definition.rule.fall - 1);
             relay.until = now + PASS_ON_MAX + definition.timeout;
-            relay.is_long = relay.cause.delay + now.since(relay.began) > verdict + RELAY_MAX;
+
+            let verdict_time = definition.interval * u32::from(definition.rule.fall - 1);
+            let without_result = relay.cause.delay + now.since(relay.began);
+            relay.is_long = without_result > verdict_time + RELAY_MAX;
             self.effects.push_back(Effect::GapChanged(slot));
         }
     }
@@ -248,6 +292,7 @@ impl Verdicts {
             let unable = ownership::Input::Unable(slot, Arc::clone(name), true);
             cx.cluster.own_target(now, unable);
         }
+
         let yielded = self.yields.yielded.keys();
         let slots = yielded.filter_map(|target| Some(cx.known(target)?.slot));
         for slot in slots.collect::<Vec<_>>() {
@@ -260,17 +305,16 @@ impl Verdicts {
     /// Whether this node must keep checking a target that it has yielded, because the owner cannot probe it
     /// either or is draining. A node that is still joining, or is isolated, counts as draining.
     pub(crate) fn must_retry(&self, cx: &Context<'_>, slot: Slot) -> bool {
-        let is_draining = |owner: &ownership::Member| owner.standing == Standing::Draining;
         let yielded = &self.yields.yielded;
-        !yielded.is_empty()
-            && yielded.contains_key(cx.row(slot).name())
-            && (cx.owned(slot).is_fallback
-                || cx
-                    .cluster
-                    .ownership
-                    .owners(slot)
-                    .next()
-                    .is_some_and(is_draining))
+        if yielded.is_empty() || !yielded.contains_key(cx.row(slot).name()) {
+            return false;
+        }
+
+        let is_owner_draining = || {
+            let owner = cx.cluster.ownership.owners(slot).next();
+            owner.is_some_and(|owner| owner.standing == Standing::Draining)
+        };
+        (cx.owned(slot).is_fallback || is_owner_draining())
             && !Defect::EveryNodeYields.is_in(cx.defect)
     }
 
@@ -282,11 +326,9 @@ impl Verdicts {
         inconclusive: InconclusiveReason,
         detail: Option<Arc<str>>,
     ) {
-        let now = cx.now;
-        let mut cause = Cause::of(inconclusive, detail);
+        let cause = self.cause_of_inconclusive(cx, slot, inconclusive, detail);
+
         let active = &mut cx.active[slot.index()];
-        let failures = active.counters.failures.min(active.rule.fall - 1);
-        cause.delay = active.interval * u32::from(failures);
         active.has_result = false;
         if inconclusive == InconclusiveReason::NothingAnswers && active.counters.failures > 0 {
             // The uplink is down and may have caused the earlier failures too, so reset the streak. The
@@ -295,34 +337,57 @@ impl Verdicts {
             self.effects.push_back(Effect::CountersReset(slot));
             self.vote_rounds.drop(slot);
         }
-        if cause.is_no_uplink() {
-            let path = cx.active[slot.index()].path;
-            let loss = self.uplink.describe_loss(slot, path);
-            cause.reason = loss.reason.into();
-            cause.detail = loss.detail;
-        }
-        let active = &cx.active[slot.index()];
+
         if inconclusive.is_about_registry() && active.interval.as_secs() > REGISTRY_RETRY.as_secs()
         {
-            self.yields.retry_at(registry_retry(now, slot), slot);
+            self.yields.retry_at(registry_retry(cx.now, slot), slot);
         }
-        let known = self.yields.inconclusive.get(&slot);
-        let since = known.map_or(now, |(since, _)| *since);
-        if let Some((_, first)) = known {
-            cause.delay = first.delay;
-        }
-        if known.is_none() {
-            self.effects.push_back(Effect::GapChanged(slot));
-            if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
-                self.yields.retry_at(now + RETRY_AFTER, slot);
-            }
-        }
-        self.yields.inconclusive.insert(slot, (since, cause));
-        self.yields.failed.remove(&slot);
-        let is_lasting = self.calls_for_yield(cx, slot, inconclusive, now.since(since));
+
+        let since = self.record_inconclusive(cx, slot, cause);
+        let is_lasting = self.calls_for_yield(cx, slot, inconclusive, cx.now.since(since));
         if is_lasting && is_in_contact(cx) {
             self.yield_target(cx, slot, Unable::CannotProbe);
         }
+    }
+
+    /// The cause of an inconclusive check. The failures just before it count as time without a result.
+    fn cause_of_inconclusive(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        inconclusive: InconclusiveReason,
+        detail: Option<Arc<str>>,
+    ) -> Cause {
+        let active = &cx.active[slot.index()];
+        let failures = active.counters.failures.min(active.rule.fall - 1);
+        let mut cause = Cause::of(inconclusive, detail);
+        cause.delay = active.interval * u32::from(failures);
+
+        if cause.is_no_uplink() {
+            let loss = self.uplink.describe_loss(slot, active.path);
+            cause.reason = loss.reason.into();
+            cause.detail = loss.detail;
+        }
+        cause
+    }
+
+    /// Remembers why a target has no result, and returns the time of its first inconclusive check in a row.
+    fn record_inconclusive(&mut self, cx: &Context<'_>, slot: Slot, mut cause: Cause) -> Time {
+        let since = if let Some((since, previous)) = self.yields.inconclusive.get(&slot) {
+            // The delay is the time without a result before `since`, so later checks do not change it.
+            cause.delay = previous.delay;
+            *since
+        } else {
+            self.effects.push_back(Effect::GapChanged(slot));
+            if cx.active[slot.index()].interval > RETRY_AFTER * 2 {
+                self.yields.retry_at(cx.now + RETRY_AFTER, slot);
+            }
+            cx.now
+        };
+
+        self.yields.inconclusive.insert(slot, (since, cause));
+        self.yields.failed.remove(&slot);
+        since
     }
 
     /// Whether another node should try a target whose checks here have been inconclusive for `lasted`.
@@ -343,7 +408,7 @@ impl Verdicts {
             InconclusiveReason::RegistryUnavailable | InconclusiveReason::NoExpiryDate => {
                 let spread = Duration::from_secs(u64::from(slot.0) % REGISTRY_SPREAD.as_secs());
                 // Later owners do not wait, or the first yield would expire before the last is written.
-                let is_relayed = self.yields.nodes(cx.row(slot).name()).next().is_some();
+                let is_relayed = self.yields.is_yielded(cx.row(slot).name());
                 is_relayed || lasted >= REGISTRY_RETRY + spread
             }
             _ => lasted >= RETRY_AFTER,
@@ -358,26 +423,21 @@ impl Verdicts {
             self.yields.retries.pop_first();
             self.effects.push_back(Effect::CheckSoon(slot));
         }
-        let held = self
+
+        let ended = self
             .yields
             .relays
-            .extract_if(.., |_, it| it.until <= cx.now);
+            .extract_if(.., |_, relay| relay.until <= cx.now);
         self.effects
-            .extend(held.map(|(slot, _)| Effect::GapChanged(slot)));
+            .extend(ended.map(|(slot, _)| Effect::GapChanged(slot)));
+
         if self.uplink.is_contradicted() {
             // Peers keep reaching targets that time out here, so this node may have yielded all its targets.
             // Probe one of them per second, to notice when the route works again.
-            let Yields { yielded, tried, .. } = &mut self.yields;
-            let later = yielded.range::<str, _>((Excluded(&**tried), Unbounded));
-            *tried = later
-                .chain(&*yielded)
-                .next()
-                .map(|it| it.0)
-                .cloned()
-                .unwrap_or_default();
+            self.yields.advance_tried();
             let slot = cx.known(&self.yields.tried).map(|entry| entry.slot);
             if let Some(slot) = slot.filter(|slot| cx.may_probe(*slot)) {
-                self.probe_for(cx, cx.members().me, 0, slot);
+                self.probe_for_self(cx, slot);
             }
         }
     }
@@ -397,7 +457,10 @@ impl Verdicts {
     /// Ends a target's gap and this node's yield of it, because the target has a result again.
     pub(super) fn end_gap(&mut self, cx: &mut Context<'_>, slot: Slot) {
         self.end_yield_if_able(cx, slot);
-        if self.yields.end_relay(slot) | self.yields.remove(slot) {
+
+        let had_relay = self.yields.end_relay(slot);
+        let was_inconclusive = self.yields.remove(slot);
+        if had_relay || was_inconclusive {
             self.effects.push_back(Effect::GapChanged(slot));
         }
     }
@@ -409,7 +472,7 @@ impl Verdicts {
             return;
         }
         let name = cx.row(slot).shared_name();
-        let why = self.yields.yielded.get(&name).map(|(_, why)| *why);
+        let why = self.yields.yielded.get(&name).map(|own| own.why);
         if why == Some(Unable::CannotProbe) || self.must_retry(cx, slot) {
             self.take_back_target(cx, &name);
         }
@@ -425,15 +488,16 @@ impl Verdicts {
         if cx.members().others() == 0 || self.yields.yielded.contains_key(&name) {
             return;
         }
+
         let key = unable_key(&cx.members().name, &name);
-        self.yields
-            .yielded
-            .insert(name, (now + PASSED_OVER_FOR, why));
+        let until = now + PASSED_OVER_FOR;
+        self.yields.yielded.insert(name, Yield { until, why });
+
         let had_results = cx.active[slot.index()].passed.get().is_some();
         let value = self
             .yields
             .cause(slot)
-            .map(|it| encode(it, had_results))
+            .map(|cause| encode(cause, had_results))
             .unwrap_or_default();
         cx.cluster.write(now, key, Some(value));
     }
@@ -449,7 +513,7 @@ impl Verdicts {
 
     /// Retries the targets without a result after a reload, which may have fixed the cause.
     pub(crate) fn try_all_again(&mut self, cx: &mut Context<'_>) {
-        self.take_back(cx, |(_, why)| why != Unable::Outvoted);
+        self.take_back(cx, |own| own.why != Unable::Outvoted);
         self.check_inconclusive(cx);
     }
 
@@ -457,8 +521,8 @@ impl Verdicts {
     /// to at most `UNSTEADY_FOR`, except for the yields caused by lost votes.
     pub(super) fn uplink_returned(&mut self, cx: &mut Context<'_>) {
         let yielded = self.yields.yielded.values_mut();
-        for (until, _) in yielded.filter(|(_, why)| *why != Unable::Outvoted) {
-            *until = (cx.now + UNSTEADY_FOR).min(*until);
+        for own in yielded.filter(|own| own.why != Unable::Outvoted) {
+            own.until = own.until.min(cx.now + UNSTEADY_FOR);
         }
         self.check_inconclusive(cx);
     }
@@ -475,26 +539,28 @@ impl Verdicts {
     /// Takes back the targets whose yields have expired.
     pub(crate) fn expire_yields(&mut self, cx: &mut Context<'_>) {
         let now = cx.now;
-        self.take_back(cx, |(until, _)| until <= now);
-        for (until, _) in self.yields.yielded.values_mut() {
+        self.take_back(cx, |own| own.until <= now);
+
+        for own in self.yields.yielded.values_mut() {
             // `take_back` keeps an expired yield if this node is retrying the target. Extend such a yield, so
             // that it is not examined again every second.
-            if *until <= now {
-                *until = now + RETRY_AFTER * 6;
+            if own.until <= now {
+                own.until = now + RETRY_AFTER * 6;
             }
         }
     }
 
     /// Ends the yields for which `selects` is true. A target that is being retried stays yielded until it has
     /// a result.
-    fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn((Time, Unable)) -> bool) {
+    fn take_back(&mut self, cx: &mut Context<'_>, selects: impl Fn(Yield) -> bool) {
         let is_retried = |name: &str| {
             cx.known(name)
-                .is_some_and(|it| self.must_retry(cx, it.slot))
+                .is_some_and(|entry| self.must_retry(cx, entry.slot))
         };
         let yielded = self.yields.yielded.iter();
-        let ended = yielded.filter(|(name, it)| selects(**it) && !is_retried(name));
+        let ended = yielded.filter(|(name, own)| selects(**own) && !is_retried(name));
         let names: Vec<Arc<str>> = ended.map(|(name, _)| Arc::clone(name)).collect();
+
         for name in names {
             self.take_back_target(cx, &name);
         }

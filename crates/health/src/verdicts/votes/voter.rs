@@ -63,8 +63,9 @@ impl ConfirmationProbes {
         let mut bytes = me.0.to_le_bytes().to_vec();
         bytes.extend_from_slice(request.target.as_bytes());
         let place = (hash64(&bytes), from, Arc::clone(&request.target));
-        if let Some((waits, _)) = self.waiting.get_mut(&place) {
-            *waits = request;
+
+        if let Some((queued, _)) = self.waiting.get_mut(&place) {
+            *queued = request;
         } else if self.waiting.len() < REQUESTS_MAX {
             self.waiting.insert(place, (request, now));
         }
@@ -72,24 +73,26 @@ impl ConfirmationProbes {
 
     /// Removes and returns the request after `last_taken`. The search wraps around, so no request starves.
     fn take(&mut self) -> Option<(NodeId, VoteRequest, Time)> {
-        let behind = self.last_taken.take().and_then(|last| {
+        let next = self.last_taken.take().and_then(|last| {
             let mut rest = self
                 .waiting
                 .range((Bound::Excluded(last), Bound::Unbounded));
             rest.next().map(|(place, _)| place.clone())
         });
-        let place = behind.or_else(|| self.waiting.keys().next().cloned())?;
+        let place = next.or_else(|| self.waiting.keys().next().cloned())?;
         let (request, since) = self.waiting.remove(&place)?;
-        let from = place.1;
+        let (_, from, _) = place;
         self.last_taken = Some(place);
         Some((from, request, since))
     }
 
+    /// Adds the tokens that have accrued at `rate` per second, up to the supply for one second.
     fn fill(&mut self, now: Time, rate: u64) {
         let gained = crate::timing::micros(now.since(self.filled)) * rate / 1_000_000;
         // Advance `filled` only after a whole token is gained. Frequent calls would round every gain to zero.
         if gained > 0 {
-            (self.tokens, self.filled) = ((self.tokens + gained).min(rate), now);
+            self.tokens = (self.tokens + gained).min(rate);
+            self.filled = now;
         }
     }
 
@@ -118,6 +121,7 @@ impl Verdicts {
             let mut probes = self.confirmation_probes.of(slot);
             probes.any(|(_, requester)| *requester == (from, request.vote_round))
         });
+
         if !is_under_way {
             let me = cx.members().me;
             self.confirmation_probes.request(now, me, from, request);
@@ -132,27 +136,28 @@ impl Verdicts {
         own_rate: u64,
         spare: u32,
     ) {
-        let now = cx.now;
-        let rate = CONFIRMATION_PROBES.max((own_rate * 2).min(u64::from(spare) * TURNS));
         if self.confirmation_probes.waiting.is_empty() {
             return;
         }
-        self.confirmation_probes.fill(now, rate);
-        let tokens = &mut self.confirmation_probes.tokens;
-        *tokens = (*tokens).min(CONFIRMATION_PROBES.max(spare.into()));
-        loop {
-            if self.confirmation_probes.tokens == 0 {
-                return;
-            }
-            let Some((from, request, since)) = self.confirmation_probes.take() else {
-                return;
-            };
-            if now.since(since) > VOTE_QUEUED && self.is_decided(cx, &request.target) {
+
+        // Each turn may use the spare capacity once, which limits both the rate and the size of a burst.
+        let spare = u64::from(spare);
+        let rate = (own_rate * 2).min(spare * TURNS).max(CONFIRMATION_PROBES);
+        let burst = spare.max(CONFIRMATION_PROBES);
+        self.confirmation_probes.fill(cx.now, rate);
+        self.confirmation_probes.tokens = self.confirmation_probes.tokens.min(burst);
+
+        while self.confirmation_probes.tokens > 0
+            && let Some((from, request, since)) = self.confirmation_probes.take()
+        {
+            let waited = cx.now.since(since);
+            if waited > VOTE_QUEUED && self.is_decided(cx, &request.target) {
                 continue;
             }
-            if now.since(since) > VOTE_QUEUED * 2 {
+            if waited > VOTE_QUEUED * 2 {
                 self.effects.push_back(Effect::ProbeDelayed);
             }
+
             self.confirmation_probes.tokens -= 1;
             self.confirmation_probe(cx, from, &request);
         }
@@ -164,6 +169,7 @@ impl Verdicts {
         entry.is_some_and(|entry| cx.row(entry.slot).state() == State::Down)
     }
 
+    /// Starts the probe that a peer has requested, or abstains.
     fn confirmation_probe(&mut self, cx: &mut Context<'_>, from: NodeId, request: &VoteRequest) {
         let entry = cx.known(&request.target);
         let slot = entry.map(|entry| entry.slot).filter(|slot| {
@@ -178,14 +184,13 @@ impl Verdicts {
         self.probe_for(cx, from, request.vote_round, slot);
     }
 
+    /// Probes a target once to test this node's own path. The probe belongs to no vote round.
+    pub(in crate::verdicts) fn probe_for_self(&mut self, cx: &mut Context<'_>, slot: Slot) {
+        self.probe_for(cx, cx.members().me, 0, slot);
+    }
+
     /// Probes a target once, and sends the result to `from` unless that is this node.
-    pub(in crate::verdicts) fn probe_for(
-        &mut self,
-        cx: &mut Context<'_>,
-        from: NodeId,
-        vote_round: u64,
-        slot: Slot,
-    ) {
+    fn probe_for(&mut self, cx: &mut Context<'_>, from: NodeId, vote_round: u64, slot: Slot) {
         if cx.active[slot.index()].role == Role::None && !self.is_probed_for_others(slot) {
             // This node does not normally check the target, so the agent needs its definition first.
             let row = cx.row(slot).clone();
@@ -193,14 +198,13 @@ impl Verdicts {
             self.effects
                 .push_back(Effect::Define(slot, definition, row.source));
         }
-        let now = cx.now;
-        let confirmation_probes = &mut self.confirmation_probes;
-        confirmation_probes.last = confirmation_probes.last.wrapping_add(1);
-        let ticket = Ticket(Ticket::VOTE | confirmation_probes.last);
-        confirmation_probes
-            .running
-            .insert((slot, ticket), (from, vote_round));
-        let due = now;
+
+        let probes = &mut self.confirmation_probes;
+        probes.last = probes.last.wrapping_add(1);
+        let ticket = Ticket(Ticket::VOTE | probes.last);
+        probes.running.insert((slot, ticket), (from, vote_round));
+
+        let due = cx.now;
         self.effects
             .push_back(Effect::Probe(Check { slot, ticket, due }));
     }
@@ -209,6 +213,8 @@ impl Verdicts {
         self.confirmation_probes.of(slot).next().is_some()
     }
 
+    /// Sends a vote with this node's member count, so that a requester that has lost its disk does not
+    /// mistake a few peers for the whole cluster.
     fn send_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -227,6 +233,7 @@ impl Verdicts {
         cx.cluster.send_section(to, &reply);
     }
 
+    /// Sends the result of a confirmation probe as a vote, and logs it.
     fn reply(
         &mut self,
         cx: &mut Context<'_>,
@@ -236,6 +243,7 @@ impl Verdicts {
         result: CheckResult,
     ) {
         self.send_vote(cx, from, vote_round, Some(slot), result);
+
         let to = cx.members().name_of(from);
         if let Some(row) = cx.targets.rows().get(slot) {
             let target = row.shared_name();
@@ -254,10 +262,13 @@ impl Verdicts {
         let Some((from, vote_round)) = self.confirmation_probes.running.remove(&key) else {
             return false;
         };
+
         let result = self.prove_vote(cx, probed, streak::evaluate(probed));
         if from != cx.members().me {
             self.reply(cx, from, vote_round, probed.slot, result);
         }
+
+        // The definition that `probe_for` gave the agent is not needed after the last such probe.
         let is_mine = cx.active[probed.slot.index()].role != Role::None;
         if cx.is_live(probed.slot) && !is_mine && !self.is_probed_for_others(probed.slot) {
             self.effects.push_back(Effect::Undefine(probed.slot));
