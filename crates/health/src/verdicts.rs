@@ -42,8 +42,12 @@ use votes::rounds::VoteRounds;
 use votes::voter::ConfirmationProbes;
 use yields::Yields;
 
-/// The reason and the detail of a failure.
-type Why = (Reason, Option<Arc<str>>);
+/// Why a target has a status, or is about to get one.
+struct Why {
+    /// [`Reason::None`] if nothing has failed.
+    reason: Reason,
+    detail: Option<Arc<str>>,
+}
 
 /// What the rest of the node must do.
 #[derive(Debug)]
@@ -107,8 +111,10 @@ pub(crate) struct Verdicts {
     decisive: VecDeque<(Time, Slot, Ticket)>,
     /// Whether this node receives too few packets from its peers, although it considers them alive.
     is_cut_off: bool,
-    /// The names of the peers whose watermarks are long overdue, and the time of the last review for gaps.
-    late: (Vec<Arc<str>>, Time),
+    /// The names of the peers whose watermarks are long overdue, as of the last review for gaps.
+    long_overdue: Vec<Arc<str>>,
+    /// The time of that review.
+    late_reviewed_at: Time,
     /// Whether that review is still running.
     is_reviewing_late: bool,
     /// Maps each peer whose watermarks are overdue, even briefly, to the time at which they became overdue.
@@ -156,7 +162,7 @@ impl Verdicts {
     pub(crate) fn deadline(&self, now: Time) -> Option<Time> {
         let deadlines = [
             self.uplink.deadline(),
-            self.decisive.front().map(|it| it.0),
+            self.decisive.front().map(|(due, _, _)| *due),
             self.confirmation_probes.deadline(),
             self.overalls.is_due().then_some(now),
         ];

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use base::{Slot, Time};
 use model::{Reason, State};
 
-use super::Verdicts;
+use super::{Verdicts, Why};
 use crate::cluster::Vote;
 use crate::context::Context;
 use crate::targets::Role;
@@ -25,19 +25,23 @@ impl Verdicts {
         if active.counters.state != State::Down || active.role != Role::Owner {
             return false;
         }
+
         let status = cx.row(slot).status();
         let is_same = !reason.is_other_kind(status.reason);
         if is_same || status.state != State::Down {
             self.reasons.remove(&slot);
             return false;
         }
+
         let fall = active.rule.fall;
-        let (other, count) = self.reasons.entry(slot).or_default();
-        *count = match other.is_other_kind(reason) {
-            true => 1,
-            false => count.saturating_add(1),
-        };
-        *other = reason;
+        let (last_reason, count) = self.reasons.entry(slot).or_default();
+        if last_reason.is_other_kind(reason) {
+            *count = 1;
+        } else {
+            *count = count.saturating_add(1);
+        }
+        *last_reason = reason;
+
         *count >= fall && self.has_recent_quorum(cx, slot)
     }
 
@@ -57,6 +61,7 @@ impl Verdicts {
         detail: Option<Arc<str>>,
     ) {
         self.reasons.remove(&slot);
+
         let mut votes = cx.row(slot).votes().map(|votes| (*votes).clone());
         if let Some(votes) = &mut votes {
             // A status lists its writer's vote first. A previous owner may have collected these votes, so
@@ -66,7 +71,8 @@ impl Verdicts {
             let result = model::CheckResult::Failed(reason);
             votes.votes.insert(0, Vote::of(node, Some(result)));
         }
-        self.declare_with(cx, slot, State::Down, (reason, detail), votes);
+
+        self.declare_with(cx, slot, State::Down, Why { reason, detail }, votes);
         self.advance_watermark(cx, slot);
     }
 }

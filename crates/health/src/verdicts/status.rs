@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::{Slot, Wall};
-use model::{Reason, State, Status, Transition};
+use model::{Reason, State, Status};
 
 use super::{Effect, Verdicts, Why};
 use crate::cluster::{Cluster, LogEvent, Votes, status_key};
@@ -16,6 +16,23 @@ pub(super) const fn age_of(status: &Status) -> (u32, Wall, u8) {
     (status.transition, status.since, status.state as u8)
 }
 
+/// Whether this node owns a target, or is still handing it over.
+pub(super) fn may_write_status(cx: &Context<'_>, slot: Slot) -> bool {
+    matches!(
+        cx.active[slot.index()].role,
+        Role::Owner | Role::HandingOver
+    )
+}
+
+/// Whether the recent transitions of `status` include the end of an outage at or after `since`.
+fn has_ended_outage(status: &Status, since: Wall) -> bool {
+    let earlier = status.recent.iter();
+    let later = status.recent.iter().skip(1);
+    earlier
+        .zip(later)
+        .any(|(from, to)| is_outage(from) && !is_outage(to) && to.at >= since)
+}
+
 impl Verdicts {
     pub(crate) fn is_unconfirmed(&self, cx: &Context<'_>, slot: Slot) -> bool {
         self.newest(cx, slot).is_unconfirmed()
@@ -26,7 +43,8 @@ impl Verdicts {
     pub(crate) fn newest_of(&self, row: &Row, cluster: &Cluster) -> Status {
         let known = self.ahead.get(&row.slot).cloned();
         let known = known.unwrap_or_else(|| row.status());
-        match cluster.held_status(row.name()).0 {
+        let (held, _) = cluster.held_status(row.name());
+        match held {
             Some(held) if age_of(&held.status) > age_of(&known) => held.status,
             _ => known,
         }
@@ -45,9 +63,10 @@ impl Verdicts {
         reason: Reason,
         detail: Option<Arc<str>>,
     ) {
-        self.declare_with(cx, slot, to, (reason, detail), None);
+        self.declare_with(cx, slot, to, Why { reason, detail }, None);
     }
 
+    /// Like [`Self::declare`], but also stores the votes. Does nothing unless this node may write the status.
     pub(super) fn declare_with(
         &mut self,
         cx: &mut Context<'_>,
@@ -56,12 +75,10 @@ impl Verdicts {
         why: Why,
         votes: Option<Votes>,
     ) {
-        if !matches!(
-            cx.active[slot.index()].role,
-            Role::Owner | Role::HandingOver
-        ) {
+        if !may_write_status(cx, slot) {
             return;
         }
+
         let at = cx.wall();
         let newest = self.newest(cx, slot);
         cx.active[slot.index()].counters = Counters::new(to);
@@ -69,16 +86,19 @@ impl Verdicts {
         if to == State::Down {
             self.end_gap(cx, slot);
         }
+
         if newest.state == to && newest.transition > cx.row(slot).transition() {
             // Another node has already written this transition. Wait until that write is on the local disk.
             self.awaited.insert(slot);
             return;
         }
-        let mut status = newest.changed(to, at, why.0, why.1, 0);
+
+        let mut status = newest.changed(to, at, why.reason, why.detail, 0);
         status.onset = self.take_onset(cx, slot, &status);
         self.write_entry(cx, slot, status, votes);
     }
 
+    /// Writes a status to the store as it is, and remembers it until it is on disk.
     pub(crate) fn write_entry(
         &mut self,
         cx: &mut Context<'_>,
@@ -94,11 +114,14 @@ impl Verdicts {
             votes: votes.map(Arc::new),
             is_chosen: false,
         };
+
+        // The status is about an outage if it begins, amends or ends one.
         let is_about_outage =
-            status.is_outage() || status.transition > 1 && self.newest(cx, slot).is_outage();
+            status.is_outage() || (status.transition > 1 && self.newest(cx, slot).is_outage());
         if !is_about_outage {
             self.end_replaced_outages(cx, slot, &status);
         }
+
         self.ahead.insert(slot, status);
         cx.cluster.write(now, key, Some(entry.encode()));
         if is_about_outage {
@@ -113,33 +136,33 @@ impl Verdicts {
         let (Some(entry), siblings) = cx.cluster.held_status(&name) else {
             return;
         };
-        let waits = self.ahead.contains_key(&slot);
-        if siblings > 1 && !waits && !Defect::NoCollapse.is_in(cx.defect) {
-            let now = cx.now;
-            if !entry.status.is_outage() {
-                self.end_replaced_outages(cx, slot, &entry.status);
-            }
-            self.ahead.insert(slot, entry.status.clone());
-            let chosen = StatusEntry {
-                is_chosen: true,
-                ..entry
-            };
-            cx.cluster
-                .write(now, status_key(&name), Some(chosen.encode()));
-            self.effects
-                .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
+        if siblings <= 1 || self.is_writing(slot) || Defect::NoCollapse.is_in(cx.defect) {
+            return;
         }
+
+        if !entry.status.is_outage() {
+            self.end_replaced_outages(cx, slot, &entry.status);
+        }
+
+        self.ahead.insert(slot, entry.status.clone());
+        let chosen = StatusEntry {
+            is_chosen: true,
+            ..entry
+        };
+        cx.cluster
+            .write(cx.now, status_key(&name), Some(chosen.encode()));
+        self.effects
+            .push_back(Effect::Event(LogEvent::Collapsed { target: name }));
     }
 
     /// Ends the outages in concurrent statuses that `next` replaces, unless its own transitions have
     /// ended an outage since.
     fn end_replaced_outages(&mut self, cx: &Context<'_>, slot: Slot, next: &Status) {
         for mut lost in cx.cluster.held_statuses(cx.row(slot).name()) {
-            let ends = |pair: &[Transition]| {
-                is_outage(&pair[0]) && !is_outage(&pair[1]) && pair[1].at >= lost.status.since
-            };
-            if lost.status.is_outage() && !next.recent.windows(2).any(ends) {
-                lost.status = (lost.status).changed(next.state, cx.wall(), next.reason, None, 0);
+            if lost.status.is_outage() && !has_ended_outage(next, lost.status.since) {
+                lost.status = lost
+                    .status
+                    .changed(next.state, cx.wall(), next.reason, None, 0);
                 self.effects.push_back(Effect::Outage(slot, Box::new(lost)));
             }
         }

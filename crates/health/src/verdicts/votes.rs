@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, NodeId, Slot, Time, hash64};
-use model::{CheckResult, Definition, Reason, State, definition};
+use model::{CheckResult, Definition, Reason, State, Zones, definition};
 
 use super::yields::Unable;
 use super::{Effect, Verdicts, Why};
@@ -35,6 +35,62 @@ const OUTVOTED_MAX: u8 = 3;
 fn definition_sum(definition: &Definition) -> u64 {
     let untitled = definition.clone().with_title(&definition.name);
     hash64(&definition::encode(&untitled))
+}
+
+/// Estimates the time of a streak's first failure from the `fall` rule, because that time is not stored.
+fn streak_start(now: Time, definition: &Definition) -> Time {
+    let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
+    let lasted = crate::timing::micros(definition.interval * intervals);
+    Time(now.0.saturating_sub(lasted + 1))
+}
+
+/// The peers that are asked to vote in a round.
+struct Panel {
+    /// The voters, in the order in which they were chosen.
+    voters: Vec<NodeId>,
+    /// See [`VoteRound::voters_wanted`].
+    voters_wanted: usize,
+    /// See [`VoteRound::is_minority`].
+    is_minority: bool,
+}
+
+impl Panel {
+    /// Chooses the next live peers in the target's ownership order, from the zones in `electorate` if it is
+    /// set. `previous` is the overdue round that the new one replaces.
+    fn choose(
+        cluster: &Cluster,
+        definition: &Definition,
+        electorate: Option<&Zones>,
+        previous: Option<&VoteRound>,
+    ) -> Self {
+        let members = cluster.members();
+
+        // The quorum includes dead members, so losing voters does not lower the number of votes needed.
+        let quorum = members.quorum_in(electorate);
+        let voters_wanted = usize::from(definition.confirm).min(quorum.others());
+
+        let eligible: Vec<ownership::Member> = cluster
+            .ownership
+            .members()
+            .filter(|member| member.is_eligible(electorate))
+            .cloned()
+            .collect();
+        let mut voters: Vec<NodeId> = ownership::order(&definition.name, &eligible)
+            .into_iter()
+            .filter(|member| member.name != members.name)
+            .filter_map(|member| members.living(&member.name))
+            .collect();
+
+        // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
+        voters.sort_by_key(|id| !may_answer(members, *id, previous));
+        voters.truncate(voters_wanted);
+
+        Self {
+            voters,
+            voters_wanted,
+            is_minority: eligible.len() * 2 <= quorum.members(),
+        }
+    }
 }
 
 impl Verdicts {
@@ -62,111 +118,98 @@ impl Verdicts {
     }
 
     /// Opens a vote round and requests votes from the next nodes in the target's ownership order.
-    pub(super) fn request_votes(
-        &mut self,
-        cx: &mut Context<'_>,
-        slot: Slot,
-        (reason, detail): Why,
-    ) {
-        let now = cx.now;
-        let definition = cx.row(slot).definition();
-        let requests_once = Defect::RequestsVotesOnce.is_in(cx.defect);
-        if requests_once && self.is_unconfirmed(cx, slot) {
+    pub(super) fn request_votes(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why) {
+        if Defect::RequestsVotesOnce.is_in(cx.defect) && self.is_unconfirmed(cx, slot) {
             return;
         }
+        // Only an overdue round is replaced. A running one has requested its votes already.
+        let previous = self.vote_rounds.of(slot);
+        if previous.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
+            return;
+        }
+
+        let definition = cx.row(slot).definition();
         let zones = cx.zones_of(slot).cloned();
         let electorate = zones
             .as_ref()
             .filter(|_| !Defect::OtherZonesVote.is_in(cx.defect));
-        let cluster = &mut *cx.cluster;
-        let open = self.vote_rounds.of(slot);
-        if open.is_some_and(|vote_round| vote_round.stage != Stage::Overdue) {
-            return;
-        }
-        // The quorum includes dead members, so losing voters does not lower the number of votes needed.
-        let voters_wanted =
-            usize::from(definition.confirm).min(cluster.members().quorum_in(electorate).others());
-        let members = cluster.ownership.members();
-        let members = members.filter(|member| member.is_eligible(electorate));
-        let members: Vec<ownership::Member> = members.cloned().collect();
-        let order = ownership::order(&definition.name, &members);
-        let others = order
-            .into_iter()
-            .filter(|member| member.name != cluster.members().name);
-        let mut voters: Vec<NodeId> = others
-            .filter_map(|member| cluster.members().living(&member.name))
-            .collect();
-        // Move unresponsive members to the end. The sort is stable, so both groups stay in ownership order.
-        voters.sort_by_key(|id| !may_answer(cluster.members(), *id, open));
-        voters.truncate(voters_wanted);
-        // The time of the streak's first failure is not stored, so estimate it from the `fall` rule.
-        let intervals = u32::from(definition.rule.of.max(definition.rule.fall)) - 1;
-        let since = now
-            .0
-            .saturating_sub(crate::timing::micros(definition.interval * intervals) + 1);
-        let is_minority = members.len() * 2 <= cluster.members().quorum_in(electorate).members();
-        let wait = match reason.is_missed() && !voters.is_empty() {
-            true => HEARTBEAT_VOTE,
-            false => vote_timeout(definition.timeout),
+        let panel = Panel::choose(cx.cluster, &definition, electorate, previous);
+
+        let wait = if why.reason.is_missed() && !panel.voters.is_empty() {
+            HEARTBEAT_VOTE
+        } else {
+            vote_timeout(definition.timeout)
         };
         let vote_round = VoteRound {
+            // `VoteRounds::open` assigns the id.
             id: 0,
             slot,
             zones,
-            since: Time(since),
-            opened: now,
-            until: now + wait,
-            reason,
-            detail,
-            voters: voters.iter().map(|id| (*id, None)).collect(),
-            voters_wanted,
+            since: streak_start(cx.now, &definition),
+            opened: cx.now,
+            until: cx.now + wait,
+            reason: why.reason,
+            detail: why.detail,
+            voters: panel.voters.iter().map(|id| (*id, None)).collect(),
+            voters_wanted: panel.voters_wanted,
             members: 0,
-            is_minority,
+            is_minority: panel.is_minority,
             stage: Stage::Requested,
         };
-        let Some(id) = self.vote_rounds.open(vote_round) else {
-            return;
-        };
+        if self.vote_rounds.open(vote_round).is_some() {
+            self.send_requests(cx, slot, &definition, &panel.voters);
+        }
+    }
+
+    /// Sends and logs the requests of the round that has just been opened for a target.
+    fn send_requests(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: Slot,
+        definition: &Definition,
+        voters: &[NodeId],
+    ) {
+        let vote_round = self.vote_rounds.of(slot).expect("the caller has opened it");
         let request = VoteRequest {
-            vote_round: id,
+            vote_round: vote_round.id,
             target: Arc::clone(&definition.name),
             sum: definition_sum(&cx.targets.common_definition(slot)),
         };
-        let vote_round = self.vote_rounds.of(slot).expect("it was opened above");
+
         // A reopened round keeps its recent votes, so only the missing ones are requested.
-        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
-        for voter in silent.map(|(id, _)| *id).collect::<Vec<_>>() {
-            cluster.send_section(voter, &Section::VoteRequest(request.clone()));
+        for voter in vote_round.silent_voters() {
+            cx.cluster
+                .send_section(voter, &Section::VoteRequest(request.clone()));
         }
-        let of = voters
-            .iter()
-            .map(|id| cluster.members().name_of(*id))
-            .collect();
-        self.effects
-            .push_back(Effect::Event(LogEvent::VotesRequested {
-                target: request.target,
-                vote_round: id,
-                of,
-            }));
+
+        let log_event = LogEvent::VotesRequested {
+            target: request.target,
+            vote_round: request.vote_round,
+            of: voters.iter().map(|id| cx.members().name_of(*id)).collect(),
+        };
+        self.effects.push_back(Effect::Event(log_event));
     }
 
     /// When a round must be decided or its request repeated, or silent members must be pinged.
     pub(crate) fn votes_deadline(&self) -> Option<Time> {
-        let pings = (!self.vote_rounds.is_empty()).then_some(self.ping_at)?;
-        Some(
-            self.vote_rounds
-                .deadline()
-                .map_or(pings, |at| at.min(pings)),
-        )
+        if self.vote_rounds.is_empty() {
+            return None;
+        }
+        let next_round = self.vote_rounds.deadline();
+        Some(next_round.map_or(self.ping_at, |due| due.min(self.ping_at)))
     }
 
     /// Pings the members whose packets a round still needs for its quorum.
     pub(crate) fn ping_silent_members(&mut self, cluster: &mut Cluster, now: Time) {
-        let since = self.vote_rounds.quorum_needed_since();
-        let Some(since) = since.filter(|_| now >= self.ping_at) else {
+        let Some(since) = self.vote_rounds.quorum_needed_since() else {
             return;
         };
+        if now < self.ping_at {
+            return;
+        }
         self.ping_at = now + PING_EVERY;
+
+        // `None` stands for the whole cluster.
         let mut silent = BTreeSet::new();
         for zones in self.vote_rounds.electorates().chain([None]) {
             let quorum = cluster.members().quorum_in(zones);
@@ -174,6 +217,7 @@ impl Verdicts {
                 silent.extend(quorum.silent(since));
             }
         }
+
         for id in silent {
             cluster.send_section(id, &Section::Ping);
         }
@@ -201,13 +245,16 @@ impl Verdicts {
         if self.vote_rounds.is_empty() && !self.vote_rounds.has_new_votes() {
             return;
         }
+
         let decided = self.vote_rounds.decide(now, |zones, since, members| {
             cluster.members().quorum_in(zones).is_met(since, members)
         });
+
         let reminded = self.vote_rounds.remind(now);
         for vote_round in reminded {
             self.repeat_request(cx, &vote_round);
         }
+
         for (vote_round, decision) in decided {
             // A vote may have been lost, and the next check may be minutes away, so ask again now.
             let interval = cx.active[vote_round.slot.index()].interval;
@@ -218,6 +265,7 @@ impl Verdicts {
         }
     }
 
+    /// Sends the request of a round again to the voters that have not voted.
     fn repeat_request(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound) {
         let definition = cx.targets.common_definition(vote_round.slot);
         let request = VoteRequest {
@@ -225,28 +273,31 @@ impl Verdicts {
             target: Arc::clone(&definition.name),
             sum: definition_sum(&definition),
         };
-        let silent = vote_round.voters.iter().filter(|(_, vote)| vote.is_none());
-        for (id, _) in silent {
+
+        for voter in vote_round.silent_voters() {
             cx.cluster
-                .send_section(*id, &Section::VoteRequest(request.clone()));
+                .send_section(voter, &Section::VoteRequest(request.clone()));
             // The vote may be stuck in a queue. Ping the voter too, because any response from the voter
             // counts towards the quorum.
-            cx.cluster.send_section(*id, &Section::Ping);
+            cx.cluster.send_section(voter, &Section::Ping);
         }
     }
 
     /// Writes `down` without a vote for each open round if this node's only peer is gone.
     pub(crate) fn decide_alone(&mut self, cx: &mut Context<'_>) {
-        let cluster = &mut *cx.cluster;
-        let rounds = self.vote_rounds.all();
         let stalled = cx.continuity.stalled();
-        let alone = rounds.filter(|round| {
-            cluster
-                .members()
-                .lost_partner(round.zones.as_ref(), stalled)
-                .is_some()
-        });
-        for slot in alone.map(|round| round.slot).collect::<Vec<_>>() {
+        let is_alone = |round: &&VoteRound| {
+            let partner = cx.members().lost_partner(round.zones.as_ref(), stalled);
+            partner.is_some()
+        };
+        let slots: Vec<Slot> = self
+            .vote_rounds
+            .all()
+            .filter(is_alone)
+            .map(|round| round.slot)
+            .collect();
+
+        for slot in slots {
             let Some(vote_round) = self.vote_rounds.drop(slot) else {
                 continue;
             };
@@ -254,6 +305,7 @@ impl Verdicts {
         }
     }
 
+    /// Acts on the decision of a vote round.
     fn end_vote_round(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, decision: Decision) {
         let slot = vote_round.slot;
         let is_confirmed =
@@ -262,16 +314,13 @@ impl Verdicts {
             // Another owner has confirmed the outage during this round.
             return self.drop_vote_round(slot);
         }
+
         let decision = self.adjusted(cx, vote_round, decision);
         let is_timeout = vote_round.reason.is_timeout();
         if is_timeout && decision == Decision::Outvoted {
-            self.outvoted_at = Some(cx.now);
-            if self.times_outvoted(slot) == 0 {
-                let path = cx.active[slot.index()].path;
-                self.uplink
-                    .handle(cx.now, crate::uplink::Input::Outvoted(path));
-            }
+            self.note_outvoted_timeout(cx, slot);
         }
+
         let is_contradicted = self.outvoted_at > Some(vote_round.opened);
         if is_timeout && is_contradicted && decision == Decision::Unconfirmed {
             // During this vote round, peers reached another target that timed out on this node. This node's
@@ -280,35 +329,54 @@ impl Verdicts {
             self.vote_rounds.drop(slot);
             return self.yield_target(cx, slot, Unable::Outvoted);
         }
+
         let votes = self.votes_of(cx, vote_round, decision);
-        let reason = vote_round.reason;
-        let detail = vote_round.detail.clone();
-        self.effects
-            .push_back(Effect::Event(LogEvent::VotesDecided {
-                target: cx.row(slot).shared_name(),
-                vote_round: vote_round.id,
-                decision: decision.name(),
-                votes: votes.votes.clone(),
-            }));
+        let log_event = LogEvent::VotesDecided {
+            target: cx.row(slot).shared_name(),
+            vote_round: vote_round.id,
+            decision: decision.name(),
+            votes: votes.votes.clone(),
+        };
+        self.effects.push_back(Effect::Event(log_event));
+
         match decision {
-            Decision::Down | Decision::Alone => {
-                self.declare_down(cx, slot, (reason, detail), votes)
-            }
+            Decision::Down | Decision::Alone => self.declare_down(cx, vote_round, votes),
             Decision::Outvoted => self.outvoted(cx, slot, votes),
-            Decision::Unconfirmed => {
-                self.notify_missing_quorum(cx, vote_round);
-                if !self.is_unconfirmed(cx, slot) {
-                    let why = (Reason::Unconfirmed, Some(reason.description().into()));
-                    self.declare_with(cx, slot, State::Unknown, why, Some(votes));
-                }
-                // The round stays open for late votes. Leave `failures` at the `fall` threshold, so that the
-                // next failed check requests votes again.
-                let active = &mut cx.active[slot.index()];
-                active.counters.failures = active.rule.fall;
-                self.advance_watermark(cx, slot);
-            }
+            Decision::Unconfirmed => self.declare_unconfirmed(cx, vote_round, votes),
         }
         self.expect_late_votes(cx, vote_round);
+    }
+
+    /// Records that peers have reached a target that timed out here, which casts doubt on this node's path.
+    fn note_outvoted_timeout(&mut self, cx: &Context<'_>, slot: Slot) {
+        self.outvoted_at = Some(cx.now);
+
+        // The uplink is told only of the first lost round in a row.
+        if self.times_outvoted(slot) == 0 {
+            let path = cx.active[slot.index()].path;
+            self.uplink
+                .handle(cx.now, crate::uplink::Input::Outvoted(path));
+        }
+    }
+
+    /// Writes `unknown` with the reason `unconfirmed`, unless the target has that status already.
+    fn declare_unconfirmed(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
+        let slot = vote_round.slot;
+        self.notify_missing_quorum(cx, vote_round);
+
+        if !self.is_unconfirmed(cx, slot) {
+            let why = Why {
+                reason: Reason::Unconfirmed,
+                detail: Some(vote_round.reason.description().into()),
+            };
+            self.declare_with(cx, slot, State::Unknown, why, Some(votes));
+        }
+
+        // The round stays open for late votes. Leave `failures` at the `fall` threshold, so that the next
+        // failed check requests votes again.
+        let active = &mut cx.active[slot.index()];
+        active.counters.failures = active.rule.fall;
+        self.advance_watermark(cx, slot);
     }
 
     /// Overrides a round's decision in special cases: if one node has already declared the target down alone,
@@ -322,9 +390,9 @@ impl Verdicts {
         let slot = vote_round.slot;
         let is_down = self.is_down_on_one_vote(cx, slot);
         let is_timeout = vote_round.reason.is_timeout();
-        let agrees = Defect::SilenceAgrees.is_in(cx.defect);
+
         match decision {
-            Decision::Unconfirmed if agrees => Decision::Down,
+            Decision::Unconfirmed if Defect::SilenceAgrees.is_in(cx.defect) => Decision::Down,
             // One node has already declared the target down alone. No peer saw a pass, so the `down` stands.
             Decision::Unconfirmed if is_down && !vote_round.passes_elsewhere() => Decision::Alone,
             // The peer contradicts a `down` that one node declared alone, so the target must not stay down.
@@ -348,11 +416,17 @@ impl Verdicts {
     }
 
     /// Writes `down`, or only updates the votes if one node has already declared the target down alone.
-    fn declare_down(&mut self, cx: &mut Context<'_>, slot: Slot, why: Why, votes: Votes) {
+    fn declare_down(&mut self, cx: &mut Context<'_>, vote_round: &VoteRound, votes: Votes) {
+        let slot = vote_round.slot;
         self.vote_rounds.drop(slot);
         self.outvoted.remove(&slot);
+
         let newest = self.newest(cx, slot);
         if newest.state != State::Down || !self.is_down_on_one_vote(cx, slot) {
+            let why = Why {
+                reason: vote_round.reason,
+                detail: vote_round.detail.clone(),
+            };
             self.declare_with(cx, slot, State::Down, why, Some(votes));
         } else if cx.row(slot).votes().as_deref() != Some(&votes) {
             self.write_entry(cx, slot, newest, Some(votes));
@@ -370,11 +444,13 @@ impl Verdicts {
         if is_logged || quorum.is_met(vote_round.since, vote_round.members) {
             return;
         }
+
         let silent = quorum.silent(vote_round.since);
         let mut silent: Vec<Arc<str>> = silent.map(|id| cluster.members().name_of(id)).collect();
         silent.sort_unstable();
         let members = quorum.members().max(vote_round.members);
         let unmet = quorum.unmet();
+
         self.quorum_logged_at = Some(now);
         let log_event = LogEvent::QuorumMissing {
             members,
@@ -384,12 +460,16 @@ impl Verdicts {
         self.effects.push_back(Effect::RareEvent(log_event));
     }
 
+    /// The votes to store with a status. This node's own failure comes first.
     fn votes_of(&self, cx: &Context<'_>, vote_round: &VoteRound, decision: Decision) -> Votes {
         let failed = CheckResult::Failed(vote_round.reason);
         let mine = Vote::of(Arc::clone(&cx.members().name), Some(failed));
-        let others = (vote_round.voters.iter())
-            .map(|(id, vote)| Vote::of(cx.members().name_of(*id), vote.as_ref().map(|it| it.0)));
+        let others = vote_round.voters.iter().map(|(id, vote)| {
+            let result = vote.map(|(result, _arrived_at)| result);
+            Vote::of(cx.members().name_of(*id), result)
+        });
         let mut votes: Vec<Vote> = [mine].into_iter().chain(others).collect();
+
         if decision == Decision::Alone && votes.len() == 1 {
             // No voter was alive. List the only peer as not responding, so that readers see who is missing.
             let partner = cx
@@ -397,6 +477,7 @@ impl Verdicts {
                 .lost_partner(vote_round.zones.as_ref(), cx.continuity.stalled());
             votes.extend(partner.map(|node| Vote::of(node, None)));
         }
+
         let contested = decision == Decision::Outvoted;
         Votes { votes, contested }
     }
@@ -407,18 +488,22 @@ impl Verdicts {
         // Reset the streak, so that the target must fail `fall` more times before the next vote round.
         active.counters = Counters::new(active.counters.state);
         self.effects.push_back(Effect::CountersReset(slot));
+
         // The voters can check the target, so earlier inconclusive checks are no gap.
         if self.yields.remove(slot) {
             self.effects.push_back(Effect::GapChanged(slot));
         }
+
         let times = self.outvoted.entry(slot).or_default();
         *times = times.saturating_add(1);
         // An unconfirmed outage has an open alert, which only a node that sees the target pass can end.
-        let is_enough = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
+        let must_yield = *times >= OUTVOTED_MAX || self.is_unconfirmed(cx, slot);
+
         // Rewrite the status with the new votes. This is not a transition, so it causes no event.
         let status = self.newest(cx, slot);
         self.write_entry(cx, slot, status, Some(votes));
-        if is_enough {
+
+        if must_yield {
             self.yield_target(cx, slot, Unable::Outvoted);
         }
     }
@@ -428,9 +513,9 @@ impl Verdicts {
 /// did not answer in the previous round (`last`), it must also have sent a packet since `last` began.
 fn may_answer(members: &Members, id: NodeId, last: Option<&VoteRound>) -> bool {
     let member = members.membership.member(id);
-    let silent = last.filter(|it| matches!(it.voters.get(&id), Some(None)));
-    member.is_some_and(|member| member.state == membership::State::Alive)
-        && silent.is_none_or(|it| members.last_packet_from(id) > Some(it.opened))
+    let is_alive = member.is_some_and(|member| member.state == membership::State::Alive);
+    let unanswered = last.filter(|round| round.voters.get(&id).is_some_and(Option::is_none));
+    is_alive && unanswered.is_none_or(|round| members.last_packet_from(id) > Some(round.opened))
 }
 
 #[cfg(test)]

@@ -120,16 +120,7 @@ impl VoteRounds {
         match self.of(vote_round.slot) {
             Some(old) if old.stage != Stage::Overdue => return None,
             Some(old) => {
-                let is_same_failure = old.reason == vote_round.reason;
-                for (voter, reply) in &mut vote_round.voters {
-                    let earlier = old.voters.get(voter).copied().flatten();
-                    *reply = earlier.filter(|(result, at)| {
-                        *at > vote_round.since
-                            && (is_same_failure || *result != CheckResult::Passed)
-                    });
-                }
-                // Keep the id, so that votes still in transit match.
-                (vote_round.id, vote_round.members) = (old.id, old.members);
+                vote_round.inherit_from(old);
                 self.drop(vote_round.slot);
             }
             None if self.open.len() >= VOTE_ROUNDS_MAX => return None,
@@ -138,6 +129,7 @@ impl VoteRounds {
                 vote_round.id = self.last;
             }
         }
+
         let id = vote_round.id;
         self.of_slot.insert(vote_round.slot, id);
         self.due.insert((vote_round.due(), id));
@@ -193,19 +185,23 @@ impl VoteRounds {
         let Some(vote_round) = self.open.get_mut(&reply.vote_round) else {
             return;
         };
-        if let Some(vote) = vote_round.voters.get_mut(&from) {
-            vote.get_or_insert((reply.result, now));
-            // For a target that is restricted to zones, ignore the member count of a voter that abstains.
-            // That voter may have counted the whole cluster instead of those zones.
-            if vote_round.zones.is_none() || !matches!(reply.result, CheckResult::Inconclusive(_)) {
-                vote_round.members = vote_round.members.max(usize::from(reply.members));
-            }
-            self.fresh.insert(reply.vote_round);
+        let Some(vote) = vote_round.voters.get_mut(&from) else {
+            return;
+        };
+        vote.get_or_insert((reply.result, now));
+
+        // For a target that is restricted to zones, ignore the member count of a voter that abstains.
+        // That voter may have counted the whole cluster instead of those zones.
+        let abstains = matches!(reply.result, CheckResult::Inconclusive(_));
+        if vote_round.zones.is_none() || !abstains {
+            vote_round.members = vote_round.members.max(usize::from(reply.members));
         }
+
+        self.fresh.insert(reply.vote_round);
     }
 
     /// Returns the rounds that can be decided now, oldest first. Decided ones are removed; expired
-    /// ones are reported once and stay open.
+    /// ones are reported once and stay open. `is_quorate` takes a round's `zones`, `since` and `members`.
     pub(crate) fn decide(
         &mut self,
         now: Time,
@@ -214,21 +210,14 @@ impl VoteRounds {
         if self.open.is_empty() {
             return Vec::new();
         }
-        let mut candidates = std::mem::take(&mut self.fresh);
-        let expired = self.due.iter().take_while(|(due, _)| *due <= now);
-        candidates.extend(expired.map(|(_, id)| *id));
-        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
-        // Once one round lacks a quorum, all later rounds do too, so stop there.
-        for (zones, rounds) in &self.awaiting_quorum {
-            let is_met = |(since, _): &&(Time, u64)| is_quorate(zones.as_ref(), *since, 0);
-            candidates.extend(rounds.iter().take_while(is_met).map(|(_, id)| *id));
-        }
+
         let mut decided = Vec::new();
-        for id in candidates {
+        for id in self.take_candidates(now, &is_quorate) {
             let Some(vote_round) = self.open.get_mut(&id) else {
                 continue;
             };
             match vote_round.decision(now, &is_quorate) {
+                // The round stays open for late votes, but has no timer and awaits no quorum any more.
                 Some(Decision::Unconfirmed) => {
                     self.due.remove(&(vote_round.due(), id));
                     self.since.remove(&(vote_round.since, id));
@@ -253,6 +242,29 @@ impl VoteRounds {
             }
         }
         decided
+    }
+
+    /// The ids of the rounds whose decision may have changed: those that are new or have a new vote, those
+    /// whose timer is due, and those that have gained their quorum.
+    fn take_candidates(
+        &mut self,
+        now: Time,
+        is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
+    ) -> BTreeSet<u64> {
+        let mut candidates = std::mem::take(&mut self.fresh);
+
+        let expired = self.due.iter().take_while(|(due, _)| *due <= now);
+        candidates.extend(expired.map(|(_, id)| *id));
+
+        // A quorum needs packets sent after a round's first failure, and the rounds are sorted by that time.
+        // Once one round lacks a quorum, all later rounds do too, so stop there.
+        for (zones, rounds) in &self.awaiting_quorum {
+            let quorate = rounds
+                .iter()
+                .take_while(|(since, _)| is_quorate(zones.as_ref(), *since, 0));
+            candidates.extend(quorate.map(|(_, id)| *id));
+        }
+        candidates
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &VoteRound> {
@@ -302,40 +314,78 @@ impl VoteRound {
         }
     }
 
-    fn count(&self, passed: bool) -> usize {
-        let same = |vote: &&Option<(CheckResult, Time)>| match vote {
-            Some((CheckResult::Passed, _)) => passed,
-            Some((CheckResult::Failed(_), _)) => !passed,
-            Some((CheckResult::Inconclusive(_), _)) | None => false,
-        };
-        self.voters.values().filter(same).count()
+    /// Continues an overdue round. Its votes are kept if they belong to the current streak, except for passes
+    /// that contradicted another kind of failure.
+    fn inherit_from(&mut self, old: &Self) {
+        // Keep the id, so that votes still in transit match.
+        self.id = old.id;
+        self.members = old.members;
+
+        let is_same_failure = old.reason == self.reason;
+        for (voter, vote) in &mut self.voters {
+            let earlier = old.voters.get(voter).copied().flatten();
+            *vote = earlier.filter(|(result, arrived_at)| {
+                *arrived_at > self.since && (is_same_failure || *result != CheckResult::Passed)
+            });
+        }
+    }
+
+    /// The voters that have not voted yet.
+    pub(super) fn silent_voters(&self) -> impl Iterator<Item = NodeId> {
+        self.voters
+            .iter()
+            .filter(|(_, vote)| vote.is_none())
+            .map(|(id, _)| *id)
+    }
+
+    fn results(&self) -> impl Iterator<Item = CheckResult> {
+        self.voters.values().flatten().map(|(result, _)| *result)
+    }
+
+    fn passes(&self) -> usize {
+        self.results()
+            .filter(|result| *result == CheckResult::Passed)
+            .count()
+    }
+
+    fn failures(&self) -> usize {
+        self.results()
+            .filter(|result| matches!(result, CheckResult::Failed(_)))
+            .count()
+    }
+
+    /// Whether so many votes are a strict majority of the wanted voters and the owner.
+    const fn is_majority(&self, votes: usize) -> bool {
+        votes * 2 > self.voters_wanted + 1
     }
 
     /// Whether any voter saw the target pass.
     pub(crate) fn passes_elsewhere(&self) -> bool {
-        self.count(true) > 0
+        self.passes() > 0
     }
 
     /// Whether more voters saw the target pass than fail.
     pub(crate) fn rather_passes(&self) -> bool {
-        self.count(true) > self.count(false)
+        self.passes() > self.failures()
     }
 
     fn has_enough_failures(&self) -> bool {
         // The owner counts as one more voter that saw a failure.
-        (self.count(false) + 1) * 2 > self.voters_wanted + 1
+        self.is_majority(self.failures() + 1)
     }
 
+    /// The decision that the votes allow now; `None` if the round must keep waiting.
     fn decision(
         &self,
         now: Time,
         is_quorate: &impl Fn(Option<&Zones>, Time, usize) -> bool,
     ) -> Option<Decision> {
-        let is_quorate =
+        let has_quorum =
             || !self.is_minority && is_quorate(self.zones.as_ref(), self.since, self.members);
-        if self.has_enough_failures() && is_quorate() {
+
+        if self.has_enough_failures() && has_quorum() {
             Some(Decision::Down)
-        } else if self.count(true) * 2 > self.voters_wanted + 1 {
+        } else if self.is_majority(self.passes()) {
             Some(Decision::Outvoted)
         } else if now >= self.until && self.stage != Stage::Overdue {
             Some(Decision::Unconfirmed)
