@@ -6,6 +6,7 @@
 
 pub(crate) mod rules;
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,6 +20,7 @@ use model::{
 use super::{Effect, Verdicts, Warnings};
 use crate::context::Context;
 use crate::defect::Defect;
+use crate::targets::{Counters, Row};
 use crate::timing::{GATHER, RESTART, SPREAD};
 use rules::{Data, ZoneState, by_fresh, decide, describe, lasts};
 
@@ -55,7 +57,8 @@ struct Rules {
 
 impl Rules {
     /// The longest time that a zone with a live node needs for a verdict. The overall status waits this long.
-    fn verdict_time(self, (interval, timeout): (Duration, Duration)) -> Duration {
+    fn verdict_time(self, row: &Row) -> Duration {
+        let (interval, timeout) = row.pace();
         RESTART.max(interval * (u32::from(self.checks) + 1) + timeout)
     }
 }
@@ -88,8 +91,10 @@ impl Overalls {
     }
 
     fn forget_timers(&mut self, slot: Slot) {
-        for check in self.all.get(&slot).iter().flat_map(|it| &it.checks) {
-            self.stale.remove(check);
+        if let Some(overall) = self.all.get(&slot) {
+            for check in &overall.checks {
+                self.stale.remove(check);
+            }
         }
         self.partial.remove(&slot);
         self.falling.remove(&slot);
@@ -140,11 +145,15 @@ impl Verdicts {
     ) -> Option<Duration> {
         let lasted = self.down_for(cx, slot)?;
         let row = cx.row(slot);
-        let mut stored = warnings.get(row.name()).into_iter().flat_map(|it| &**it);
-        if row.is_outage() || row.is_paused() || stored.any(|it| matches!(it, Warning::Partial(_)))
-        {
+        let mut stored = warnings
+            .get(row.name())
+            .into_iter()
+            .flat_map(|all| all.iter());
+        let has_warning = stored.any(|warning| matches!(warning, Warning::Partial(_)));
+        if row.is_outage() || row.is_paused() || has_warning {
             return None;
         }
+
         // Exclude the time before this node started or woke up, since a report may not have arrived yet.
         Some(lasted.min(cx.continuity.running_for(cx.now)))
     }
@@ -152,9 +161,16 @@ impl Verdicts {
     /// The time since a target last went down in a zone or changed its overall state, whichever is later.
     /// `None` if no zone sees it down.
     fn down_for(&self, cx: &Context<'_>, slot: Slot) -> Option<Duration> {
-        let checks = self.overalls.zone_checks(slot).iter().map(|it| cx.row(*it));
-        let down = checks.filter(|it| it.state() == State::Down);
-        let since = down.map(crate::Row::since).max()?.max(cx.row(slot).since());
+        let last_down = self
+            .overalls
+            .zone_checks(slot)
+            .iter()
+            .map(|check| cx.row(*check))
+            .filter(|check| check.state() == State::Down)
+            .map(Row::since)
+            .max()?;
+        let since = last_down.max(cx.row(slot).since());
+
         let millis = u64::try_from(cx.wall().0 - since.0);
         Some(Duration::from_millis(millis.unwrap_or(0)))
     }
@@ -162,7 +178,8 @@ impl Verdicts {
     /// Whether a zone with fresh data reports a target as down.
     pub(crate) fn has_current_failure(&self, cx: &Context<'_>, slot: Slot) -> bool {
         let mut checks = self.overalls.zone_checks(slot).iter();
-        checks.any(|it| cx.row(*it).state() == State::Down && self.has_result(cx, *it, None))
+        checks
+            .any(|&check| cx.row(check).state() == State::Down && self.has_result(cx, check, None))
     }
 
     /// If a zone sees an outage that the owning peer has not reported yet, returns (time waited, time limit).
@@ -174,14 +191,13 @@ impl Verdicts {
         warnings: &Warnings,
     ) -> Option<(Duration, Duration)> {
         let rules = self.overalls.all.get(&slot)?.rules;
-        let is_awaited = !cx.owns(slot) && !Defect::PartialIsSilent.is_in(cx.defect);
-        let lasted = self
-            .unreported_for(cx, slot, warnings)
-            .filter(|_| is_awaited)?;
-        Some((
-            lasted,
-            rules.verdict_time(cx.row(slot).pace()) + RESTART / 2,
-        ))
+        if cx.owns(slot) || Defect::PartialIsSilent.is_in(cx.defect) {
+            return None;
+        }
+
+        let waited = self.unreported_for(cx, slot, warnings)?;
+        let limit = rules.verdict_time(cx.row(slot)) + RESTART / 2;
+        Some((waited, limit))
     }
 
     /// Schedules an evaluation of a target's overall status, if the target has per-zone checks (`each`).
@@ -191,9 +207,11 @@ impl Verdicts {
 
     /// Schedules an evaluation of the overall status to which the changed row in `slot` belongs, if any.
     pub(crate) fn touch_overall_of(&mut self, cx: &mut Context<'_>, slot: Slot) {
-        if !self.overalls.all.is_empty()
-            && let Some(entry) = cx.known(split_zone(cx.row(slot).name()).0)
-        {
+        if self.overalls.all.is_empty() {
+            return;
+        }
+        let (name, _zone) = split_zone(cx.row(slot).name());
+        if let Some(entry) = cx.known(name) {
             self.overalls.touch(entry.slot);
         }
     }
@@ -216,76 +234,99 @@ impl Verdicts {
 
     /// Combines a target's per-zone checks into its overall status. Returns whether anything was written.
     fn evaluate_overall(&mut self, cx: &mut Context<'_>, slot: Slot, warnings: &Warnings) -> bool {
-        let overall = self.overalls.all.get(&slot);
-        let is_mine = overall.is_some() && cx.owns(slot) && !cx.row(slot).is_paused();
-        let Some(overall) = overall.filter(|_| is_mine && !cx.is_booting) else {
+        let Some(overall) = self.overalls.all.get(&slot) else {
             self.overalls.forget_timers(slot);
-            if self.overalls.contains(slot) && cx.owns(slot) && !cx.is_booting {
-                self.drop_partial_warning(cx, slot, warnings);
-            }
             return false;
         };
+        if !cx.owns(slot) || cx.is_booting {
+            self.overalls.forget_timers(slot);
+            return false;
+        }
+        if cx.row(slot).is_paused() {
+            self.overalls.forget_timers(slot);
+            self.drop_partial_warning(cx, slot, warnings);
+            return false;
+        }
+
         let rules = overall.rules;
-        let written = cx.cluster.store.version();
-        let checks = overall.checks.iter().map(|check| cx.row(*check).clone());
-        let checks: Vec<_> = checks.collect();
+        let version_before = cx.cluster.store.version();
+        let checks: Vec<Row> = overall
+            .checks
+            .iter()
+            .map(|check| cx.row(*check).clone())
+            .collect();
         let waited = self.unreported_for(cx, slot, warnings).unwrap_or_default();
-        let zones = checks.iter();
-        let zones = zones.map(|check| self.zone_state(cx, check, rules, waited));
-        let zones: Vec<ZoneState<'_>> = zones.collect();
+        let zones: Vec<ZoneState<'_>> = checks
+            .iter()
+            .map(|check| self.zone_state(cx, check, rules, waited))
+            .collect();
+
+        // If every zone is up and the stored status says just that, there is no status to write.
         let is_calm = zones.iter().all(|zone| zone.is_fresh(State::Up))
             && cx.row(slot).state() == State::Up
             && cx.row(slot).status().detail.is_none()
             && !self.ahead.contains_key(&slot);
-        let result = match is_calm {
-            true => CheckResult::Passed,
-            false => self.update_status(cx, slot, rules, &zones, warnings),
+        let result = if is_calm {
+            self.overalls.falling.remove(&slot);
+            CheckResult::Passed
+        } else {
+            self.update_status(cx, slot, rules, &zones, warnings)
         };
         self.update_overall_warnings(cx, slot, rules, &zones, warnings);
-        if is_calm {
-            self.overalls.falling.remove(&slot);
-        }
         self.effects.push_back(Effect::Overall(slot, result));
+
         // Advance the watermark even if no zone has fresh data. A zone's data becomes fresh only when a
         // watermark arrives, so a watermark that waited for fresh data could cause a deadlock.
         let active = &mut cx.active[slot.index()];
-        (active.last_start, active.was_checked) = (cx.now, true);
-        active.counters = crate::targets::Counters::new(active.counters.state);
+        active.last_start = cx.now;
+        active.was_checked = true;
+        active.counters = Counters::new(active.counters.state);
         self.advance_watermark(cx, slot);
-        let has_warned = |it: &Effect| matches!(it, Effect::Warnings(..));
-        cx.cluster.store.version() != written || self.effects.iter().any(has_warned)
+
+        let is_warning = |effect: &Effect| matches!(effect, Effect::Warnings(..));
+        cx.cluster.store.version() != version_before || self.effects.iter().any(is_warning)
     }
 
+    /// The state of a per-zone check, and how far it can be trusted. `waited` is how long an outage in some
+    /// zone has gone unreported.
     fn zone_state<'a>(
         &mut self,
         cx: &Context<'_>,
-        check: &'a crate::Row,
+        check: &'a Row,
         rules: Rules,
         waited: Duration,
     ) -> ZoneState<'a> {
         let now = cx.now;
         let wall = cx.wall();
+
+        // A check whose zone has no live node is shown as `unknown`, so use the row behind that mask.
         let masked = cx.masked(check.slot);
         let real = masked.unwrap_or(check);
         let state = real.state();
         let is_masked = masked.is_some();
         let status = (state != State::Up).then(|| real.status());
-        let reason = status.as_ref().map_or(Reason::None, |it| it.reason);
+        let reason = status.as_ref().map_or(Reason::None, |status| status.reason);
         let detail = status
             .as_ref()
-            .and_then(|it| Some(it.detail.as_ref()?.for_node()));
+            .and_then(|status| Some(status.detail.as_ref()?.for_node()));
         let trace_id = detail.and_then(Detail::trace_id);
+
         let has_verdict = matches!(state, State::Up | State::Down) || reason == Reason::Unconfirmed;
         let is_recent = cx.is_alone || !cx.view().is_stale_remotely(check, now, || wall);
         let is_fresh = has_verdict && is_recent && self.gap_cause(cx, check.slot).is_none();
+
+        // Wait for data that is not fresh, but only for a limited time.
         let stale_for = timer(&mut self.overalls.stale, check.slot, now, !is_fresh);
-        let verdict_time = rules.verdict_time(check.pace());
+        let verdict_time = rules.verdict_time(check);
         let limit = if is_masked { RESTART } else { verdict_time };
-        let data = match () {
-            () if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) => Data::Fresh,
-            () if stale_for < limit && waited < verdict_time => Data::Awaited,
-            () => Data::Missing,
+        let data = if is_fresh || Defect::StaleZonesCount.is_in(cx.defect) {
+            Data::Fresh
+        } else if stale_for < limit && waited < verdict_time {
+            Data::Awaited
+        } else {
+            Data::Missing
         };
+
         ZoneState {
             zone: check.zone().unwrap_or_default(),
             state,
@@ -306,53 +347,56 @@ impl Verdicts {
     ) -> CheckResult {
         let status = self.newest(cx, slot);
         let wanted = self.wanted_status(cx, slot, rules, zones, &status, warnings);
-        let detail = describe(zones);
-        // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
-        // other, and one notification should name all the failing zones.
-        let is_split = zones
-            .iter()
-            .any(|zone| zone.state == State::Up && zone.data != Data::Missing);
-        let is_falling =
-            wanted.is_some_and(|(state, _)| state == State::Down) && !status.is_outage();
-        let waited = timer(&mut self.overalls.falling, slot, cx.now, is_falling);
-        let is_early = !Defect::FirstZoneDecides.is_in(cx.defect)
-            && is_falling
-            && is_split
-            && waited < GATHER.min(cx.row(slot).pace().1 + SPREAD);
-        if is_early || wanted.is_none() && zones.iter().any(|zone| zone.data == Data::Awaited) {
-            self.overalls.waiting.insert(slot);
-        }
+        let is_falling = matches!(wanted, Some((State::Down, _))) && !status.is_outage();
+        let falling_for = timer(&mut self.overalls.falling, slot, cx.now, is_falling);
+
         let Some((state, reason)) = wanted else {
-            let checks = self.overalls.zone_checks(slot).iter();
-            let obstacles = checks.map(|check| cx.row(*check).obstacle());
-            if let Some(in_all_zones) = obstacles.reduce(Option::and).flatten() {
-                self.declare_obstacle(cx, slot, in_all_zones);
+            if zones.iter().any(|zone| zone.data == Data::Awaited) {
+                self.overalls.waiting.insert(slot);
+            }
+            if let Some(obstacle) = self.obstacle_in_all_zones(cx, slot) {
+                self.declare_obstacle(cx, slot, obstacle);
             }
             return CheckResult::Inconclusive(InconclusiveReason::Waiting);
         };
-        if is_early {
+
+        // Delay an overall `down` while some zone sees the target as up. Zones fail within moments of each
+        // other, and one notification should name all the failing zones.
+        let is_split = zones.iter().any(|zone| zone.reports(State::Up));
+        let (_, timeout) = cx.row(slot).pace();
+        let is_early = is_falling && is_split && falling_for < GATHER.min(timeout + SPREAD);
+        if is_early && !Defect::FirstZoneDecides.is_in(cx.defect) {
+            self.overalls.waiting.insert(slot);
             return CheckResult::Failed(reason);
         }
-        if state != status.state || state == State::Unknown && reason != status.reason {
+
+        let detail = describe(zones);
+        let is_transition =
+            state != status.state || (state == State::Unknown && reason != status.reason);
+        if is_transition {
             self.declare(cx, slot, state, reason, detail);
         } else if reason != status.reason || detail.clone().map(Into::into) != status.detail {
             // Only the reason or detail has changed. Do not count that as a transition, so that it causes no
             // event and loses against a concurrent change of state.
-            self.write_entry(
-                cx,
-                slot,
-                Status {
-                    reason,
-                    detail: detail.map(Into::into),
-                    ..status
-                },
-                None,
-            );
+            let amended = Status {
+                reason,
+                detail: detail.map(Into::into),
+                ..status
+            };
+            self.write_entry(cx, slot, amended, None);
         }
+
         match state {
             State::Up => CheckResult::Passed,
             State::Down | State::Unknown | State::Paused => CheckResult::Failed(reason),
         }
+    }
+
+    /// If every zone has an obstacle to checking the target, returns that of the last zone.
+    fn obstacle_in_all_zones(&self, cx: &Context<'_>, slot: Slot) -> Option<InconclusiveReason> {
+        let checks = self.overalls.zone_checks(slot).iter();
+        let obstacles = checks.map(|check| cx.row(*check).obstacle());
+        obstacles.reduce(Option::and).flatten()
     }
 
     /// The state and reason that the target should have; `None` to keep the present ones.
@@ -365,52 +409,44 @@ impl Verdicts {
         status: &Status,
         warnings: &Warnings,
     ) -> Option<(State, Reason)> {
-        let is_blunt = Defect::DownIfIgnored.is_in(cx.defect);
-        let down_if = if is_blunt { DownIf::Any } else { rules.down_if };
-        let warnings = warnings.get(cx.row(slot).name());
-        let partial_since = warnings.and_then(|all| {
-            all.iter().find_map(|warning| match warning {
-                Warning::Partial(since) if status.state == State::Up => Some(*since),
-                _ => None,
-            })
-        });
-        let is_complete = zones.iter().all(|zone| zone.data != Data::Missing);
-        let unconfirmed = (State::Unknown, Reason::Unconfirmed);
-        let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
-        let reason = down.map(|zone| zone.reason).min_by_key(|it| it.is_silent());
-        match (decide(down_if, zones), reason) {
-            // The healthy zones have stopped sending data, so only failing zones remain. Keep the target up,
-            // unless another zone has gone down since the partial outage was reported.
-            (Some(State::Down), _)
-                if !is_complete
-                    && partial_since
-                        .is_some_and(|at| !self.has_turned(cx, slot, State::Down, at)) =>
+        let down_if = if Defect::DownIfIgnored.is_in(cx.defect) {
+            DownIf::Any
+        } else {
+            rules.down_if
+        };
+        let Some(decided) = decide(down_if, zones) else {
+            return status_while_undecided(down_if, zones, status);
+        };
+        let has_lost_zone = zones.iter().any(|zone| zone.data == Data::Missing);
+
+        if decided == State::Down {
+            // The healthy zones may have stopped sending data, so that only failing zones remain. Keep the
+            // target up, unless another zone has gone down since the partial outage was reported.
+            if has_lost_zone
+                && status.state == State::Up
+                && let Some(reported_at) = partial_since(warnings, cx.row(slot))
+                && !self.has_turned(cx, slot, State::Down, reported_at)
             {
-                Some((State::Up, Reason::None))
+                return Some((State::Up, Reason::None));
             }
-            (Some(State::Down), Some(reason)) => Some((State::Down, reason)),
-            // The failing zones have stopped sending data, which is not a recovery. Keep the status.
-            (Some(_), _) if status.is_outage() && !is_complete && lasts(down_if, zones) => None,
-            (Some(_), _)
-                if status.state == State::Down
-                    && self.lacks_cause(cx, slot, status.since, zones) =>
-            {
-                None
-            }
-            (Some(_), _) => Some((State::Up, Reason::None)),
-            (None, _) => {
-                let is_up =
-                    |zone: &ZoneState<'_>| zone.state == State::Up && zone.data != Data::Missing;
-                if !zones.iter().any(is_up) {
-                    let is_failing = zones.iter().any(ZoneState::is_unconfirmed);
-                    return (is_failing && !status.is_outage()).then_some(unconfirmed);
-                }
-                let is_refuted = status.is_unconfirmed()
-                    && by_fresh(down_if, zones) != Some(State::Down)
-                    && !zones.iter().any(ZoneState::is_unconfirmed);
-                is_refuted.then_some((State::Up, Reason::None))
+
+            // Prefer the reason of a zone in which the failure is not mere silence.
+            let down = zones.iter().filter(|zone| zone.is_fresh(State::Down));
+            let reasons = down.map(|zone| zone.reason);
+            if let Some(reason) = reasons.min_by_key(|reason| reason.is_silent()) {
+                return Some((State::Down, reason));
             }
         }
+
+        // If the failing zones have only stopped sending data, that is not a recovery. Keep the status.
+        if status.is_outage() && has_lost_zone && lasts(down_if, zones) {
+            return None;
+        }
+        // Keep it too if the failure behind a `down` may still be on its way to this node.
+        if status.state == State::Down && self.lacks_cause(cx, slot, status.since, zones) {
+            return None;
+        }
+        Some((State::Up, Reason::None))
     }
 
     /// Whether the per-zone status that caused an overall `down` or a warning at time `at` may not have
@@ -428,7 +464,7 @@ impl Verdicts {
     /// Whether the target has entered `state` in some zone at or after `since`.
     fn has_turned(&self, cx: &Context<'_>, slot: Slot, state: State, since: Wall) -> bool {
         let checks = self.overalls.zone_checks(slot).iter();
-        let mut checks = checks.map(|it| cx.row(*it));
+        let mut checks = checks.map(|check| cx.row(*check));
         checks.any(|check| check.state() == state && check.since() >= since)
     }
 
@@ -441,58 +477,90 @@ impl Verdicts {
         zones: &[ZoneState<'_>],
         warnings: &Warnings,
     ) {
-        let is_failing = |zone: &ZoneState<'_>| zone.is_fresh(State::Down) || zone.is_unconfirmed();
-        let state = cx.active[slot.index()].counters.state;
         // The zones with fresh data may already justify an overall `down`, while the verdict waits for
         // another zone. Do not warn about a partial outage then, because it may turn out to be a full one.
         let may_fall = by_fresh(rules.down_if, zones) == Some(State::Down)
             && !self.awaits_only_watermarks(cx, slot, rules, zones);
-        let is_partial = state == State::Up && !may_fall && zones.iter().any(is_failing);
+        let is_up = cx.active[slot.index()].counters.state == State::Up;
+        let is_failing_somewhere = zones
+            .iter()
+            .any(|zone| zone.is_fresh(State::Down) || zone.is_unconfirmed());
+        let is_partial = is_up && !may_fall && is_failing_somewhere;
         let lasted = timer(&mut self.overalls.partial, slot, cx.now, is_partial);
         if !is_partial && warnings.is_empty() {
             return;
         }
-        let of = |slot: Slot| warnings.get(cx.row(slot).name());
-        let stored = of(slot).cloned().unwrap_or_default();
-        let find = |kind| stored.iter().find(|it| it.incident().kind == kind).cloned();
-        let checks = self.overalls.zone_checks(slot).iter();
-        let found = checks
-            .filter_map(|check| of(*check))
-            .flat_map(|all| all.iter());
-        let first = |kind| {
-            let of_kind = found.clone().filter(|it| it.incident().kind == kind);
-            of_kind
-                .min_by_key(|it| (it.incident().began, u8::MAX - it.incident().level))
+
+        let stored = warnings
+            .get(cx.row(slot).name())
+            .cloned()
+            .unwrap_or_default();
+        let stored_of = |kind| {
+            stored
+                .iter()
+                .find(|warning| warning.incident().kind == kind)
                 .cloned()
         };
-        let slow = first(Kind::Condition(Condition::Slow))
-            .map(|slow| find(Kind::Condition(Condition::Slow)).unwrap_or(slow));
-        let may_fail = |zone: &ZoneState<'_>| {
-            zone.state == State::Down || zone.state != State::Up && zone.data != Data::Missing
-        };
+
         // Keep the partial-outage warning during a full outage, since ending it would look like a recovery.
-        let is_open = |warning: &Warning| {
-            state != State::Up
-                || zones.iter().any(may_fail)
-                || self.lacks_cause(cx, slot, warning.incident().began, zones)
-        };
-        let wall = cx.wall();
         let begins = is_partial && self.is_settled(cx, slot, rules, lasted);
-        let partial = find(Kind::Condition(Condition::Partial)).filter(is_open);
-        let partial = partial.or(begins.then_some(Warning::Partial(wall)));
-        let is_waiting =
-            is_partial && partial.is_none() || partial.is_some() && !zones.iter().any(is_failing);
-        let warnings = Vec::from_iter(Kind::ALL.iter().filter_map(|kind| match kind {
-            Kind::Condition(Condition::Slow) => slow.clone(),
-            Kind::Condition(Condition::Partial) => partial.clone(),
-            kind => first(*kind),
-        }));
-        if is_waiting {
+        let partial = stored_of(Kind::Condition(Condition::Partial))
+            .filter(|warning| !is_up || self.may_still_fail(cx, slot, warning, zones))
+            .or_else(|| begins.then(|| Warning::Partial(cx.wall())));
+
+        // Time alone can begin or end that warning, so evaluate the target again in a second.
+        let is_about_to_begin = is_partial && partial.is_none();
+        let is_about_to_end = partial.is_some() && !is_failing_somewhere;
+        if is_about_to_begin || is_about_to_end {
             self.overalls.waiting.insert(slot);
         }
-        if warnings != *stored {
-            self.effects.push_back(Effect::Warnings(slot, warnings));
+
+        let earliest = |kind| self.earliest_zone_warning(cx, slot, kind, warnings);
+        let wanted = Vec::from_iter(Kind::ALL.iter().filter_map(|&kind| match kind {
+            Kind::Condition(Condition::Partial) => partial.clone(),
+            // A stored warning about slowness stays unchanged for as long as any zone has one.
+            Kind::Condition(Condition::Slow) => {
+                earliest(kind).map(|slow| stored_of(kind).unwrap_or(slow))
+            }
+            _ => earliest(kind),
+        }));
+        if wanted != *stored {
+            self.effects.push_back(Effect::Warnings(slot, wanted));
         }
+    }
+
+    /// Whether the partial outage that `warning` reports may continue in some zone.
+    fn may_still_fail(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        warning: &Warning,
+        zones: &[ZoneState<'_>],
+    ) -> bool {
+        let may_fail = |zone: &ZoneState<'_>| match zone.state {
+            State::Up => false,
+            State::Down => true,
+            State::Unknown | State::Paused => zone.data != Data::Missing,
+        };
+        zones.iter().any(may_fail) || self.lacks_cause(cx, slot, warning.incident().began, zones)
+    }
+
+    /// The earliest warning of one kind among a target's per-zone checks. The higher level wins a tie.
+    fn earliest_zone_warning(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        kind: Kind,
+        warnings: &Warnings,
+    ) -> Option<Warning> {
+        self.overalls
+            .zone_checks(slot)
+            .iter()
+            .filter_map(|check| warnings.get(cx.row(*check).name()))
+            .flat_map(|all| all.iter())
+            .filter(|warning| warning.incident().kind == kind)
+            .min_by_key(|warning| (warning.incident().began, Reverse(warning.incident().level)))
+            .cloned()
     }
 
     /// Whether the overall verdict waits only for the first watermark of a zone that is up. That watermark
@@ -504,13 +572,16 @@ impl Verdicts {
         rules: Rules,
         zones: &[ZoneState<'_>],
     ) -> bool {
+        let has_just_started = cx.continuity.running_for(cx.now) < rules.verdict_time(cx.row(slot));
+        let awaits_healthy_zone = zones
+            .iter()
+            .any(|zone| zone.state == State::Up && zone.data == Data::Awaited);
         let mut checks = self.overalls.zone_checks(slot).iter();
-        cx.continuity.running_for(cx.now) < rules.verdict_time(cx.row(slot).pace())
+
+        has_just_started
             && decide(rules.down_if, zones).is_none()
-            && zones
-                .iter()
-                .any(|it| it.state == State::Up && it.data == Data::Awaited)
-            && checks.all(|it| self.gap_cause(cx, *it).is_none())
+            && awaits_healthy_zone
+            && checks.all(|check| self.gap_cause(cx, *check).is_none())
     }
 
     /// Ends a paused target's partial-outage warning, so that resuming the target does not send it again.
@@ -528,13 +599,51 @@ impl Verdicts {
     /// Whether a partial outage has lasted too long to be merely the start or the end of a full outage.
     fn is_settled(&self, cx: &Context<'_>, slot: Slot, rules: Rules, lasted: Duration) -> bool {
         let (interval, timeout) = cx.row(slot).pace();
+
+        // At the start of a full outage, the other zones need time to fail too. `lasted` restarts when the
+        // owner changes, so also use `down_for`, which comes from stored statuses.
+        let partial_for = lasted.max(self.down_for(cx, slot).unwrap_or_default());
+        let is_past_start = partial_for >= interval + timeout + SPREAD;
+
+        // At the end of a full outage, the remaining zones need time to recover too.
         let status = self.newest(cx, slot);
         let up_for = Duration::from_millis(cx.wall().0.abs_diff(status.since.0));
-        // `lasted` restarts when the owner changes, so also use `down_for`, which comes from stored statuses.
-        lasted.max(self.down_for(cx, slot).unwrap_or_default()) >= interval + timeout + SPREAD
-            && (status.transition <= 1 || up_for.max(lasted) >= rises_in(rules, interval, timeout))
-            && !Defect::PartialIsSilent.is_in(cx.defect)
+        let is_first_status = status.transition <= 1;
+        let is_past_end =
+            is_first_status || up_for.max(lasted) >= rises_in(rules, interval, timeout);
+
+        is_past_start && is_past_end && !Defect::PartialIsSilent.is_in(cx.defect)
     }
+}
+
+/// The state and reason that a target should have while its zones allow no decision; `None` to keep the
+/// present ones. Only an unconfirmed outage can begin or end then.
+fn status_while_undecided(
+    down_if: DownIf,
+    zones: &[ZoneState<'_>],
+    status: &Status,
+) -> Option<(State, Reason)> {
+    let is_up_somewhere = zones.iter().any(|zone| zone.reports(State::Up));
+    let is_unconfirmed_somewhere = zones.iter().any(ZoneState::is_unconfirmed);
+
+    if is_up_somewhere {
+        let is_refuted = status.is_unconfirmed()
+            && by_fresh(down_if, zones) != Some(State::Down)
+            && !is_unconfirmed_somewhere;
+        is_refuted.then_some((State::Up, Reason::None))
+    } else {
+        let begins_outage = is_unconfirmed_somewhere && !status.is_outage();
+        begins_outage.then_some((State::Unknown, Reason::Unconfirmed))
+    }
+}
+
+/// When a target's partial outage was reported, if it has that warning.
+fn partial_since(warnings: &Warnings, row: &Row) -> Option<Wall> {
+    let stored = warnings.get(row.name())?;
+    stored.iter().find_map(|warning| match warning {
+        Warning::Partial(since) => Some(*since),
+        _ => None,
+    })
 }
 
 /// How long a zone needs to report a target as up again.

@@ -34,6 +34,11 @@ impl ZoneState<'_> {
         self.is_fresh(State::Unknown) && self.reason == Reason::Unconfirmed
     }
 
+    /// Whether the zone last saw this state, and its data is fresh or awaited.
+    pub(crate) fn reports(&self, state: State) -> bool {
+        self.data != Data::Missing && self.state == state
+    }
+
     fn name(&self) -> String {
         if self.zone.is_empty() {
             "all nodes".to_owned()
@@ -65,7 +70,10 @@ fn by_last(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> {
     let counted = zones
         .iter()
         .filter(|zone| zone.data != Data::Missing && !zone.is_unconfirmed());
-    let down = counted.clone().filter(|it| it.state == State::Down).count();
+    let down = counted
+        .clone()
+        .filter(|zone| zone.state == State::Down)
+        .count();
     apply(down_if, counted.count() - down, down)
 }
 
@@ -78,10 +86,11 @@ pub(crate) fn decide(down_if: DownIf, zones: &[ZoneState<'_>]) -> Option<State> 
 /// Whether an outage lasts although a zone has lost its data. The outage lasts if a zone without data last
 /// saw the target down, and `down_if` gives `Down` when such zones count as down.
 pub(crate) fn lasts(down_if: DownIf, zones: &[ZoneState<'_>]) -> bool {
-    let up = zones.iter().filter(|zone| zone.is_fresh(State::Up));
-    let down = zones.iter().filter(|zone| zone.state == State::Down);
-    let up = up.count();
-    let down = down.count();
+    let up = zones.iter().filter(|zone| zone.is_fresh(State::Up)).count();
+    let down = zones
+        .iter()
+        .filter(|zone| zone.state == State::Down)
+        .count();
     let has_lost = |zone: &ZoneState<'_>| zone.state == State::Down && zone.data == Data::Missing;
     zones.iter().any(has_lost) && apply(down_if, up, down) == Some(State::Down)
 }
@@ -99,22 +108,22 @@ fn apply(down_if: DownIf, up: usize, down: usize) -> Option<State> {
 pub(crate) fn describe(zones: &[ZoneState<'_>]) -> Option<Arc<str>> {
     // A zone that last saw the target down counts as failed, even if the zone has no data now. This keeps the
     // loss of a zone from looking like a recovery of the target.
-    if !zones
-        .iter()
-        .any(|it| it.state == State::Down || it.is_unconfirmed())
-    {
+    let has_failed = |zone: &ZoneState<'_>| zone.state == State::Down || zone.is_unconfirmed();
+    if !zones.iter().any(has_failed) {
         return None;
     }
-    let has_data = |zone: &ZoneState<'_>, state| zone.data != Data::Missing && zone.state == state;
-    let down = list(zones, |it| {
-        has_data(it, State::Down).then(|| it.with_reason())
+
+    let down = list(zones, |zone| {
+        zone.reports(State::Down).then(|| zone.with_reason())
     });
-    let unconfirmed = list(zones, |it| it.is_unconfirmed().then(|| it.name()));
-    let up = list(zones, |it| has_data(it, State::Up).then(|| it.name()));
-    let no_data = list(zones, |it| {
-        let is_listed = has_data(it, State::Down) || it.is_unconfirmed() || has_data(it, State::Up);
-        (!is_listed).then(|| it.name())
+    let unconfirmed = list(zones, |zone| zone.is_unconfirmed().then(|| zone.name()));
+    let up = list(zones, |zone| zone.reports(State::Up).then(|| zone.name()));
+    let no_data = list(zones, |zone| {
+        let is_listed =
+            zone.reports(State::Down) || zone.is_unconfirmed() || zone.reports(State::Up);
+        (!is_listed).then(|| zone.name())
     });
+
     let detail = Detail::ByZone(ByZone {
         down: down.as_deref(),
         unconfirmed: unconfirmed.as_deref(),
