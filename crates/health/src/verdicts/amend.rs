@@ -9,12 +9,12 @@ use std::sync::Arc;
 use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{CheckResult, Reason, State, Status};
 
-use super::status::age_of;
+use super::status::{age_of, may_write_status};
 use super::votes::rounds::VoteRound;
 use super::{Effect, Verdicts};
 use crate::cluster::{Vote, VoteReply, Votes, status_key};
 use crate::context::Context;
-use crate::targets::{AFTER_MAINTENANCE, Counters, Role, StatusEntry};
+use crate::targets::{AFTER_MAINTENANCE, Counters, StatusEntry};
 
 /// How many vote rounds may keep accepting votes after their decision. Beyond this limit, the oldest round is
 /// dropped. The value equals the number of requests that a voter can queue.
@@ -35,19 +35,22 @@ pub(super) struct Amendments {
     incomplete: BTreeMap<u64, (Slot, (u32, Wall, u8))>,
     /// Late votes that wait until their target's status is on disk, and can be read from the store.
     parked: BTreeMap<Slot, BTreeMap<NodeId, VoteReply>>,
+    /// Parked votes whose status has reached the disk, and which are due for another attempt.
     unparked: Vec<(NodeId, VoteReply)>,
-    /// The end of the current second, and how many late votes for `down` have arrived in it.
-    agreeing: (Time, u32),
+    /// How many late votes for `down` have arrived in the second that ends at `agreeing_until`.
+    agreeing: u32,
+    agreeing_until: Time,
 }
 
 impl Amendments {
     /// Counts a late vote for `down`, and returns whether the rate limit allows storing it.
     fn admit_agreeing(&mut self, now: Time) -> bool {
-        if now >= self.agreeing.0 {
-            self.agreeing = (now + Duration::from_secs(1), 0);
+        if now >= self.agreeing_until {
+            self.agreeing_until = now + Duration::from_secs(1);
+            self.agreeing = 0;
         }
-        self.agreeing.1 += 1;
-        self.agreeing.1 <= AGREEING_MAX
+        self.agreeing += 1;
+        self.agreeing <= AGREEING_MAX
     }
 
     /// Records that a target's stored status has changed.
@@ -80,9 +83,11 @@ impl Verdicts {
     /// Sets [`Status::resumed`], unless another write of the status is pending.
     pub(crate) fn set_resumed(&mut self, cx: &mut Context<'_>, slot: Slot, resumed: Option<Wall>) {
         let entry = self.amendable(cx, slot);
-        if let Some(mut entry) = entry.filter(|it| it.status.resumed != resumed) {
-            // `write_entry` would add the outage to the journal again.
-            (entry.status.resumed, entry.by) = (resumed, Arc::clone(&cx.members().name));
+        if let Some(mut entry) = entry.filter(|entry| entry.status.resumed != resumed) {
+            entry.status.resumed = resumed;
+            entry.by = Arc::clone(&cx.members().name);
+
+            // Write directly, because `write_entry` would add the outage to the journal again.
             self.ahead.insert(slot, entry.status.clone());
             let key = status_key(cx.row(slot).name());
             cx.cluster.write(cx.now, key, Some(entry.encode()));
@@ -94,6 +99,7 @@ impl Verdicts {
         self.drop_vote_round(slot);
         cx.active[slot.index()].counters = Counters::new(State::Unknown);
         self.effects.push_back(Effect::CountersReset(slot));
+
         let mut status = self.newest(cx, slot);
         let detail = Some(AFTER_MAINTENANCE.into());
         if status.state != State::Unknown || status.is_outage() {
@@ -129,6 +135,7 @@ impl Verdicts {
         }
     }
 
+    /// Fills in a missing vote in the status that its round has decided. Returns `None` if it writes nothing.
     fn add_late_vote(
         &mut self,
         cx: &mut Context<'_>,
@@ -140,23 +147,29 @@ impl Verdicts {
             CheckResult::Failed(_) => false,
             CheckResult::Inconclusive(_) => return None,
         };
-        let (slot, status) = *self.amendments.incomplete.get(&reply.vote_round)?;
+        let (slot, decided_status) = *self.amendments.incomplete.get(&reply.vote_round)?;
+
+        // A status that is not on disk yet cannot be amended, so keep the vote for a later attempt.
         if self.ahead.contains_key(&slot) {
             let parked = self.amendments.parked.entry(slot).or_default();
             parked.insert(from, reply.clone());
         }
         let entry = self.amendable(cx, slot)?;
+
         // Ignore the vote if the status has changed since the round was decided. Also ignore the vote if one
         // node of a two-node cluster declared the target down alone, because that status gets a new round.
-        if age_of(&entry.status) != status || entry.sole_voter().is_some() {
+        if age_of(&entry.status) != decided_status || entry.sole_voter().is_some() {
             return None;
         }
+
         let mut votes = Votes::clone(entry.votes.as_ref()?);
         let voter = cx.members().name_of(from);
         let mut missing = votes.votes.iter_mut().filter(|vote| vote.passed.is_none());
         let vote = missing.find(|vote| vote.node == voter)?;
         *vote = Vote::of(voter, Some(reply.result));
-        if !passed && entry.status.state == State::Down && !self.amendments.admit_agreeing(cx.now) {
+
+        let agrees_with_down = !passed && entry.status.state == State::Down;
+        if agrees_with_down && !self.amendments.admit_agreeing(cx.now) {
             return None;
         }
         self.write_entry(cx, slot, entry.status, Some(votes));
@@ -165,13 +178,10 @@ impl Verdicts {
 
     /// A target's stored status, if this node may rewrite it and has no pending write of it.
     fn amendable(&self, cx: &Context<'_>, slot: Slot) -> Option<StatusEntry> {
-        let may_write = matches!(
-            cx.active[slot.index()].role,
-            Role::Owner | Role::HandingOver
-        );
-        if !may_write || self.ahead.contains_key(&slot) {
+        if !may_write_status(cx, slot) || self.is_writing(slot) {
             return None;
         }
-        cx.cluster.held_status(cx.row(slot).name()).0
+        let (entry, _) = cx.cluster.held_status(cx.row(slot).name());
+        entry
     }
 }
