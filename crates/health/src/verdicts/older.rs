@@ -4,8 +4,6 @@
 //! therefore writes a yield to the store on its behalf. The older member deletes these yields when it
 //! restarts (`node/boot.rs`).
 
-use std::sync::Arc;
-
 use base::Slot;
 use model::probe_wire_version;
 
@@ -21,19 +19,24 @@ impl Verdicts {
     /// Yields targets on behalf of members whose release cannot run their probes. Call it once a second; each
     /// call continues the scan of the targets.
     pub(crate) fn yield_for_older(&mut self, cx: &mut Context<'_>) {
-        let now = cx.now;
-        // Lists the members that lack protocol version `wire`, if this node is the one that yields for them.
-        let behind = |wire| match cx.cluster.is_first_since(wire) {
-            true => cx.members().older_than(wire),
-            false => Vec::new(),
-        };
         if cx.members().older_than(WIRE).is_empty() {
             return;
         }
-        let behind: Vec<_> = (0..=WIRE).map(behind).collect();
-        if behind.iter().all(Vec::is_empty) {
+
+        // For each protocol version, list the members that lack it, if this node is the one that yields for them.
+        let lacking = |wire| {
+            if cx.cluster.is_first_since(wire) {
+                cx.members().older_than(wire)
+            } else {
+                Vec::new()
+            }
+        };
+        let lacking_by_version: Vec<_> = (0..=WIRE).map(lacking).collect();
+        if lacking_by_version.iter().all(Vec::is_empty) {
             return;
         }
+
+        // Continue where the last call stopped, and wrap around after the last slot.
         let slots = cx.targets.rows().capacity();
         let from = self.older_cursor % slots.max(1);
         self.older_cursor = from + SCAN_MAX.min(slots);
@@ -42,16 +45,18 @@ impl Verdicts {
             let Some(row) = cx.targets.rows().get(slot) else {
                 continue;
             };
-            let since = probe_wire_version(row.probe_tag());
-            let older = since.and_then(|wire| behind.get(usize::from(wire)));
-            let Some(older) = older.filter(|older| !older.is_empty()) else {
+            let needed_version = probe_wire_version(row.probe_tag());
+            let Some(older) =
+                needed_version.and_then(|wire| lacking_by_version.get(usize::from(wire)))
+            else {
                 continue;
             };
-            let has_yielded = |node: &Arc<str>| self.yields.has_yielded(node, row.name());
-            let missing: Vec<&Arc<str>> = older.iter().filter(|node| !has_yielded(node)).collect();
-            for node in missing {
-                let key = unable_key(node, row.name());
-                cx.cluster.write(now, key, Some(Vec::new()));
+
+            for node in older {
+                if !self.yields.has_yielded(node, row.name()) {
+                    let key = unable_key(node, row.name());
+                    cx.cluster.write(cx.now, key, Some(Vec::new()));
+                }
             }
         }
     }
