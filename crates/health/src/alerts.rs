@@ -339,7 +339,7 @@ impl Alerts {
             }
             Input::Subject(id, subject) => self.subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
-            Input::Stored(key, entries) => self.stored((now, wall), key, &entries),
+            Input::Stored(key, entries) => self.stored(now, wall, key, &entries),
             Input::Safe(write) => self.safe(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
@@ -625,7 +625,7 @@ impl Alerts {
         }
     }
 
-    fn stored(&mut self, (now, wall): (Time, Wall), key: Key, entries: &[Vec<u8>]) {
+    fn stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
             Key::Delivery(sink, id) => {
@@ -714,9 +714,7 @@ impl Alerts {
             self.forget_old_silences(now, wall);
             self.review_acknowledgements(now, wall);
             self.refresh_silences(now, wall);
-            self.each_sink(|this, sink, delivery| {
-                this.begin_evaluation(sink, delivery, (now, wall))
-            });
+            self.each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
             self.next_slice = Some(now);
             if let Some(next) = self.quiet.next(wall) {
                 self.wake_at(now, wall, next);
@@ -727,7 +725,7 @@ impl Alerts {
         }
         if self.next_slice.take_if(|at| *at <= now).is_some() {
             self.each_sink(|this, sink, delivery| {
-                this.continue_evaluation(sink, delivery, (now, wall), fails)
+                this.continue_evaluation(sink, delivery, now, wall, fails)
             });
             if self.next_slice.is_none() {
                 self.drop_healthy_subjects();
@@ -736,7 +734,7 @@ impl Alerts {
         if self.silences.has_backlog() {
             self.dispatch_at(now + SLICE_EVERY);
         }
-        self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, (now, wall)));
+        self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
         self.publish_status();
     }
 

@@ -128,7 +128,7 @@ impl Alerts {
         }
         for silence in ended {
             let key = Key::Silence(Arc::clone(&silence.id));
-            self.stored((now, wall), key.clone(), &[silence.encode()]);
+            self.stored(now, wall, key.clone(), &[silence.encode()]);
             self.write(key, Some(silence.encode()));
         }
     }
@@ -138,7 +138,8 @@ impl Alerts {
         &self,
         sink: &Sink,
         delivery: &Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
     ) -> Vec<Alert> {
         let mut alerts = Vec::new();
         if !sink.takes_acknowledgements || delivery.members.is_empty() {

@@ -29,7 +29,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
@@ -80,8 +81,8 @@ impl Alerts {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
-        self.exclude_older_releases(sink, delivery, (now, wall));
-        self.defer_to_peers(sink, delivery, (now, wall));
+        self.exclude_older_releases(sink, delivery, now, wall);
+        self.defer_to_peers(sink, delivery, now, wall);
         if !self.is_sender(delivery) {
             (delivery.begins_since, delivery.ends_since) = (None, None);
             delivery.warnings_since.clear();
@@ -110,7 +111,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         fails: &dyn Fn() -> bool,
     ) {
         let Some(mut due) = delivery.evaluation.take() else {
@@ -167,7 +169,7 @@ impl Alerts {
         let emptied = left_open.filter(|(group, _)| !delivery.groups.contains_key(group));
         due.alerts.extend(emptied.map(|(_, alert)| alert.clone()));
         due.alerts
-            .extend(self.due_acknowledgements(sink, delivery, (now, wall)));
+            .extend(self.due_acknowledgements(sink, delivery, now, wall));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
         if !due.is_incomplete && delivery.outdated.is_empty() {
@@ -182,12 +184,12 @@ impl Alerts {
         }
         self.is_dirty |= !delivery.rechecks.is_empty();
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
-        self.enqueue(sink, delivery, due, (now, wall), fails);
+        self.enqueue(sink, delivery, due, now, wall, fails);
     }
 
     /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
     /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
-    fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, (now, wall): (Time, Wall)) {
+    fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
         if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
             let failure = Failure {
@@ -208,7 +210,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
     ) {
         let members = self.members.iter().flatten();
         let older = members.filter(|(member, able)| {
@@ -289,7 +292,8 @@ impl Alerts {
         sink: &Sink,
         delivery: &mut Delivery,
         due: Due,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         fails: &dyn Fn() -> bool,
     ) {
         let new = |act| {
@@ -329,7 +333,7 @@ impl Alerts {
                 || due.awaits_checks && waited < RECHECK
                 || due.next.is_some_and(is_soon)
                 || !(self.members.is_some() && begins.iter().any(is_overdue))
-                    && self.expects_more(&begins, waited, (now, wall), fails)
+                    && self.expects_more(&begins, waited, now, wall, fails)
         });
         let ends_wait = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
             ends.iter().any(|end| {
@@ -416,7 +420,8 @@ impl Alerts {
         &mut self,
         begins: &[&Alert],
         waited: Duration,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         fails: &dyn Fn() -> bool,
     ) -> bool {
         let mut fresh = begins.iter().filter_map(|alert| {

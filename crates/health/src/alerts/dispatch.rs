@@ -18,17 +18,12 @@ const LATE_MAX: usize = 16;
 
 impl Alerts {
     /// Times out overdue messages, starts the next queued one, and sends those that are ready.
-    pub(super) fn dispatch(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
-    ) {
+    pub(super) fn dispatch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.until <= now;
         while let Some(at) = delivery.attempts.iter().position(is_overdue) {
             let attempt = delivery.attempts.remove(at);
             let answer = Answer::Lost("the request timed out".into());
-            self.conclude(sink, delivery, (now, wall), &attempt.batch, &answer);
+            self.conclude(sink, delivery, now, wall, &attempt.batch, &answer);
             delivery.late.push_front(attempt);
             delivery.late.truncate(LATE_MAX);
             self.is_dirty = true;
@@ -38,10 +33,10 @@ impl Alerts {
             // hang until the uplink returns, and then deliver outdated alerts.
             if let Some(error) = self.avoided.error(sink) {
                 delivery.retries.started(&batch);
-                self.conclude(sink, delivery, (now, wall), &batch, &Answer::Refused(error));
+                self.conclude(sink, delivery, now, wall, &batch, &Answer::Refused(error));
                 self.is_dirty = true;
             } else {
-                self.start(sink, delivery, (now, wall), batch);
+                self.start(sink, delivery, now, wall, batch);
             }
             self.dispatch_at(now + SLOW_SINK);
         }
@@ -131,7 +126,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         mut batch: Batch,
     ) {
         delivery.retries.started(&batch);

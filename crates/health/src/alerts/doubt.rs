@@ -67,7 +67,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         batch: &Batch,
         why: &Arc<str>,
     ) {

@@ -22,7 +22,7 @@ impl Alerts {
                     Answer::Refused(_) if this.is_stopping => {
                         this.record(sink, delivery, wall, &attempt.batch, answer);
                     }
-                    _ => this.conclude(sink, delivery, (now, wall), &attempt.batch, answer),
+                    _ => this.conclude(sink, delivery, now, wall, &attempt.batch, answer),
                 }
             } else if let Some(at) = delivery.late.iter().position(|a| a.id == id)
                 && let Some(attempt) = delivery.late.remove(at)
@@ -31,7 +31,7 @@ impl Alerts {
                 // This attempt was counted as failed when it timed out, so do not count a failure again.
                 match answer {
                     Answer::Delivered => {
-                        this.conclude(sink, delivery, (now, wall), &attempt.batch, answer)
+                        this.conclude(sink, delivery, now, wall, &attempt.batch, answer)
                     }
                     _ => this.record(sink, delivery, wall, &attempt.batch, answer),
                 }
@@ -54,7 +54,8 @@ impl Alerts {
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         batch: &Batch,
         answer: &Answer,
     ) {
@@ -91,7 +92,7 @@ impl Alerts {
                 return self.set_failure(sink, delivery, now, me, None);
             }
             Answer::Doubtful(_, why) => {
-                return self.conclude_doubtful(sink, delivery, (now, wall), batch, why);
+                return self.conclude_doubtful(sink, delivery, now, wall, batch, why);
             }
             Answer::Partial(reached, why) => {
                 if reached

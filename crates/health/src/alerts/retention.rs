@@ -100,7 +100,7 @@ impl Alerts {
         });
         for silence in old {
             let key = Key::Silence(Arc::clone(&silence.id));
-            self.stored((now, wall), key.clone(), &[]);
+            self.stored(now, wall, key.clone(), &[]);
             self.write(key, None);
         }
     }
