@@ -177,10 +177,13 @@ pub(crate) struct Alerts {
     /// Some target's `from` setting limits the zones that check it. Nodes that run a release without support
     /// for zones must then not send alerts.
     pub(crate) needs_zones: bool,
+    /// After a stall or a reconnection, no message starts before this time, so that the writes of peers can
+    /// arrive first.
     hold_until: Time,
     /// An input has arrived since the last search for due alerts began.
     is_dirty: bool,
     evaluated_at: Time,
+    /// When the next search for due alerts is needed even if no input arrives.
     wake: Option<Time>,
     /// The maximum number of targets and nodes that one turn searches for due alerts, per sink. If more
     /// remain, the search continues at the time `next_slice`.
@@ -190,6 +193,7 @@ pub(crate) struct Alerts {
     next_dispatch: Option<Time>,
     /// When this node last saw a target whose checks were failing but that was not marked as down yet.
     failing: Option<Time>,
+    /// The last number that was given to a store write or a message.
     last: u64,
     status: Arc<AlertStatus>,
     outputs: VecDeque<Output>,
@@ -229,7 +233,9 @@ impl Alerts {
 
     /// Whether any message is in flight.
     pub(crate) fn is_sending(&self) -> bool {
-        self.deliveries.values().any(|it| !it.attempts.is_empty())
+        self.deliveries
+            .values()
+            .any(|delivery| !delivery.attempts.is_empty())
     }
 
     /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for it.
@@ -255,24 +261,31 @@ impl Alerts {
 
     /// Whether the outage of `id` is a gap, which means that no node can check the target.
     pub(crate) fn has_gap(&self, id: &str) -> bool {
-        self.subjects.get(id).is_some_and(|it| it.is_unchecked)
+        self.subjects
+            .get(id)
+            .is_some_and(|subject| subject.is_unchecked)
     }
 
     /// Whether the target `id` has a gap because this node has lost its uplink.
     pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
-        self.subjects.get(id).is_some_and(|it| it.lacks_uplink())
+        self.subjects
+            .get(id)
+            .is_some_and(|subject| subject.lacks_uplink())
     }
 
     /// Whether the target or node `id` has an outage, or a sink may have been notified of one.
     pub(crate) fn is_out(&self, id: &str) -> bool {
-        let mut records = self.deliveries.values().flat_map(|it| it.records(id));
+        let mut records = self
+            .deliveries
+            .values()
+            .flat_map(|delivery| delivery.records(id));
         self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
     }
 
     /// Whether `id` has an outage whose first alert may be days away.
     pub(crate) fn may_await_hours(&self, id: &str) -> bool {
-        let mut sinks = self.deliveries.values().flat_map(|it| &it.sink);
-        self.has_outage(id) && sinks.any(|it| it.hours.is_some() && it.subscriptions.unknown)
+        let mut sinks = self.deliveries.values().flat_map(|delivery| &delivery.sink);
+        self.has_outage(id) && sinks.any(|sink| sink.hours.is_some() && sink.subscriptions.unknown)
     }
 
     /// For each configured sink, whether it is known to have received an outage alert about `id`.
@@ -280,40 +293,53 @@ impl Alerts {
         let sinks = self
             .deliveries
             .values()
-            .filter(|it| it.sink.is_some() || it.is_elsewhere);
-        sinks.map(move |it| it.has_outage(id))
+            .filter(|delivery| delivery.sink.is_some() || delivery.is_elsewhere);
+        sinks.map(move |delivery| delivery.has_outage(id))
     }
 
     /// The start time of the latest outage of `id` that any sink may have been notified of.
     pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
-        let records = self.deliveries.values().flat_map(|it| it.records(id));
+        let records = self
+            .deliveries
+            .values()
+            .flat_map(|delivery| delivery.records(id));
         let outages = records.filter(|record| record.kind == Kind::Outage);
         outages.map(|record| record.began).max()
     }
 
     /// When the target `id` must be checked next after `checked_at`, because a ring that it shared has ended.
     pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
-        let latest = self.deliveries.values().filter_map(|delivery| {
-            let outages = delivery
+        let latest_outages = self.deliveries.values().filter_map(|delivery| {
+            delivery
                 .records(id)
                 .iter()
-                .filter(|it| it.kind == Kind::Outage);
-            outages.max_by_key(|record| record.began)
+                .filter(|record| record.kind == Kind::Outage)
+                .max_by_key(|record| record.began)
         });
-        let times = latest.filter_map(DeliveryRecord::recheck_at);
-        times.filter(|at| Some(*at) > checked_at).min()
+        latest_outages
+            .filter_map(DeliveryRecord::recheck_at)
+            .filter(|at| Some(*at) > checked_at)
+            .min()
     }
 
     /// The ids of the nodes and zones that have an incident. This includes any node or zone that appears only
     /// in a delivery record, because the sink has not been sent its recovery yet.
     pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
-        let nodes = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
-        let records = self.deliveries.values();
-        let records = records.flat_map(|it| it.records.range::<str, _>(nodes).map(|(id, _)| id));
-        let unknown = records.filter(|id| !self.subjects.contains_key(*id));
-        let subjects = self.subjects.range::<str, _>(nodes);
-        let open = subjects.filter(|(_, it)| !it.incidents.is_empty());
-        open.map(|(id, _)| id).chain(unknown).cloned().collect()
+        // The ids of nodes and zones begin with U+0001, so they form one range of each map.
+        let node_ids = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
+
+        let with_incident = self
+            .subjects
+            .range::<str, _>(node_ids)
+            .filter(|(_, subject)| !subject.incidents.is_empty())
+            .map(|(id, _)| id);
+        let only_recorded = self
+            .deliveries
+            .values()
+            .flat_map(|delivery| delivery.records.range::<str, _>(node_ids))
+            .map(|(id, _)| id)
+            .filter(|id| !self.subjects.contains_key(*id));
+        with_incident.chain(only_recorded).cloned().collect()
     }
 
     /// The ids of all tracked targets and nodes, possibly repeated.
@@ -366,10 +392,15 @@ impl Alerts {
         if let Some(until) = self.stable_at.values().min() {
             self.wake(*until);
         }
-        let mut next = None;
+
+        let mut next_expiry: Option<Wall> = None;
+        let mut expires_at = |at: Wall| {
+            next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
+        };
         for (id, subject) in &mut self.subjects {
+            // The current outage continues the alert about the flapping only for a limited time.
             match subject.continues_until {
-                Some(at) if at > wall => next = Some(next.map_or(at, |next: Wall| next.min(at))),
+                Some(at) if at > wall => expires_at(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
                     // An acknowledgement of the flapping no longer applies.
@@ -377,21 +408,16 @@ impl Alerts {
                 }
                 None => {}
             }
-            let Some(at) = subject.look_at else {
-                continue;
-            };
-            if at > wall {
-                next = Some(next.map_or(at, |next: Wall| next.min(at)));
-                continue;
+
+            match subject.look_at {
+                Some(at) if at > wall => expires_at(at),
+                Some(_) => end_flapping(Arc::make_mut(subject)),
+                None => {}
             }
-            let stable = Arc::make_mut(subject);
-            stable.look_at = None;
-            let mut incidents = std::mem::take(&mut stable.incidents).into_vec();
-            incidents.retain(|incident| incident.kind != Kind::Flapping);
-            stable.incidents = incidents.into();
         }
-        if let Some(next) = next {
-            self.wake_at(now, wall, next);
+
+        if let Some(at) = next_expiry {
+            self.wake_at(now, wall, at);
         }
     }
 
@@ -412,46 +438,57 @@ impl Alerts {
         });
     }
 
+    /// Outputs the state that readers see, if it has changed.
     fn publish_status(&mut self) {
-        let all = self.deliveries.iter();
-        let known = all.filter(|(_, delivery)| delivery.sink.is_some() || delivery.is_elsewhere);
-        let sinks = known.map(|(name, delivery)| {
-            let Delivery {
-                failures, order, ..
-            } = delivery;
-            let postponed = delivery.postponed.as_ref().map(|(_, failure)| failure);
-            let postponed = postponed.filter(|failure| !failure.is_partial);
-            let failure = postponed
-                .or(failures.get(sender::THROTTLED))
-                .or(failures.of_all(order))
-                .or(failures.get(sender::FAILING))
-                .or(delivery.unserved.as_ref());
-            Standing {
-                name: Arc::clone(name),
-                sender: failures.sender(order).cloned(),
-                failure: failure.cloned(),
-                rejected: failures.get(sender::REJECTED).cloned(),
-                is_avoided: (delivery.sink.as_ref()).is_some_and(|sink| {
-                    self.avoided.error(sink).is_some()
-                        || delivery.avoided_since.is_some()
-                        || delivery.settled_at.max(self.backlog_until) > self.evaluated_at
-                }),
-            }
+        let sinks: Vec<Standing> = self
+            .deliveries
+            .iter()
+            .filter(|(_, delivery)| delivery.sink.is_some() || delivery.is_elsewhere)
+            .map(|(name, delivery)| self.standing(name, delivery))
+            .collect();
+        let is_unchanged = self.status.sinks == sinks
+            && Arc::ptr_eq(&self.status.quiet, &self.quiet)
+            && Arc::ptr_eq(&self.status.lapsed, &self.lapsed);
+        if is_unchanged {
+            return;
+        }
+
+        self.status = Arc::new(AlertStatus {
+            quiet: Arc::clone(&self.quiet),
+            lapsed: Arc::clone(&self.lapsed),
+            sinks,
         });
-        let sinks: Vec<Standing> = sinks.collect();
-        if self.status.sinks != sinks
-            || !Arc::ptr_eq(&self.status.quiet, &self.quiet)
-            || !Arc::ptr_eq(&self.status.lapsed, &self.lapsed)
-        {
-            let quiet = Arc::clone(&self.quiet);
-            let lapsed = Arc::clone(&self.lapsed);
-            self.status = Arc::new(AlertStatus {
-                quiet,
-                lapsed,
-                sinks,
-            });
-            self.outputs
-                .push_back(Output::AlertStatus(Arc::clone(&self.status)));
+        self.outputs
+            .push_back(Output::AlertStatus(Arc::clone(&self.status)));
+    }
+
+    /// The state of one sink, as readers see it.
+    fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
+        let failures = &delivery.failures;
+        let requested_pause = delivery
+            .postponed
+            .as_ref()
+            .map(|(_, failure)| failure)
+            .filter(|failure| !failure.is_partial);
+        let failure = requested_pause
+            .or(failures.get(sender::THROTTLED))
+            .or(failures.of_all(&delivery.order))
+            .or(failures.get(sender::FAILING))
+            .or(delivery.unserved.as_ref());
+
+        let may_have_backlog = delivery.settled_at.max(self.backlog_until) > self.evaluated_at;
+        let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
+            self.avoided.error(sink).is_some()
+                || delivery.avoided_since.is_some()
+                || may_have_backlog
+        });
+
+        Standing {
+            name: Arc::clone(name),
+            sender: failures.sender(&delivery.order).cloned(),
+            failure: failure.cloned(),
+            rejected: failures.get(sender::REJECTED).cloned(),
+            is_avoided,
         }
     }
 
@@ -462,13 +499,8 @@ impl Alerts {
 
     /// When [`Self::turn`] must be called next.
     pub(crate) fn deadline(&self) -> Option<Time> {
-        [
-            self.next_slice.or(self.next_evaluation()),
-            self.next_dispatch,
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        let next_search = self.next_slice.or(self.next_evaluation());
+        next_search.into_iter().chain(self.next_dispatch).min()
     }
 
     /// When a search for due alerts, or the matching of silences, continues.
@@ -492,14 +524,17 @@ impl Alerts {
         EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
     }
 
+    /// Applies the sinks and maintenance windows of a config.
     fn plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
             // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
             // must keep matching the store. Reset only the sink's config and the pending work.
-            (delivery.sink, delivery.is_elsewhere) = (None, false);
+            delivery.sink = None;
+            delivery.is_elsewhere = false;
             delivery.queue.clear();
             delivery.evaluation = None;
         }
+
         for name in &plan.elsewhere {
             self.deliveries
                 .entry(Arc::clone(name))
@@ -510,41 +545,49 @@ impl Alerts {
             let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
             delivery.sink = Some(Arc::new(sink.clone()));
             if plan.is_new {
-                (delivery.retries, delivery.postponed) = (Retries::default(), None);
+                delivery.retries = Retries::default();
+                delivery.postponed = None;
             }
         }
+
         let windows = plan.windows.iter().cloned().map(Arc::new).collect();
         Arc::make_mut(&mut self.quiet).windows = windows;
         self.order_senders(wall);
     }
 
+    /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
     fn avoid(&mut self, servers: Avoided) {
         let before = std::mem::replace(&mut self.avoided, servers);
         for delivery in self.deliveries.values_mut() {
-            let sink = delivery.sink.as_ref();
-            if sink.is_some_and(|it| before.error(it).is_some() && self.avoided.error(it).is_none())
-            {
+            let is_reachable_again = delivery.sink.as_ref().is_some_and(|sink| {
+                before.error(sink).is_some() && self.avoided.error(sink).is_none()
+            });
+            if is_reachable_again {
                 delivery.retries = Retries::default();
             }
         }
     }
 
+    /// Decides for each sink which nodes can send to it, and in which order they take over.
     fn order_senders(&mut self, wall: Wall) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.order = self.order(name, |able| able.knows(name));
-            delivery
-                .order
-                .retain(|node| !delivery.is_elsewhere || *node != self.me);
-            let unserved = delivery.unserved.take().unwrap_or_else(|| Failure {
-                at: wall,
-                since: wall,
-                why: "no live node has the secrets or files that this sink needs".into(),
-                times: 1,
-                is_partial: false,
-            });
-            delivery.unserved =
-                (delivery.is_elsewhere && delivery.order.is_empty()).then_some(unserved);
+            if delivery.is_elsewhere {
+                delivery.order.retain(|node| *node != self.me);
+            }
+
+            if delivery.is_elsewhere && delivery.order.is_empty() {
+                delivery.unserved.get_or_insert_with(|| Failure {
+                    at: wall,
+                    since: wall,
+                    why: "no live node has the secrets or files that this sink needs".into(),
+                    times: 1,
+                    is_partial: false,
+                });
+            } else {
+                delivery.unserved = None;
+            }
         }
         self.deliveries = deliveries;
     }
@@ -563,7 +606,7 @@ impl Alerts {
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()
-            .flat_map(|it| it.order.iter().take(3))
+            .flat_map(|delivery| delivery.order.iter().take(3))
     }
 
     /// The names of all sinks in the config.
@@ -575,13 +618,10 @@ impl Alerts {
         known.map(|(name, _)| &**name)
     }
 
+    /// Applies the current state of a target or node; see [`Input::Subject`].
     fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
-        let before = self.subjects.get(&id);
-        let has_record = self
-            .deliveries
-            .values()
-            .any(|delivery| delivery.records.contains_key(&id));
-        let subject = match (subject, before) {
+        let before = self.subjects.get(&id).cloned();
+        let subject = match (subject, &before) {
             // Other targets may join a recovered target's group until its recovery is sent.
             (Some(mut subject), Some(before)) if subject.state == State::Up => {
                 Arc::make_mut(&mut subject).onset = before.onset;
@@ -591,67 +631,84 @@ impl Alerts {
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };
-        let mut flaps = subject
-            .as_ref()
-            .is_some_and(|s| s.incident(Kind::Flapping).is_some());
-        for delivery in self.deliveries.values_mut().filter(|d| d.sink.is_some()) {
-            delivery.invalidate(&id);
-            let has_incident = |record: &DeliveryRecord| {
-                (subject.as_ref()).is_some_and(|it| it.incident(record.kind).is_some())
-            };
-            if delivery.records(&id).iter().all(has_incident) {
-                delivery.awaited.remove(&id);
-            }
-            let records = delivery.records(&id);
-            flaps |= records.iter().any(|record| record.kind == Kind::Flapping);
-        }
-        match subject
-            .as_ref()
-            .filter(|s| flaps && !s.is_gone && s.state != State::Paused)
-        {
-            Some(subject) if before.is_some_and(|before| before.since == subject.since) => {}
-            Some(_) => drop(self.stable_at.insert(Arc::clone(&id), now + FLAPS_FOR)),
-            None => drop(self.stable_at.remove(&id)),
-        }
-        if before != subject.as_ref() {
+
+        self.invalidate_alerts(&id, subject.as_deref());
+        self.track_stability(now, &id, before.as_deref(), subject.as_deref());
+        if before != subject {
             self.silences.forget(&id);
         }
-        match subject.filter(|subject| has_record || !subject.incidents.is_empty()) {
-            Some(subject) => drop(self.subjects.insert(id, subject)),
-            None => {
-                self.subjects.remove(&id);
-                self.silences.forget(&id);
+
+        // A subject without incidents is still needed to describe the recovery of a delivery record.
+        let has_record = self
+            .deliveries
+            .values()
+            .any(|delivery| delivery.records.contains_key(&id));
+        if let Some(subject) = subject
+            && (has_record || !subject.incidents.is_empty())
+        {
+            self.subjects.insert(id, subject);
+        } else {
+            self.subjects.remove(&id);
+            self.silences.forget(&id);
+        }
+    }
+
+    /// Holds back the queued alerts about a subject that has changed, and stops waiting for its incidents if
+    /// every delivery record now has one.
+    fn invalidate_alerts(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+        let has_incident = |record: &DeliveryRecord| {
+            subject.is_some_and(|subject| subject.incident(record.kind).is_some())
+        };
+        for delivery in self.deliveries.values_mut() {
+            if delivery.sink.is_none() {
+                continue;
+            }
+            delivery.invalidate(id);
+            if delivery.records(id).iter().all(has_incident) {
+                delivery.awaited.remove(id);
             }
         }
     }
 
+    /// Restarts the time that a flapping target needs to count as stable, whenever its state changes.
+    fn track_stability(
+        &mut self,
+        now: Time,
+        id: &Arc<str>,
+        before: Option<&Subject>,
+        subject: Option<&Subject>,
+    ) {
+        let Some(subject) = subject.filter(|subject| self.is_flapping(id, subject)) else {
+            self.stable_at.remove(id);
+            return;
+        };
+
+        let has_changed_state = before.is_none_or(|before| before.since != subject.since);
+        if has_changed_state {
+            self.stable_at.insert(Arc::clone(id), now + FLAPS_FOR);
+        }
+    }
+
+    /// Whether an active target is flapping, according to its own incidents or to a delivery record.
+    fn is_flapping(&self, id: &str, subject: &Subject) -> bool {
+        if subject.is_gone || subject.state == State::Paused {
+            return false;
+        }
+
+        let mut records = self
+            .deliveries
+            .values()
+            .filter(|delivery| delivery.sink.is_some())
+            .flat_map(|delivery| delivery.records(id));
+        subject.incident(Kind::Flapping).is_some()
+            || records.any(|record| record.kind == Kind::Flapping)
+    }
+
+    /// Applies the current values of a store key; see [`Input::Stored`].
     fn stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
-            Key::Delivery(sink, id) => {
-                let record = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
-                let subject = self.subjects.get(&id);
-                let is_ahead = |new: &&DeliveryRecord| {
-                    subject.is_none_or(|it| it.incident(new.kind).is_none())
-                };
-                let delivery = self.deliveries.entry(sink).or_default();
-                delivery.invalidate(&id);
-                let is_new = |new: &&DeliveryRecord| {
-                    let mut known = delivery.records.get(&id).into_iter().flatten();
-                    !known.any(|it| (it.kind, it.began) == (new.kind, new.began))
-                };
-                if let Some(new) = record.iter().filter(is_ahead).find(is_new) {
-                    let age = Duration::from_millis(wall.0.abs_diff(new.at.0));
-                    let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
-                    delivery.awaited.insert(Arc::clone(&id), now + wait);
-                }
-                if record.is_empty() {
-                    delivery.awaited.remove(&id);
-                    delivery.records.remove(&id);
-                } else {
-                    delivery.records.insert(id, record);
-                }
-            }
+            Key::Delivery(sink, id) => self.stored_records(now, wall, sink, id, entries),
             Key::OpenGroup(sink, group) => {
                 let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
                 match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
@@ -660,34 +717,11 @@ impl Alerts {
                 };
             }
             Key::Failure(sink, node) => {
-                let failures = &mut self.deliveries.entry(sink).or_default().failures;
-                failures.set(
-                    &node,
-                    newest.and_then(|bytes| Failure::decode(bytes).ok()),
-                    now,
-                );
+                let failure = newest.and_then(|bytes| Failure::decode(bytes).ok());
+                let delivery = self.deliveries.entry(sink).or_default();
+                delivery.failures.set(&node, failure, now);
             }
-            Key::Silence(id) => {
-                let read = |bytes: &Vec<u8>| Silence::decode(Arc::clone(&id), bytes).ok();
-                let silences = entries.iter().filter_map(read);
-                let silence = silences.max_by_key(|silence| (silence.updated, silence.until));
-                let all = &mut Arc::make_mut(&mut self.quiet).silences;
-                if let Some(silence) = silence {
-                    self.silences_received.insert(Arc::clone(&id), now);
-                    all.insert(id, Arc::new(silence));
-                } else {
-                    self.silences_received.remove(&id);
-                    all.remove(&id);
-                }
-                // Discard the queued alerts, because the changed silence may cover some of them.
-                for delivery in self.deliveries.values_mut() {
-                    delivery.queue.clear();
-                    if let Some(due) = &mut delivery.evaluation {
-                        due.are_silences_old = true;
-                    }
-                }
-                self.dispatch_at(now + SLICE_EVERY);
-            }
+            Key::Silence(id) => self.stored_silence(now, id, entries),
             Key::Warnings(_)
             | Key::Heartbeat(_)
             | Key::Container(_)
@@ -699,6 +733,73 @@ impl Alerts {
         }
     }
 
+    /// Replaces a sink's delivery records about the target or node `id` with the stored ones.
+    fn stored_records(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        sink: Arc<str>,
+        id: Arc<str>,
+        entries: &[Vec<u8>],
+    ) {
+        let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
+        let delivery = self.deliveries.entry(sink).or_default();
+        delivery.invalidate(&id);
+        if records.is_empty() {
+            delivery.awaited.remove(&id);
+            delivery.records.remove(&id);
+            return;
+        }
+
+        // A peer's record may arrive before the incident that it describes, which looks as if the incident
+        // had ended. Delay the recovery, so that the incident can arrive.
+        let subject = self.subjects.get(&id);
+        let lacks_incident = |record: &DeliveryRecord| {
+            subject.is_none_or(|subject| subject.incident(record.kind).is_none())
+        };
+        let is_known = |record: &DeliveryRecord| {
+            delivery
+                .records(&id)
+                .iter()
+                .any(|known| known.kind == record.kind && known.began == record.began)
+        };
+        let early = records
+            .iter()
+            .find(|record| lacks_incident(record) && !is_known(record));
+        if let Some(early) = early {
+            let age = Duration::from_millis(wall.0.abs_diff(early.at.0));
+            let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
+            delivery.awaited.insert(Arc::clone(&id), now + wait);
+        }
+
+        delivery.records.insert(id, records);
+    }
+
+    /// Adds, replaces or removes a silence. Of concurrent values, the one that was updated last wins.
+    fn stored_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
+        let latest = entries
+            .iter()
+            .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
+            .max_by_key(|silence| (silence.updated, silence.until));
+        let silences = &mut Arc::make_mut(&mut self.quiet).silences;
+        if let Some(silence) = latest {
+            self.silences_received.insert(Arc::clone(&id), now);
+            silences.insert(id, Arc::new(silence));
+        } else {
+            self.silences_received.remove(&id);
+            silences.remove(&id);
+        }
+
+        // Discard the queued alerts, because the changed silence may cover some of them.
+        for delivery in self.deliveries.values_mut() {
+            delivery.queue.clear();
+            if let Some(due) = &mut delivery.evaluation {
+                due.are_silences_old = true;
+            }
+        }
+        self.dispatch_at(now + SLICE_EVERY);
+    }
+
     /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
     /// The callback `fails` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
@@ -707,35 +808,55 @@ impl Alerts {
         }
         self.next_dispatch = None;
         self.silences.renew_budget();
-        let is_evaluating = self.next_slice.is_some();
-        if !is_evaluating && self.next_evaluation().is_some_and(|due| due <= now) {
-            (self.evaluated_at, self.is_dirty, self.wake) = (now, false, None);
-            self.expire_flapping(now, wall);
-            self.forget_old_silences(now, wall);
-            self.review_acknowledgements(now, wall);
-            self.refresh_silences(now, wall);
-            self.each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
-            self.next_slice = Some(now);
-            if let Some(next) = self.quiet.next(wall) {
-                self.wake_at(now, wall, next);
-            }
+
+        let is_searching = self.next_slice.is_some();
+        if !is_searching && self.next_evaluation().is_some_and(|due| due <= now) {
+            self.begin_search(now, wall);
         } else if self.silences.has_backlog() {
+            // Match the incidents that exceeded an earlier turn's budget. Another search uses the results.
             self.silences.resume(&self.subjects);
             self.is_dirty = true;
         }
-        if self.next_slice.take_if(|at| *at <= now).is_some() {
-            self.each_sink(|this, sink, delivery| {
-                this.continue_evaluation(sink, delivery, now, wall, fails)
-            });
-            if self.next_slice.is_none() {
-                self.drop_healthy_subjects();
-            }
+        if self.next_slice.is_some_and(|at| at <= now) {
+            self.continue_search(now, wall, fails);
         }
         if self.silences.has_backlog() {
             self.dispatch_at(now + SLICE_EVERY);
         }
+
         self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
         self.publish_status();
+    }
+
+    /// Updates the state that depends on time, and begins an evaluation for each sink.
+    fn begin_search(&mut self, now: Time, wall: Wall) {
+        self.evaluated_at = now;
+        self.is_dirty = false;
+        self.wake = None;
+
+        self.expire_flapping(now, wall);
+        self.forget_old_silences(now, wall);
+        self.review_acknowledgements(now, wall);
+        self.refresh_silences(now, wall);
+
+        self.each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
+        self.next_slice = Some(now);
+        if let Some(next) = self.quiet.next(wall) {
+            self.wake_at(now, wall, next);
+        }
+    }
+
+    /// Runs one slice of each sink's evaluation.
+    fn continue_search(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
+        // Each evaluation that remains unfinished sets `next_slice` again.
+        self.next_slice = None;
+        self.each_sink(|this, sink, delivery| {
+            this.continue_evaluation(sink, delivery, now, wall, fails)
+        });
+
+        if self.next_slice.is_none() {
+            self.drop_healthy_subjects();
+        }
     }
 
     /// Sets whether a config revision is waiting to be applied. While one is waiting, an unknown target does
@@ -772,10 +893,23 @@ impl Alerts {
         self.wake(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
 
+    /// Notes that a write is durable. If a message has waited only for that write, it can be sent.
     fn safe(&mut self, now: Time, write: u64) {
-        let mut attempts = self.deliveries.values_mut().flat_map(|d| &mut d.attempts);
-        if attempts.any(|attempt| attempt.waits.remove(&write) && attempt.waits.is_empty()) {
+        let is_message_ready = self
+            .deliveries
+            .values_mut()
+            .flat_map(|delivery| &mut delivery.attempts)
+            .any(|attempt| attempt.waits.remove(&write) && attempt.waits.is_empty());
+        if is_message_ready {
             self.dispatch_at(now);
         }
     }
+}
+
+/// Removes the flapping incident of a target that has become stable.
+fn end_flapping(subject: &mut Subject) {
+    subject.look_at = None;
+    let mut incidents = std::mem::take(&mut subject.incidents).into_vec();
+    incidents.retain(|incident| incident.kind != Kind::Flapping);
+    subject.incidents = incidents.into();
 }
