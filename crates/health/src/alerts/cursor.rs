@@ -29,7 +29,8 @@ impl<'a, T> Cursor<'a, T> {
 
     /// The value of `key`, which must be greater than the key of the previous call.
     pub(super) fn get(&mut self, key: &str) -> Option<&'a T> {
-        if **self.rest.peek()?.0 < *key {
+        let (next_key, _) = self.rest.peek()?;
+        if ***next_key < *key {
             self.seek(key);
         }
         self.next_if(key)
@@ -49,7 +50,8 @@ impl<'a, T> Cursor<'a, T> {
     }
 
     fn next_if(&mut self, key: &str) -> Option<&'a T> {
-        Some(self.rest.next_if(|it| **it.0 == *key)?.1)
+        let (_, value) = self.rest.next_if(|(next_key, _)| ***next_key == *key)?;
+        Some(value)
     }
 }
 

@@ -80,36 +80,62 @@ impl Due {
     }
 }
 
+/// A target or node that has an outage.
+struct Outage<'a> {
+    id: &'a Arc<str>,
+    subject: &'a Subject,
+    incident: &'a Incident,
+}
+
+impl Outage<'_> {
+    fn is_delivered(&self, delivery: &Delivery) -> bool {
+        delivery
+            .records(self.id)
+            .iter()
+            .any(|record| record.is_delivered && record.is(self.subject, self.incident))
+    }
+}
+
 impl Evaluation<'_> {
     /// Compares the next `slice` targets and nodes, and the next `slice` delivery records, to find due
     /// alerts. Returns whether all have now been compared.
     pub(super) fn compare(mut self, delivery: &mut Delivery, slice: usize) -> bool {
         if !self.due.has_all_problems {
-            let mut subjects = following(self.subjects, self.due.subject.as_deref());
-            let mut records = Cursor::new(&delivery.records);
-            let mut last = None;
-            for (id, subject) in subjects.by_ref().take(slice) {
-                let records = records.get(id).map_or(&[][..], Vec::as_slice);
-                for incident in &subject.incidents {
-                    if let Some(record) = self.problem(delivery, (id, records), subject, incident) {
-                        self.push(id, Act::Begins, record);
-                    }
-                }
-                self.due.has_dependents |= !subject.depends_on.is_empty();
-                self.due.awaits_checks |= subject.awaits_check;
-                self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
-                last = Some(id);
-            }
-            self.due.subject = last.cloned();
-            delivery.held.extend(self.due.held.drain(..));
-            if subjects.next().is_some() {
+            self.due.has_all_problems = self.find_problems(delivery, slice);
+            if !self.due.has_all_problems {
                 return false;
             }
-            self.due.has_all_problems = true;
+            // These steps need the alerts about all open incidents, so they follow the last slice.
             self.suppress_dependents(delivery);
             self.due.groups = Groups::new(&self.due.alerts, self.defect);
         }
+
         self.recoveries_and_repeats(delivery, slice)
+    }
+
+    /// Finds the due alerts about the open incidents of the next `slice` targets and nodes. Returns whether
+    /// all have now been visited.
+    fn find_problems(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
+        let mut subjects = following(self.subjects, self.due.subject.as_deref());
+        let mut records = Cursor::new(&delivery.records);
+        let mut last = None;
+        for (id, subject) in subjects.by_ref().take(slice) {
+            let records = records.get(id).map_or(&[][..], Vec::as_slice);
+            for incident in &subject.incidents {
+                if let Some(record) = self.problem(delivery, id, records, subject, incident) {
+                    self.push(id, Act::Begins, record);
+                }
+            }
+
+            self.due.has_dependents |= !subject.depends_on.is_empty();
+            self.due.awaits_checks |= subject.awaits_check;
+            self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
+            last = Some(id);
+        }
+
+        self.due.subject = last.cloned();
+        delivery.held.extend(self.due.held.drain(..));
+        subjects.next().is_none()
     }
 
     fn push(&mut self, id: &Arc<str>, act: Act, record: DeliveryRecord) {
@@ -123,6 +149,7 @@ impl Evaluation<'_> {
         });
     }
 
+    /// Whether the target has shared a ring, and the result of its recheck is expected soon.
     fn awaits_recheck(&self, subject: &Subject, records: &[DeliveryRecord]) -> bool {
         let soon = after(self.wall, CLOCK_TOLERANCE);
         records.iter().any(|record| {
@@ -143,6 +170,8 @@ impl Evaluation<'_> {
         at <= self.wall
     }
 
+    /// Whether `span` has passed since `since`. A start far in the future comes from a wrong clock, and must
+    /// not delay an alert.
     fn has_lasted(&mut self, since: Wall, span: Duration) -> bool {
         span.is_zero() || since > after(self.wall, CLOCK_AHEAD) || self.is_due(after(since, span))
     }
@@ -153,8 +182,9 @@ impl Evaluation<'_> {
 
     fn matches(&self, subject: &Subject, kind: Kind) -> bool {
         let patterns = self.silences.patterns;
-        self.sink
-            .is_routed(&subject.notify, |it| it.holds(subject, kind, patterns))
+        self.sink.is_routed(&subject.notify, |matcher| {
+            matcher.holds(subject, kind, patterns)
+        })
     }
 
     /// Whether the sink receives the alert about the outage of a dependency or zone.
@@ -163,11 +193,13 @@ impl Evaluation<'_> {
             // An outage is pending for a moment after a restart, which must not release its dependents.
             let outage = cause.incident(Kind::Outage);
             self.matches(cause, Kind::Outage)
-                && outage
-                    .is_none_or(|it| it.level == PENDING || is_subscribed(self.sink, cause, it))
+                && outage.is_none_or(|outage| {
+                    outage.level == PENDING || is_subscribed(self.sink, cause, outage)
+                })
         })
     }
 
+    /// Whether an acknowledgement or a silence covers an incident at the time `at`. `None` means now.
     fn coverage(
         &mut self,
         id: &Arc<str>,
@@ -181,6 +213,7 @@ impl Evaluation<'_> {
         {
             return Coverage::Silenced(Arc::clone(title));
         }
+
         let coverage = self.silences.coverage(id, subject, (kind, at));
         self.due.is_incomplete |= coverage == Coverage::Unknown;
         coverage
@@ -190,47 +223,27 @@ impl Evaluation<'_> {
     fn problem(
         &mut self,
         delivery: &Delivery,
-        (id, records): (&Arc<str>, &[DeliveryRecord]),
+        id: &Arc<str>,
+        records: &[DeliveryRecord],
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        if incident.level == PENDING || !self.is_for_sink(subject, incident) {
+        if incident.level == PENDING {
             let is_sent = records
                 .iter()
-                .any(|it| it.is_delivered && it.is(subject, incident));
-            self.due.has_pending |= incident.level == PENDING && !is_sent && !subject.is_node;
+                .any(|record| record.is_delivered && record.is(subject, incident));
+            self.due.has_pending |= !is_sent && !subject.is_node;
+            return None;
+        }
+        if !self.is_for_sink(subject, incident) {
             return None;
         }
 
-        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
-        // the most severe, then the latest.
-        let known = records
-            .iter()
-            .filter(|record| record.covers(subject, incident) && !record.is_replaced(records));
-        let known = known.max_by_key(|record| (record.is_delivered, record.level, record.at));
-        let is_open = !self.due.is_closed;
-        let record = match known {
-            Some(known) => {
-                let may_begin = is_open || self.is_retry(delivery, id, known);
-                self.again(known, incident, may_begin)?
-            }
-            None => {
-                let record = self.new_record(records, subject, incident);
-                let may_begin = is_open || self.is_retry(delivery, id, &record);
-                (may_begin && self.is_first_due(id, subject, incident)).then_some(record)?
-            }
-        };
-
-        let is_withheld = match incident.kind {
-            Kind::Flapping => !self.flaps(delivery, id, subject),
-            Kind::Certificate | Kind::Domain => {
-                incident.began <= self.wall && self.gets_expiry_as_outage(delivery, id, subject)
-            }
-            Kind::Outage | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
-        };
-        if is_withheld {
+        let record = self.due_record(delivery, id, records, subject, incident)?;
+        if self.is_withheld(delivery, id, subject, incident) {
             return None;
         }
+
         match self.coverage(id, subject, incident.kind, None) {
             Coverage::Clear => Some(record),
             Coverage::Silenced(title) if !record.is_delivered => {
@@ -239,6 +252,55 @@ impl Evaluation<'_> {
             }
             Coverage::Silenced(_) | Coverage::Unknown => None,
         }
+    }
+
+    /// The record for the first or a further alert about `incident`, if it is time for one.
+    fn due_record(
+        &mut self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        records: &[DeliveryRecord],
+        subject: &Subject,
+        incident: &Incident,
+    ) -> Option<DeliveryRecord> {
+        // After a partition, one incident may have a record from each side. Prefer a delivered record, then
+        // the most severe, then the latest.
+        let known = records
+            .iter()
+            .filter(|record| record.covers(subject, incident) && !record.is_replaced(records))
+            .max_by_key(|record| (record.is_delivered, record.level, record.at));
+        if let Some(known) = known {
+            return self.again(delivery, id, known, incident);
+        }
+
+        let record = self.new_record(records, subject, incident);
+        let is_due =
+            self.may_begin(delivery, id, &record) && self.is_first_due(id, subject, incident);
+        is_due.then_some(record)
+    }
+
+    /// Whether this sink does not need a warning that is otherwise due.
+    fn is_withheld(
+        &mut self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        subject: &Subject,
+        incident: &Incident,
+    ) -> bool {
+        match incident.kind {
+            Kind::Flapping => !self.flaps(delivery, id, subject),
+            Kind::Certificate | Kind::Domain => {
+                // For these kinds, `began` is the time of the expiry.
+                let has_expired = incident.began <= self.wall;
+                has_expired && self.gets_expiry_as_outage(delivery, id, subject)
+            }
+            Kind::Outage | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => false,
+        }
+    }
+
+    /// Whether the sink's hours allow a new or more severe alert. Outside them, only retries are sent.
+    fn may_begin(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        !self.due.is_closed || self.is_retry(delivery, id, record)
     }
 
     /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
@@ -262,8 +324,8 @@ impl Evaluation<'_> {
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
         // The keys are derived from the start. All senders find the same new one without reading a clock.
-        let outgrown = records.iter().filter(|it| it.is(subject, incident));
-        if let Some(began) = outgrown.map(|it| it.began).max() {
+        let outgrown = records.iter().filter(|record| record.is(subject, incident));
+        if let Some(began) = outgrown.map(|record| record.began).max() {
             record.began = after(began.max(incident.floor), Duration::from_millis(1));
         }
         record
@@ -291,10 +353,14 @@ impl Evaluation<'_> {
         {
             delay = delay.saturating_sub(flapping.downtime);
         }
+
         if self.has_lasted(outage.began, delay) {
             return true;
         }
-        if after(outage.began, delay) <= after(self.wall, DEPENDENCY_WAIT) && !subject.is_node {
+
+        // An alert that is almost due already suppresses the alerts of the target's dependents.
+        let is_imminent = after(outage.began, delay) <= after(self.wall, DEPENDENCY_WAIT);
+        if is_imminent && !subject.is_node {
             self.due.imminent.insert(Arc::clone(id));
         }
         false
@@ -315,19 +381,16 @@ impl Evaluation<'_> {
     /// due, or the incident has become more severe, returns the record for the new alert.
     fn again(
         &mut self,
+        delivery: &Delivery,
+        id: &Arc<str>,
         known: &DeliveryRecord,
         incident: &Incident,
-        may_begin: bool,
     ) -> Option<DeliveryRecord> {
         let is_worse = incident.level > known.level;
-        // Ignore `remind` for certificates and domains: their warnings repeat on the days listed in `STEPS`.
-        let remind = self.sink.remind.filter(|_| incident.kind.asset().is_none());
-        let is_open = !self.due.is_closed;
-        if !known.is_delivered
-            || is_worse && may_begin
-            || is_open && known.is_restored && self.has_lasted(known.at, RESTORED_AFTER)
-            || is_open && remind.is_some_and(|span| self.has_lasted(known.at, span))
-        {
+        let is_due = !known.is_delivered
+            || (is_worse && self.may_begin(delivery, id, known))
+            || self.is_reminder_due(known, incident);
+        if is_due {
             // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
             let is_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
@@ -339,11 +402,31 @@ impl Evaluation<'_> {
                 ..*known
             });
         }
+
         // If the last message reached only some recipients, send the message again to the other recipients.
-        (!known.reached.is_empty()).then(|| DeliveryRecord {
+        let has_missed_some = !known.reached.is_empty();
+        has_missed_some.then(|| DeliveryRecord {
             times: known.times.saturating_sub(1),
             ..known.clone()
         })
+    }
+
+    /// Whether a delivered alert is sent again, because of the sink's `remind` or a restore from a backup.
+    fn is_reminder_due(&mut self, known: &DeliveryRecord, incident: &Incident) -> bool {
+        if self.due.is_closed {
+            return false;
+        }
+        if known.is_restored && self.has_lasted(known.at, RESTORED_AFTER) {
+            return true;
+        }
+
+        // Ignore `remind` for certificates and domains: their warnings repeat on the days listed in `STEPS`.
+        let is_expiry = incident.kind.asset().is_some();
+        !is_expiry
+            && self
+                .sink
+                .remind
+                .is_some_and(|span| self.has_lasted(known.at, span))
     }
 
     /// Whether the sink learns of an expiry through an outage, so that a warning would repeat it. The
@@ -358,18 +441,22 @@ impl Evaluation<'_> {
             // The verdict is pending. A domain whose renewal is merely unpaid will be up.
             return subject.state == State::Unknown;
         };
-        let expiries = [Reason::CertExpired, Reason::DomainExpired];
-        if !expiries
+        let is_caused_by_expiry = [Reason::CertExpired, Reason::DomainExpired]
             .iter()
-            .any(|it| *subject.reason == it.description())
-        {
+            .any(|reason| *subject.reason == reason.description());
+        if !is_caused_by_expiry {
             return false;
         }
-        let is_sent = delivery.records(id).iter().any(|it| it.is(subject, outage));
-        is_sent
-            || outage.level == PENDING
-            || self.is_for_sink(subject, outage)
-                && self.coverage(id, subject, Kind::Outage, None) == Coverage::Clear
+
+        let is_sent = delivery
+            .records(id)
+            .iter()
+            .any(|record| record.is(subject, outage));
+        if is_sent || outage.level == PENDING {
+            return true;
+        }
+        self.is_for_sink(subject, outage)
+            && self.coverage(id, subject, Kind::Outage, None) == Coverage::Clear
     }
 
     /// Whether the sink gets the warning that this target is flapping.
@@ -377,112 +464,156 @@ impl Evaluation<'_> {
         let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
         };
-        let mut is_clear = |kind, at| self.coverage(id, subject, kind, at) == Coverage::Clear;
-        let counts = delivery
+
+        let is_sent = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(subject, incident))
-            || is_clear(Kind::Flapping, None) && {
-                let downs = subject.downs.iter();
-                downs
-                    .filter(|at| is_clear(Kind::Outage, Some(**at)))
-                    .count()
-                    >= FLAPS
-            };
-        counts && self.is_for_sink(subject, incident)
+            .any(|record| record.is(subject, incident));
+        let counts_as_flapping = is_sent || self.flaps_outside_silences(id, subject);
+        counts_as_flapping && self.is_for_sink(subject, incident)
+    }
+
+    /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.
+    fn flaps_outside_silences(&mut self, id: &Arc<str>, subject: &Subject) -> bool {
+        if self.coverage(id, subject, Kind::Flapping, None) != Coverage::Clear {
+            return false;
+        }
+
+        let unsilenced = subject
+            .downs
+            .iter()
+            .filter(|at| self.coverage(id, subject, Kind::Outage, Some(**at)) == Coverage::Clear);
+        unsilenced.count() >= FLAPS
     }
 
     /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
         delivery.explained.clear();
-        let subjects = self.subjects;
         if !self.due.has_dependents {
             return;
         }
-        let outages = self
+
+        let outages: Vec<Outage<'_>> = self
+            .subjects
+            .iter()
+            .filter_map(|(id, subject)| {
+                let incident = subject.incident(Kind::Outage)?;
+                Some(Outage {
+                    id,
+                    subject,
+                    incident,
+                })
+            })
+            .collect();
+        // An alert that keeps failing may never arrive, so it suppresses nothing.
+        let sending: BTreeSet<&Arc<str>> = self
             .due
             .alerts
             .iter()
-            .filter(|a| a.record.kind == Kind::Outage);
-        let is_stuck = |alert: &Alert| delivery.retries.is_stuck(alert);
-        let sending: BTreeSet<&Arc<str>> =
-            outages.filter(|a| !is_stuck(a)).map(|a| &a.id).collect();
-        let down = subjects
-            .iter()
-            .filter_map(|(id, s)| Some((id, s, s.incident(Kind::Outage)?)));
-        let down: Vec<_> = down.collect();
-        let is_notified = |&node: &usize| {
-            let (id, subject, outage) = down[node];
+            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
+            .map(|alert| &alert.id)
+            .collect();
+        delivery.explained = self.explained_outages(&outages, |outage| {
             // The result of a dependency's check decides whether its dependents need an alert.
-            subject.awaits_check
-                || sending.contains(id)
-                || self.due.imminent.contains(id)
-                || delivery
-                    .records(id)
-                    .iter()
-                    .any(|record| record.is_delivered && record.is(subject, outage))
+            outage.subject.awaits_check
+                || sending.contains(outage.id)
+                || self.due.imminent.contains(outage.id)
+                || outage.is_delivered(delivery)
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
-        };
-        let mut graph = Graph::new(down.iter().map(|(id, s, _)| (&***id, &*s.depends_on)));
+        });
+
+        self.due.alerts.retain(|alert| {
+            alert.record.kind != Kind::Outage || !delivery.explained.contains(&alert.id)
+        });
+    }
+
+    /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
+    fn explained_outages(
+        &self,
+        outages: &[Outage<'_>],
+        is_notified: impl Fn(&Outage<'_>) -> bool,
+    ) -> BTreeSet<Arc<str>> {
+        // The nodes of the graph are indices into `outages`, and a node's parents are its dependencies.
+        let dependencies = outages
+            .iter()
+            .map(|outage| (&**outage.id, &*outage.subject.depends_on));
+        let mut graph = Graph::new(dependencies);
         // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
         // alerts of dependents that no node can check either.
-        graph.retain(|node, parent| down[node].1.is_unchecked || !down[parent].1.is_unchecked);
-        // For each outage in `down`, whether the sink knows of that outage or of a dependency's outage.
-        let mut causes = vec![false; down.len()];
+        let is_unchecked = |node: usize| outages[node].subject.is_unchecked;
+        graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
+
+        // For each outage, whether the sink knows of that outage or of a dependency's outage.
+        let mut causes = vec![false; outages.len()];
         let mut explained = BTreeSet::new();
         for members in graph.components() {
             // `members` is one target, or all targets of a dependency cycle. Read `causes` for all members
             // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
             let mut parents = members.iter().flat_map(|node| graph.parents(*node));
             let has_cause = parents.any(|parent| causes[*parent])
-                || members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect);
-            let is_known = has_cause || members.iter().any(is_notified);
+                || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
+            let is_known = has_cause || members.iter().any(|node| is_notified(&outages[*node]));
+
             for node in members {
                 causes[node] = is_known;
-                explained.extend(has_cause.then(|| Arc::clone(down[node].0)));
+                if has_cause {
+                    explained.insert(Arc::clone(outages[node].id));
+                }
             }
         }
-        delivery.explained = explained;
-        self.due
-            .alerts
-            .retain(|a| a.record.kind != Kind::Outage || !delivery.explained.contains(&a.id));
+        explained
     }
 
+    /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
+    /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
     fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let groups = &mut delivery.groups;
-        let mut all = following(&delivery.records, self.due.record.as_deref());
+        let mut remaining = following(&delivery.records, self.due.record.as_deref());
         let mut subjects = Cursor::new(self.subjects);
         let mut last = None;
-        for (id, records) in all.by_ref().take(slice) {
+        for (id, records) in remaining.by_ref().take(slice) {
             let subject = subjects.get(id).map(Arc::as_ref);
             last = Some(id);
             for record in records {
-                if let Some(subject) = subject.filter(|_| record.kind == Kind::Outage) {
+                if let Some(subject) = subject
+                    && record.kind == Kind::Outage
+                {
                     self.add_to_group(id, record, subject, &delivery.rechecks);
                 }
-                let open: &mut Option<Kind> = groups.entry(record.group).or_default();
-                if !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record) {
-                    let mut record = record.clone();
-                    if !record.is_ending {
-                        record.reached.clear();
-                    }
-                    self.push(id, Act::Ends, record);
+                // Every group that has a record gets an entry, even if all of its incidents have ended.
+                let open_kind = delivery.groups.entry(record.group).or_default();
+
+                let has_ended =
+                    !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record);
+                if has_ended {
+                    self.push_recovery(id, record);
                     continue;
                 }
+
                 // Incidents that were first sent together form a group. An ongoing incident keeps its group
                 // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
                 if record.times > 0 {
-                    *open = Some(open.map_or(record.kind, |open| open.min(record.kind)));
+                    *open_kind = Some(open_kind.map_or(record.kind, |kind| kind.min(record.kind)));
                     add_member(&mut delivery.members, id, record);
                 }
+
                 let repeats = self.sink.repeat.is_some() && record.is_delivered;
                 if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
                     self.push(id, Act::Repeats, record.clone());
                 }
             }
         }
+
         self.due.record = last.cloned();
-        all.next().is_none()
+        remaining.next().is_none()
+    }
+
+    fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
+        let mut record = record.clone();
+        // Unless `is_ending` is set, `reached` lists the recipients of the alert, which need the recovery too.
+        if !record.is_ending {
+            record.reached.clear();
+        }
+        self.push(id, Act::Ends, record);
     }
 
     /// Adds an outage to its group. If its sharing has ended, it gets the time of its recheck first.
@@ -513,22 +644,26 @@ impl Evaluation<'_> {
             // if `id` is a node, or if a pending config revision may define the target.
             return is_node(id) || self.awaits_targets;
         };
-        subject
+        let has_incident = subject
             .incidents
             .iter()
-            .any(|incident| record.is(subject, incident))
-            || match record.kind {
-                // A flapping incident lasts while the target is down or has not been stable long enough.
-                Kind::Flapping => {
-                    subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
-                }
-                Kind::Outage => self.awaits_stability(id, subject, record),
-                Kind::Certificate
-                | Kind::Domain
-                | Kind::Condition(_)
-                | Kind::LongPause
-                | Kind::Fault(_) => false,
+            .any(|incident| record.is(subject, incident));
+        if has_incident {
+            return true;
+        }
+
+        match record.kind {
+            // A flapping incident lasts while the target is down or has not been stable long enough.
+            Kind::Flapping => {
+                subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
             }
+            Kind::Outage => self.awaits_stability(id, subject, record),
+            Kind::Certificate
+            | Kind::Domain
+            | Kind::Condition(_)
+            | Kind::LongPause
+            | Kind::Fault(_) => false,
+        }
     }
 
     /// Whether the alert about an earlier outage stays open, because its target is flapping.
@@ -538,15 +673,19 @@ impl Evaluation<'_> {
         subject: &Subject,
         record: &DeliveryRecord,
     ) -> bool {
-        if record.level < CERTAIN || subject.flapping.is_none_or(|it| record.began < it.floor) {
+        let is_part_of_flapping = subject
+            .flapping
+            .is_some_and(|flapping| record.began >= flapping.floor);
+        if record.level < CERTAIN || !is_part_of_flapping {
             return false;
         }
         // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
         if subject.state != State::Up {
             return true;
         }
+
         self.flapping(id, subject)
-            .is_some_and(|it| !self.has_lasted(it.changed_at, FLAPS_FOR))
+            .is_some_and(|flapping| !self.has_lasted(flapping.changed_at, FLAPS_FOR))
     }
 }
 
