@@ -11,7 +11,7 @@ use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
-use super::retry::Retries;
+use super::retry::{Retries, Retry};
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::silences::Coverage;
 use super::{Act, Alerts, Hours, Kind, SLICE_EVERY, Sink, after};
@@ -22,6 +22,36 @@ use crate::timing::{
 
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
+
+/// Which of the alerts that have not been attempted yet are held back.
+struct Waiting {
+    /// Outage alerts wait, because more are likely to follow.
+    outages: bool,
+    /// The recoveries of outages wait for the rest of their group.
+    recoveries: bool,
+    /// The incidents of targets and nodes that have recovered and failed again. The new alert is held until the
+    /// recovery has been attempted, so that the sink receives them in order.
+    blocked: BTreeSet<(Arc<str>, Kind)>,
+}
+
+/// What the alerts of one message have in common. The order of the fields decides between messages that are
+/// equally urgent.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BatchKey {
+    priority: Priority,
+    /// See [`Batch::failures`].
+    failures: Option<u32>,
+    /// Some node has attempted to send the alerts.
+    is_attempted: bool,
+    /// See [`Retry::batch`].
+    retry_batch: Option<u64>,
+    act: Act,
+    kind: Kind,
+    /// The group, if the sink needs a separate message for each.
+    group: Option<u64>,
+    /// The recipients that have the alerts already.
+    reached: Vec<u64>,
+}
 
 impl Alerts {
     /// Begins to rebuild a sink's queue from the current state.
@@ -34,6 +64,67 @@ impl Alerts {
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
+        delivery.held.retain(|id, _| self.subjects.contains_key(id));
+        self.expire_awaited(sink, delivery, now);
+        self.track_backlog(sink, delivery, now, wall);
+
+        if !self.is_complete || now < self.hold_until {
+            // This node may not know all incidents yet. Try again later, because a missing incident would be
+            // mistaken for a recovery.
+            self.wake(self.hold_until.max(now + POLL_EVERY));
+            return;
+        }
+
+        // The stored failures decide which node sends, so update them first.
+        self.expire_oldest_failure(sink, delivery, now);
+        self.exclude_older_releases(sink, delivery, now, wall);
+        self.defer_to_peers(sink, delivery, now, wall);
+        if !self.is_sender(delivery) {
+            reset_sender_state(delivery, now);
+            return;
+        }
+
+        self.schedule_repeats(sink, delivery, now);
+        // The sink's hours may begin or end at the next full minute.
+        if sink.hours.is_some() && !self.subjects.is_empty() {
+            self.wake_at(now, wall, Hours::next_minute(wall));
+        }
+
+        delivery.groups.clear();
+        delivery.members.clear();
+        delivery.evaluation = Some(Due::new(sink, delivery, wall));
+    }
+
+    /// Removes the expired entries of [`Delivery::awaited`], which delays the recovery of a delivery record
+    /// that arrived before its incident.
+    fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        // Nothing expires while this node's link is lossy, because the incident may be in transit.
+        if !self.avoided.is_lossy(sink) {
+            delivery.awaited.retain(|id, until| {
+                let mut records = delivery.records.get(id).into_iter().flatten();
+                // No check on this node would find a peer's fault, so only that peer can report it.
+                let is_fault =
+                    super::node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+                let is_delayed =
+                    self.has_lossy_peer && (is_fault || records.all(|record| record.times == 0));
+                let extension = if is_delayed {
+                    LOSSY_MAX
+                } else {
+                    Duration::ZERO
+                };
+                *until + extension > now
+            });
+        }
+
+        if let Some(until) = delivery.awaited.values().min() {
+            self.wake((*until).max(now + POLL_EVERY * 4));
+        }
+    }
+
+    /// Suspends the calls to dead man's switches when a sink works again after a long failure. The alerts that
+    /// have piled up meanwhile need time to be sent.
+    fn track_backlog(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
+        // A failure of this node's link suspends the calls to this sink only.
         if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
             delivery.avoided_since.get_or_insert(now);
         } else if let Some(since) = delivery.avoided_since.take()
@@ -41,69 +132,42 @@ impl Alerts {
         {
             delivery.settled_at = now + BACKLOG;
         }
-        // `awaited` delays the recovery of a delivery record that arrived before its incident. Remove expired
-        // delays, but not while this node's link is lossy, because the incident may be in transit.
-        if !self.avoided.is_lossy(sink) {
-            let records = &delivery.records;
-            delivery.awaited.retain(|id, until| {
-                let mut records = records.get(id).into_iter().flatten();
-                // No check on this node would find a peer's fault, so only that peer can report it.
-                let is_fault =
-                    super::node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-                let is_delayed =
-                    self.has_lossy_peer && (is_fault || records.all(|it| it.times == 0));
-                *until + LOSSY_MAX * u32::from(is_delayed) > now
-            });
-        }
-        if let Some(until) = delivery.awaited.values().min() {
-            self.wake((*until).max(now + POLL_EVERY * 4));
-        }
+
+        // A failure of all nodes to reach the sink suspends the calls to every sink.
         let failure = delivery.failures.get(FAILING);
-        let has_backlog = failure.is_some_and(|it| after(it.at, SETTLE) <= wall);
-        if std::mem::replace(&mut delivery.has_backlog, has_backlog) && failure.is_none() {
+        if delivery.has_backlog && failure.is_none() {
             self.backlog_until = now + BACKLOG;
         }
+        delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
+
         if self.backlog_until > now {
             self.wake(self.backlog_until);
         }
         if delivery.settled_at > now {
             self.wake(delivery.settled_at);
         }
-        delivery.held.retain(|id, _| self.subjects.contains_key(id));
-        if !self.is_complete || now < self.hold_until {
-            // This node may not know all incidents yet. Try again later, because a missing incident would be
-            // mistaken for a recovery.
-            return self.wake(self.hold_until.max(now + POLL_EVERY));
-        }
+    }
+
+    /// Deletes the oldest stored failure if it has expired, so that its node may become the sender again.
+    fn expire_oldest_failure(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         if let Some((at, node)) = delivery.failures.next_expiry() {
             self.wake(at);
             if at <= now {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
-        self.exclude_older_releases(sink, delivery, now, wall);
-        self.defer_to_peers(sink, delivery, now, wall);
-        if !self.is_sender(delivery) {
-            (delivery.begins_since, delivery.ends_since) = (None, None);
-            delivery.warnings_since.clear();
-            delivery.rechecks.clear();
-            (delivery.repeat_at, delivery.postponed) = (now, None);
-            delivery.explained.clear();
+    }
+
+    /// Begins the next periodic resend of all open incidents, if the sink needs those and one is due.
+    fn schedule_repeats(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        let Some(every) = sink.repeat else {
             return;
+        };
+        if now >= delivery.repeat_at {
+            delivery.repeat_at = now + every;
+            delivery.repeated.clear();
         }
-        if let Some(every) = sink.repeat {
-            if now >= delivery.repeat_at {
-                delivery.repeat_at = now + every;
-                delivery.repeated.clear();
-            }
-            self.wake(delivery.repeat_at);
-        }
-        if sink.hours.is_some() && !self.subjects.is_empty() {
-            self.wake_at(now, wall, Hours::next_minute(wall));
-        }
-        delivery.groups.clear();
-        delivery.members.clear();
-        delivery.evaluation = Some(Due::new(sink, delivery, wall));
+        self.wake(delivery.repeat_at);
     }
 
     /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
@@ -118,6 +182,7 @@ impl Alerts {
         let Some(mut due) = delivery.evaluation.take() else {
             return;
         };
+
         let evaluation = Evaluation {
             sink,
             subjects: &self.subjects,
@@ -129,62 +194,118 @@ impl Alerts {
             due: &mut due,
         };
         let is_finished = evaluation.compare(delivery, self.slice);
+
+        // Store the records that this slice has given the time of their recheck.
         for (id, record) in due.rechecks.drain(..) {
             delivery.outdated.insert(Arc::clone(&id));
             delivery.put(&id, record);
             self.write_records(sink, delivery, &id);
         }
-        if !is_finished {
-            (delivery.evaluation, self.next_slice) = (Some(due), Some(now + SLICE_EVERY));
-            return;
+
+        if is_finished {
+            self.finish_evaluation(sink, delivery, due, now, wall, fails);
+        } else {
+            delivery.evaluation = Some(due);
+            self.next_slice = Some(now + SLICE_EVERY);
         }
+    }
+
+    /// Turns the result of a finished search into the sink's queue.
+    fn finish_evaluation(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        mut due: Due,
+        now: Time,
+        wall: Wall,
+        fails: &dyn Fn() -> bool,
+    ) {
         delivery.count_recoveries(&due.alerts);
-        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
-        due.alerts.retain(|it| !delivery.outdated.contains(&it.id));
-        if due.are_silences_old {
-            self.refresh_silences(now, wall);
-            due.alerts.retain(|it| {
-                let Some(subject) = self.subjects.get(&it.id).filter(|_| it.act == Act::Begins)
-                else {
-                    return true;
-                };
-                let coverage = self
-                    .silences
-                    .coverage(&it.id, subject, (it.record.kind, None));
-                due.is_incomplete |= coverage == Coverage::Unknown;
-                coverage == Coverage::Clear
-            });
-        }
-        if self.avoided.is_lossy(sink) {
-            due.alerts
-                .retain(|it| it.act != Act::Begins || !self.lacks_uplink(&it.id));
-        }
+        self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
         if let Some(next) = due.next {
             self.wake_at(now, wall, next);
         }
-        for alert in due.alerts.iter_mut().filter(|alert| alert.is_first) {
-            alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
-        }
-        let left_open = delivery.left_open.iter();
-        let emptied = left_open.filter(|(group, _)| !delivery.groups.contains_key(group));
-        due.alerts.extend(emptied.map(|(_, alert)| alert.clone()));
+
+        restore_groups_of_retries(delivery, &mut due.alerts);
+        due.alerts.extend(closing_recoveries(delivery));
         due.alerts
             .extend(self.due_acknowledgements(sink, delivery, now, wall));
         self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
+
         self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
-        if !due.is_incomplete && delivery.outdated.is_empty() {
-            delivery.retries.retain(&due.alerts);
-            if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
-                self.clear_failures(sink, delivery, now);
-            }
-        }
+        self.forget_obsolete_failures(sink, delivery, &due, now);
+
+        // Hold back the alerts that wait for more changes of their group, and the warnings that wait for others.
         let groups = std::mem::take(&mut due.groups);
         if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
             self.wake_at(now, wall, next);
         }
         self.is_dirty |= !delivery.rechecks.is_empty();
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
+
         self.enqueue(sink, delivery, due, now, wall, fails);
+    }
+
+    /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
+    fn drop_unreliable_alerts(
+        &mut self,
+        sink: &Sink,
+        delivery: &Delivery,
+        due: &mut Due,
+        now: Time,
+        wall: Wall,
+    ) {
+        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
+        due.alerts
+            .retain(|alert| !delivery.outdated.contains(&alert.id));
+
+        if due.are_silences_old {
+            self.refresh_silences(now, wall);
+            self.drop_silenced_alerts(due);
+        }
+
+        // While its link is lossy, this node does not report the gaps that its own lost uplink has caused.
+        if self.avoided.is_lossy(sink) {
+            due.alerts
+                .retain(|alert| alert.act != Act::Begins || !self.lacks_uplink(&alert.id));
+        }
+    }
+
+    /// Matches the alerts about open incidents against the silences again.
+    fn drop_silenced_alerts(&mut self, due: &mut Due) {
+        due.alerts.retain(|alert| {
+            if alert.act != Act::Begins {
+                return true;
+            }
+            let Some(subject) = self.subjects.get(&alert.id) else {
+                return true;
+            };
+
+            let coverage = self
+                .silences
+                .coverage(&alert.id, subject, (alert.record.kind, None));
+            due.is_incomplete |= coverage == Coverage::Unknown;
+            coverage == Coverage::Clear
+        });
+    }
+
+    /// Forgets the retries of alerts that are no longer due, and the sink's failures if nothing is left to send.
+    fn forget_obsolete_failures(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: &Due,
+        now: Time,
+    ) {
+        let knows_all_alerts = !due.is_incomplete && delivery.outdated.is_empty();
+        if !knows_all_alerts {
+            return;
+        }
+
+        delivery.retries.retain(&due.alerts);
+        if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
+            self.clear_failures(sink, delivery, now);
+        }
     }
 
     /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
@@ -213,14 +334,20 @@ impl Alerts {
         now: Time,
         wall: Wall,
     ) {
-        let members = self.members.iter().flatten();
-        let older = members.filter(|(member, able)| {
-            !able.knows_gaps || self.needs_zones && !member.supports_zones
-        });
-        let older: Vec<_> = older.map(|(member, _)| Arc::clone(&member.name)).collect();
-        if delivery.order.iter().find(|node| !older.contains(node)) != Some(&self.me) {
+        let older: Vec<Arc<str>> = self
+            .members
+            .iter()
+            .flatten()
+            .filter(|(member, able)| {
+                !able.knows_gaps || (self.needs_zones && !member.supports_zones)
+            })
+            .map(|(member, _)| Arc::clone(&member.name))
+            .collect();
+        let first_up_to_date = delivery.order.iter().find(|node| !older.contains(node));
+        if first_up_to_date != Some(&self.me) {
             return;
         }
+
         for node in older {
             if delivery.failures.get(&node).is_none() {
                 let failure = Failure {
@@ -251,9 +378,15 @@ impl Alerts {
             // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
             failure.is_partial = true;
         }
+
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
-            let is_deferring = delivery.failures.get(&node).is_some_and(|it| it.is_partial);
-            if !(node == self.me && is_deferring && self.avoided.is_lossy(sink)) {
+            // The failure that `defer_to_peers` has stored must stay while the link is lossy.
+            let is_partial = delivery
+                .failures
+                .get(&node)
+                .is_some_and(|failure| failure.is_partial);
+            let is_deferring = node == self.me && is_partial && self.avoided.is_lossy(sink);
+            if !is_deferring {
                 self.set_failure(sink, delivery, now, node, None);
             }
         }
@@ -267,26 +400,30 @@ impl Alerts {
         alerts: &mut Vec<Alert>,
     ) {
         alerts.retain(|alert| {
-            let Alert {
-                id, act, record, ..
-            } = alert;
-            // A receiver that tracks incidents needs even the end of an event.
-            let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
-            let is_needless = *act == Act::Ends
-                && (!sink.subscriptions.up
-                    || record.kind.is_event() && !tracks_incidents
-                    || delivery.retries.is_exhausted(sink, alert)
-                    || self.abandons_recovery(alert)
-                    || !record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect));
+            let is_needless =
+                alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
-                delivery.take(id, record);
-                self.close_group(sink, delivery, record.group);
-                self.write_records(sink, delivery, id);
+                delivery.take(&alert.id, &alert.record);
+                self.close_group(sink, delivery, alert.record.group);
+                self.write_records(sink, delivery, &alert.id);
             }
             !is_needless
         });
     }
 
+    fn is_needless_recovery(&self, sink: &Sink, delivery: &Delivery, recovery: &Alert) -> bool {
+        let record = &recovery.record;
+        // A receiver that tracks incidents needs even the end of an event.
+        let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
+        let is_wanted = sink.subscriptions.up && (tracks_incidents || !record.kind.is_event());
+
+        !is_wanted
+            || delivery.retries.is_exhausted(sink, recovery)
+            || self.abandons_recovery(recovery)
+            || (!record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect))
+    }
+
+    /// Sorts the due alerts into messages and queues them. Alerts that must wait are left to a later search.
     fn enqueue(
         &mut self,
         sink: &Sink,
@@ -296,121 +433,150 @@ impl Alerts {
         wall: Wall,
         fails: &dyn Fn() -> bool,
     ) {
-        let new = |act| {
-            let is_new = |a: &&Alert| a.act == act && delivery.is_unattempted(a);
-            due.alerts.iter().filter(is_new).collect::<Vec<&Alert>>()
-        };
-        let mut begins = new(Act::Begins);
-        let mut ends = new(Act::Ends);
-        // If a target or node has recovered and failed again, hold the new alert until the recovery has been
-        // attempted, so that the sink receives them in order.
-        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
-        let ending: BTreeSet<_> = ends.iter().copied().map(incident).collect();
-        let blocked = begins.iter().copied().map(incident);
-        let blocked: BTreeSet<_> = blocked.filter(|one| ending.contains(one)).collect();
-
-        // Warnings have been collected already.
-        let is_outage = |alert: &Alert| alert.record.kind == Kind::Outage;
-        begins.retain(|alert| is_outage(alert));
-        ends.retain(|alert| is_outage(alert));
-        let begins_wait = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
-            let is_soon =
-                |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
-            // Each node that takes over as sender restarts the batching timer, which could delay an alert
-            // again and again. Stop batching once an outage alert has been due for `OVERDUE`.
-            let is_overdue = |Alert { id, record, .. }: &&Alert| {
-                let Some(subject) = self.subjects.get(id) else {
-                    return false;
-                };
-                // An outage that follows a gap has the gap's start, but is due only since its verdict.
-                let due = after(record.began, sink.after).max(subject.since);
-                let is_verdict = !subject.is_unchecked && !subject.is_node;
-                is_verdict && after(due, OVERDUE) <= wall
-            };
-            due.is_incomplete
-                || due.awaits_rechecks
-                || due.awaits_checks && waited < RECHECK
-                || due.next.is_some_and(is_soon)
-                || !(self.members.is_some() && begins.iter().any(is_overdue))
-                    && self.expects_more(&begins, waited, now, wall, fails)
-        });
-        let ends_wait = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
-            ends.iter().any(|end| {
-                delivery.is_open(end.record.group)
-                    && self
-                        .subjects
-                        .get(&end.id)
-                        .is_some_and(|s| waited < s.rises_in)
-            })
-        });
-        if begins_wait || ends_wait {
+        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, fails);
+        if waiting.outages || waiting.recoveries {
             self.wake(now + POLL_EVERY);
         }
 
-        let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
-        let mut batches: BTreeMap<_, Vec<Alert>> = BTreeMap::new();
+        let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
             let retry = delivery.retries.get(&alert);
-            let record = &alert.record;
-            if let Some(retry) = retry.filter(|retry| retry.not_before > now) {
+            if let Some(retry) = retry
+                && retry.not_before > now
+            {
                 self.wake(retry.not_before);
                 continue;
             }
-            let doubt = alert.doubt();
-            if let Some(at) = doubt.and_then(|it| it.wait_until(wall)) {
+            if let Some(at) = alert.doubt().and_then(|doubt| doubt.wait_until(wall)) {
                 self.wake_at(now, wall, at);
                 continue;
             }
-            let is_new = delivery.is_unattempted(&alert);
-            let is_blocked = is_new && blocked.contains(&incident(&alert));
-            let may_wait = is_new && is_outage(&alert);
-            let priority = match alert.act {
-                Act::Begins if is_blocked || may_wait && begins_wait => continue,
-                Act::Begins
-                    if record.kind == Kind::Outage
-                        && (record.times == 0 || !record.is_delivered) =>
-                {
-                    Priority::Outage
-                }
-                Act::Ends if is_blocked => Priority::BlockingRecovery,
-                Act::Ends if may_wait && ends_wait => continue,
-                Act::Ends => Priority::Recovery,
-                Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
-            };
-            let attempt = (!is_new, retry.map(|retry| retry.batch));
-            let content = (
-                alert.act,
-                record.kind,
-                is_keyed.then_some(record.group),
-                record.reached.clone(),
-            );
-            let key = (
-                priority,
-                retry
-                    .map(|it| it.failures)
-                    .or(doubt.map(|it| it.attempts.into())),
-                attempt,
-                content,
-            );
-            batches.entry(key).or_default().push(alert);
+            if let Some(key) = self.batch_key(sink, delivery, &alert, retry, &waiting) {
+                batches.entry(key).or_default().push(alert);
+            }
         }
-        for ((priority, failures, ..), alerts) in batches {
-            let batch = |alerts: &[Alert]| Batch {
-                alerts: alerts.to_vec(),
-                priority,
-                failures,
-                closes_group: false,
-            };
-            delivery.queue.extend(alerts.chunks(ITEMS_MAX).map(batch));
-        }
-        // Among retries, send the smallest message first, because it is the most likely to succeed.
-        delivery.queue.make_contiguous().sort_by_key(|batch| {
-            let retry = batch
-                .failures
-                .map(|failures| (failures, batch.alerts.len()));
-            (batch.priority.min(Priority::Recovery), retry)
+
+        fill_queue(delivery, batches);
+    }
+
+    /// Decides which of the alerts that have not been attempted yet wait for others.
+    fn decide_waiting(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: &Due,
+        now: Time,
+        wall: Wall,
+        fails: &dyn Fn() -> bool,
+    ) -> Waiting {
+        let unattempted = |act| -> Vec<&Alert> {
+            due.alerts
+                .iter()
+                .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
+                .collect()
+        };
+        let mut begins = unattempted(Act::Begins);
+        let mut ends = unattempted(Act::Ends);
+
+        let ending: BTreeSet<_> = ends.iter().map(|alert| alert.incident()).collect();
+        let blocked = begins
+            .iter()
+            .map(|alert| alert.incident())
+            .filter(|incident| ending.contains(incident))
+            .collect();
+
+        // Warnings have been collected already.
+        begins.retain(|alert| alert.record.kind == Kind::Outage);
+        ends.retain(|alert| alert.record.kind == Kind::Outage);
+
+        let outages = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
+            if awaits_known_alerts(sink, due, waited, wall) {
+                return true;
+            }
+            !self.is_any_overdue(sink, &begins, wall)
+                && self.expects_more(&begins, waited, now, wall, fails)
         });
+        let recoveries = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
+            ends.iter()
+                .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
+        });
+        Waiting {
+            outages,
+            recoveries,
+            blocked,
+        }
+    }
+
+    /// Whether one of the outage alerts `begins` has been due for [`OVERDUE`], which ends the batching. Only a
+    /// cluster needs this: each node that takes over as sender restarts the batching timer, which could delay
+    /// an alert again and again.
+    fn is_any_overdue(&self, sink: &Sink, begins: &[&Alert], wall: Wall) -> bool {
+        let is_overdue = |alert: &Alert| {
+            let Some(subject) = self.subjects.get(&alert.id) else {
+                return false;
+            };
+            // An outage that follows a gap has the gap's start, but is due only since its verdict.
+            let due_at = after(alert.record.began, sink.after).max(subject.since);
+            let is_verdict = !subject.is_unchecked && !subject.is_node;
+            is_verdict && after(due_at, OVERDUE) <= wall
+        };
+
+        let is_clustered = self.members.is_some();
+        is_clustered && begins.iter().any(|alert| is_overdue(alert))
+    }
+
+    /// Whether other members of a recovery's group are still down, and may not have had time to rise yet.
+    fn expects_more_recoveries(
+        &self,
+        delivery: &Delivery,
+        recovery: &Alert,
+        waited: Duration,
+    ) -> bool {
+        delivery.is_open(recovery.record.group)
+            && self
+                .subjects
+                .get(&recovery.id)
+                .is_some_and(|subject| waited < subject.rises_in)
+    }
+
+    /// Chooses the message for a due alert; `None` if the alert waits for others.
+    fn batch_key(
+        &self,
+        sink: &Sink,
+        delivery: &Delivery,
+        alert: &Alert,
+        retry: Option<&Retry>,
+        waiting: &Waiting,
+    ) -> Option<BatchKey> {
+        let record = &alert.record;
+        let is_new = delivery.is_unattempted(alert);
+        let is_blocked = is_new && waiting.blocked.contains(&alert.incident());
+        let is_outage = record.kind == Kind::Outage;
+        let may_wait = is_new && is_outage;
+        let is_reminder = record.times > 0 && record.is_delivered;
+
+        let priority = match alert.act {
+            Act::Begins if is_blocked => return None,
+            Act::Begins if may_wait && waiting.outages => return None,
+            Act::Begins if is_outage && !is_reminder => Priority::Outage,
+            Act::Ends if is_blocked => Priority::BlockingRecovery,
+            Act::Ends if may_wait && waiting.recoveries => return None,
+            Act::Ends => Priority::Recovery,
+            Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
+        };
+
+        let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
+        let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
+        Some(BatchKey {
+            priority,
+            failures: retry.map(|retry| retry.failures).or(doubtful_attempts),
+            is_attempted: !is_new,
+            retry_batch: retry.map(|retry| retry.batch),
+            act: alert.act,
+            kind: record.kind,
+            group: is_keyed.then_some(record.group),
+            reached: record.reached.clone(),
+        })
     }
 
     /// Whether the new alerts (`begins`) should wait because more targets are likely to go down. Returns true
@@ -424,18 +590,18 @@ impl Alerts {
         wall: Wall,
         fails: &dyn Fn() -> bool,
     ) -> bool {
-        let mut fresh = begins.iter().filter_map(|alert| {
+        let mut recent = begins.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
-            // An outage that follows a gap has the gap's start.
-            let began = alert
-                .record
-                .began
-                .max(subject.outages.starts().next().unwrap_or(Wall(i64::MIN)));
+            // An outage that follows a gap has the gap's start, so also consider when the target went down.
+            let went_down = subject.outages.starts().next().unwrap_or(Wall(i64::MIN));
+            let began = alert.record.began.max(went_down);
             (after(began, BATCH_WAIT_MAX) > wall).then_some(subject)
         });
-        if fresh.clone().nth(1).is_some() && fresh.any(|subject| waited < subject.falls_in) {
+        let has_several = recent.clone().nth(1).is_some();
+        if has_several && recent.any(|subject| waited < subject.falls_in) {
             return true;
         }
+
         if fails() {
             self.failing = Some(now);
         }
@@ -447,8 +613,73 @@ impl Alerts {
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
 /// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
 fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
-    *since = alerts.first().map(|_| since.unwrap_or(now));
-    since
-        .map(|since| now.since(since))
-        .filter(|waited| *waited < BATCH_WAIT_MAX)
+    if alerts.is_empty() {
+        *since = None;
+        return None;
+    }
+
+    let waited = now.since(*since.get_or_insert(now));
+    (waited < BATCH_WAIT_MAX).then_some(waited)
+}
+
+/// Whether the search has found alerts that are about to become due, and that new outage alerts should wait for.
+fn awaits_known_alerts(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> bool {
+    // If another alert becomes due soon because its delay (`sink.after`) ends, wait for that alert.
+    let is_soon = |next| !sink.after.is_zero() && next <= after(wall, BATCH_WAIT_MAX - waited);
+
+    due.is_incomplete
+        || due.awaits_rechecks
+        || (due.awaits_checks && waited < RECHECK)
+        || due.next.is_some_and(is_soon)
+}
+
+/// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.
+fn reset_sender_state(delivery: &mut Delivery, now: Time) {
+    delivery.begins_since = None;
+    delivery.ends_since = None;
+    delivery.warnings_since.clear();
+    delivery.rechecks.clear();
+    delivery.repeat_at = now;
+    delivery.postponed = None;
+    delivery.explained.clear();
+}
+
+/// Gives each retried alert the group of its first attempt, whose failure has deleted the delivery record.
+fn restore_groups_of_retries(delivery: &Delivery, alerts: &mut [Alert]) {
+    for alert in alerts.iter_mut().filter(|alert| alert.is_first) {
+        alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
+    }
+}
+
+/// The recoveries that close the groups in [`Delivery::left_open`] that have no delivery records left.
+fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
+    delivery
+        .left_open
+        .iter()
+        .filter(|(group, _)| !delivery.groups.contains_key(group))
+        .map(|(_, recovery)| recovery.clone())
+}
+
+/// Queues the messages, most urgent first. One with more than [`ITEMS_MAX`] alerts is split.
+fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) {
+    for (key, alerts) in batches {
+        delivery
+            .queue
+            .extend(alerts.chunks(ITEMS_MAX).map(|alerts| Batch {
+                alerts: alerts.to_vec(),
+                priority: key.priority,
+                failures: key.failures,
+                closes_group: false,
+            }));
+    }
+
+    delivery.queue.make_contiguous().sort_by_key(|batch| {
+        // Routine messages rank with recoveries here, so that their first attempts precede retried recoveries.
+        let urgency = batch.priority.min(Priority::Recovery);
+        // Among retries, send the smallest message first, because it is the most likely to succeed.
+        let retry = batch
+            .failures
+            .map(|failures| (failures, batch.alerts.len()));
+        (urgency, retry)
+    });
 }

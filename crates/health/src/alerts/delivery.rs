@@ -124,6 +124,11 @@ impl Alert {
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }
 
+    /// The target or node, and the kind of its incident. Alerts that share these must arrive in order.
+    pub(super) fn incident(&self) -> (Arc<str>, Kind) {
+        (Arc::clone(&self.id), self.record.kind)
+    }
+
     pub(super) fn encode_recovery(&self) -> Vec<u8> {
         let mut w = Writer::new();
         w.bytes(self.id.as_bytes());
@@ -206,6 +211,7 @@ impl Delivery {
             .filter(|alert| alert.act == Act::Ends)
             .map(Alert::key)
             .collect();
+
         let mut counts = BTreeMap::new();
         for alert in due.iter().filter(|alert| alert.act == Act::Ends) {
             // A recovery may have been delivered since an earlier slice of the evaluation found it.
@@ -219,8 +225,11 @@ impl Delivery {
 
     /// Notes the first attempt to send the recoveries in `batch`.
     pub(super) fn start_recoveries(&mut self, batch: &Batch) {
-        let alerts = batch.alerts.iter().filter(|_| batch.failures.is_none());
-        for alert in alerts.filter(|alert| alert.act == Act::Ends) {
+        if batch.failures.is_some() {
+            return;
+        }
+
+        for alert in batch.alerts.iter().filter(|alert| alert.act == Act::Ends) {
             if let Some(count) = self.unsent_recoveries.get_mut(&alert.record.group) {
                 *count = count.saturating_sub(1);
             }
@@ -244,7 +253,7 @@ impl Delivery {
     /// Whether the sink is known to have received an outage alert about `id`.
     pub(super) fn has_outage(&self, id: &str) -> bool {
         let mut records = self.records(id).iter();
-        records.any(|it| it.is_delivered && it.kind == Kind::Outage)
+        records.any(|record| record.is_delivered && record.kind == Kind::Outage)
     }
 
     /// Whether no node is known to have attempted to send an alert.

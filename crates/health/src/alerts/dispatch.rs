@@ -4,7 +4,6 @@
 //! that a request that hangs delays only its own alerts.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use base::{Time, Wall, hash64};
 
@@ -19,15 +18,8 @@ const LATE_MAX: usize = 16;
 impl Alerts {
     /// Times out overdue messages, starts the next queued one, and sends those that are ready.
     pub(super) fn dispatch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
-        let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.until <= now;
-        while let Some(at) = delivery.attempts.iter().position(is_overdue) {
-            let attempt = delivery.attempts.remove(at);
-            let answer = Answer::Lost("the request timed out".into());
-            self.conclude(sink, delivery, now, wall, &attempt.batch, &answer);
-            delivery.late.push_front(attempt);
-            delivery.late.truncate(LATE_MAX);
-            self.is_dirty = true;
-        }
+        self.time_out_attempts(sink, delivery, now, wall);
+
         if let Some(batch) = self.next_batch(sink, delivery, now) {
             // If the sink is known to be unreachable, fail the message without sending it. A request could
             // hang until the uplink returns, and then deliver outdated alerts.
@@ -40,9 +32,29 @@ impl Alerts {
             }
             self.dispatch_at(now + SLOW_SINK);
         }
+
+        self.send_ready_messages(sink, delivery, now);
+    }
+
+    /// Counts the requests whose response is overdue as lost, but keeps them in case it still arrives.
+    fn time_out_attempts(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
+        let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.until <= now;
+        while let Some(index) = delivery.attempts.iter().position(is_overdue) {
+            let attempt = delivery.attempts.remove(index);
+            let answer = Answer::Lost("the request timed out".into());
+            self.conclude(sink, delivery, now, wall, &attempt.batch, &answer);
+
+            delivery.late.push_front(attempt);
+            delivery.late.truncate(LATE_MAX);
+            self.is_dirty = true;
+        }
+    }
+
+    /// Hands over the messages whose delivery records are durable, or that have waited [`SAFE_AFTER`] for that.
+    fn send_ready_messages(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         for attempt in &mut delivery.attempts {
             let is_ready = attempt.waits.is_empty() || attempt.until <= now;
-            if let Some(message) = attempt.unsent.take_if(|_| is_ready) {
+            if is_ready && let Some(message) = attempt.unsent.take() {
                 attempt.until = now + sink.deadline + RESULT_GRACE;
                 self.outputs.push_back(Output::Send(message));
             }
@@ -57,46 +69,27 @@ impl Alerts {
         if delivery.queue.is_empty() || is_held || !self.is_sender(delivery) {
             return None;
         }
-        let overtakes = delivery
+
+        // Wait until the last request counts as slow, until a pause that the sink has requested ends, and
+        // until the peers have had time to learn that this node can send to the sink.
+        let overtakes_at = delivery
             .attempts
             .last()
             .map(|last| last.started + SLOW_SINK);
-        let resumes = delivery.postponed.as_ref().map(|(until, _)| *until);
-        let agreed = self.members.is_some().then(|| usable_since + SPREAD);
-        if let Some(at) = overtakes.max(resumes).max(agreed).filter(|at| *at > now) {
+        let resumes_at = delivery.postponed.as_ref().map(|(until, _)| *until);
+        let agreed_at = self.members.is_some().then(|| usable_since + SPREAD);
+        if let Some(at) = overtakes_at.max(resumes_at).max(agreed_at)
+            && at > now
+        {
             self.dispatch_at(at);
             return None;
         }
+
+        // The back-off delays only retries, so a first attempt may still be sent now.
         if delivery.retries.not_before > now {
             self.dispatch_at(delivery.retries.not_before);
         }
-        // Concurrent requests may arrive in any order, so skip an alert if a message about the same incident
-        // is in flight. If the sink tracks incidents by `group` (`is_keyed`), also keep a group's recoveries
-        // from being in flight at the same time as the group's other alerts.
-        let incident = |alert: &Alert| (Arc::clone(&alert.id), alert.record.kind);
-        let incidents: BTreeSet<_> = delivery.in_flight().map(incident).collect();
-        let groups = delivery.in_flight().filter(|_| sink.is_keyed);
-        let groups: BTreeSet<_> = groups
-            .map(|a| (a.record.group, a.act == Act::Ends))
-            .collect();
-        loop {
-            let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
-                delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allow(batch, now)
-            });
-            let preferred = allowed
-                .clone()
-                .find(|(_, batch)| !delivery.retries.yields(batch));
-            let (at, _) = preferred.or_else(|| allowed.next())?;
-            let mut batch = delivery.queue.remove(at)?;
-            batch.alerts.retain(|alert| {
-                !delivery.outdated.contains(&alert.id)
-                    && !incidents.contains(&incident(alert))
-                    && !groups.contains(&(alert.record.group, alert.act != Act::Ends))
-            });
-            if !batch.alerts.is_empty() {
-                return Some(batch);
-            }
-        }
+        take_batch(sink, delivery, now)
     }
 
     /// Lets the next alerts of the same kind wait again, once the last new message of that kind has started.
@@ -138,7 +131,7 @@ impl Alerts {
         let mut group = None;
         // Give the new incidents a shared `group` id, which identifies the message that first reported them.
         // A retried alert keeps its id, even if the alert is now batched with other alerts.
-        for alert in batch.alerts.iter_mut().filter(|a| a.is_first) {
+        for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
             if alert.record.group == 0 {
                 alert.record.group =
                     *group.get_or_insert_with(|| group_key(sink, &alert.id, &alert.record));
@@ -162,6 +155,50 @@ impl Alerts {
             until: now + SAFE_AFTER,
         });
     }
+}
+
+/// Removes the next message from the queue, without the alerts that are outdated or must wait for a response.
+fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
+    // Concurrent requests may arrive in any order, so skip an alert if a message about the same incident
+    // is in flight. If the sink tracks incidents by `group` (`is_keyed`), also keep a group's recoveries
+    // from being in flight at the same time as the group's other alerts.
+    let incidents_in_flight: BTreeSet<_> = delivery.in_flight().map(Alert::incident).collect();
+    let is_recovery = |alert: &Alert| alert.act == Act::Ends;
+    let groups_in_flight: BTreeSet<_> = if sink.is_keyed {
+        delivery
+            .in_flight()
+            .map(|alert| (alert.record.group, is_recovery(alert)))
+            .collect()
+    } else {
+        BTreeSet::new()
+    };
+    let must_wait = |alert: &Alert| {
+        let opposite = (alert.record.group, !is_recovery(alert));
+        incidents_in_flight.contains(&alert.incident()) || groups_in_flight.contains(&opposite)
+    };
+
+    loop {
+        let index = next_in_queue(delivery, now)?;
+        let mut batch = delivery.queue.remove(index)?;
+        batch
+            .alerts
+            .retain(|alert| !delivery.outdated.contains(&alert.id) && !must_wait(alert));
+        if !batch.alerts.is_empty() {
+            return Some(batch);
+        }
+    }
+}
+
+/// The index of the first queued message that may start now. One that yields to others is the last choice.
+fn next_in_queue(delivery: &Delivery, now: Time) -> Option<usize> {
+    let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
+        delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allow(batch, now)
+    });
+    let preferred = allowed
+        .clone()
+        .find(|(_, batch)| !delivery.retries.yields(batch));
+    let (index, _) = preferred.or_else(|| allowed.next())?;
+    Some(index)
 }
 
 /// `batch` may be sent only while fewer than this many messages are in flight to its sink. The limit is
