@@ -33,8 +33,10 @@ impl Doubt {
     pub(super) fn wait_until(self, wall: Wall) -> Option<Wall> {
         let step = usize::from(self.attempts).clamp(1, DELAYS.len()) - 1;
         let delay = Duration::from_secs(DELAYS[step]);
+        let due_at = after(self.at, delay);
         // A time far ahead comes from a wrong clock.
-        Some(after(self.at, delay)).filter(|due| wall < *due && self.at <= after(wall, delay))
+        let is_plausible = self.at <= after(wall, delay);
+        (is_plausible && wall < due_at).then_some(due_at)
     }
 }
 
@@ -48,14 +50,16 @@ impl Alert {
 
     /// The doubtful attempts to send this alert, by any node.
     pub(super) fn doubt(&self) -> Option<Doubt> {
-        (self.record.doubt).filter(|it| it.level == self.doubt_level())
+        (self.record.doubt).filter(|doubt| doubt.level == self.doubt_level())
     }
 
     /// [`Self::doubt`] after one more attempt.
     pub(super) fn next_doubt(&self, at: Wall) -> Doubt {
         Doubt {
             at,
-            attempts: self.doubt().map_or(1, |it| it.attempts.saturating_add(1)),
+            attempts: self
+                .doubt()
+                .map_or(1, |doubt| doubt.attempts.saturating_add(1)),
             level: self.doubt_level(),
         }
     }
@@ -101,7 +105,7 @@ impl Alerts {
         alert.doubt().is_some_and(|doubt| {
             let subject = self.subjects.get(&alert.id);
             doubt.attempts >= RECOVERIES_MAX
-                || subject.is_some_and(|it| it.incident(alert.record.kind).is_some())
+                || subject.is_some_and(|subject| subject.incident(alert.record.kind).is_some())
         })
     }
 }

@@ -4,36 +4,46 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use super::delivery::{Alert, Batch, Delivery, add_member};
+use super::delivery::{Alert, Attempt, Batch, Delivery, add_member};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
 use super::{Act, Alerts, Answer, Key, Output, Sink};
 use crate::defect::Defect;
 
+/// A message that did not reach all of its recipients.
+struct Failed<'a> {
+    batch: &'a Batch,
+    answer: &'a Answer,
+    /// The error message in `answer`.
+    why: &'a Arc<str>,
+}
+
 impl Alerts {
+    /// Applies the result of the message `id`, which may be in flight or have timed out.
     pub(super) fn answered(&mut self, now: Time, wall: Wall, id: u64, answer: &Answer) {
         self.dispatch_at(now);
+
+        let is_answered = |attempt: &Attempt| attempt.id == id;
         self.each_sink(|this, sink, delivery| {
-            if let Some(at) = delivery.attempts.iter().position(|a| a.id == id) {
-                let attempt = delivery.attempts.remove(at);
-                match answer {
-                    // The agent cancels requests at shutdown, so the sink is not at fault.
-                    Answer::Refused(_) if this.is_stopping => {
-                        this.record(sink, delivery, wall, &attempt.batch, answer);
-                    }
-                    _ => this.conclude(sink, delivery, now, wall, &attempt.batch, answer),
+            if let Some(index) = delivery.attempts.iter().position(is_answered) {
+                let batch = delivery.attempts.remove(index).batch;
+                // The agent cancels requests at shutdown, so the sink is not at fault.
+                let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
+                if is_cancelled {
+                    this.record(sink, delivery, wall, &batch, answer);
+                } else {
+                    this.conclude(sink, delivery, now, wall, &batch, answer);
                 }
-            } else if let Some(at) = delivery.late.iter().position(|a| a.id == id)
-                && let Some(attempt) = delivery.late.remove(at)
+            } else if let Some(index) = delivery.late.iter().position(is_answered)
+                && let Some(attempt) = delivery.late.remove(index)
                 && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
                 // This attempt was counted as failed when it timed out, so do not count a failure again.
-                match answer {
-                    Answer::Delivered => {
-                        this.conclude(sink, delivery, now, wall, &attempt.batch, answer)
-                    }
-                    _ => this.record(sink, delivery, wall, &attempt.batch, answer),
+                if *answer == Answer::Delivered {
+                    this.conclude(sink, delivery, now, wall, &attempt.batch, answer);
+                } else {
+                    this.record(sink, delivery, wall, &attempt.batch, answer);
                 }
             }
         });
@@ -43,13 +53,16 @@ impl Alerts {
     pub(super) fn withdraw(&mut self, wall: Wall) {
         let cancelled = Answer::Refused("withdrawn".into());
         self.each_sink(|this, sink, delivery| {
-            let unsent = delivery.attempts.extract_if(.., |it| it.unsent.is_some());
+            let unsent = delivery
+                .attempts
+                .extract_if(.., |attempt| attempt.unsent.is_some());
             for attempt in unsent.collect::<Vec<_>>() {
                 this.record(sink, delivery, wall, &attempt.batch, &cancelled);
             }
         });
     }
 
+    /// Updates the delivery records, the retries and the stored failures with the result of a message.
     pub(super) fn conclude(
         &mut self,
         sink: &Sink,
@@ -72,52 +85,96 @@ impl Alerts {
             // Drop the queued retries, so that they are batched again.
             delivery.queue.retain(|batch| batch.failures.is_none());
         }
-        delivery.postponed.take_if(|(until, _)| *until <= now);
-        // Clear the `THROTTLED` mark only once the sink's pause is over and no other alert waits for a retry.
-        // The mark keeps nodes from reporting to external monitors that alerting works.
-        let is_last = delivery.retries.count() <= batch.alerts.len();
-        if is_last && delivery.postponed.is_none() && !matches!(answer, Answer::Later(..)) {
-            self.set_failure(sink, delivery, now, THROTTLED.into(), None);
-        }
-        let me = Arc::clone(&self.me);
-        let why = match answer {
-            Answer::Delivered => {
-                delivery.delivered_at = Some(wall);
-                delivery.retries.succeeded(&batch.alerts);
-                // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps
-                // nodes from reporting to external monitors that alerting works.
-                if !delivery.retries.expects_success() {
-                    self.set_failure(sink, delivery, now, FAILING.into(), None);
-                }
-                return self.set_failure(sink, delivery, now, me, None);
-            }
+        self.end_throttling(sink, delivery, now, batch, answer);
+
+        match answer {
+            Answer::Delivered => self.conclude_delivered(sink, delivery, now, wall, batch),
             Answer::Doubtful(_, why) => {
-                return self.conclude_doubtful(sink, delivery, now, wall, batch, why);
+                self.conclude_doubtful(sink, delivery, now, wall, batch, why)
             }
-            Answer::Partial(reached, why) => {
-                if reached
-                    .iter()
-                    .any(|one| !batch.alerts[0].record.reached.contains(one))
-                {
-                    delivery.retries.succeeded(&[]);
-                }
-                why
-            }
-            Answer::Rejected(why)
+            Answer::Partial(_, why)
+            | Answer::Rejected(why)
             | Answer::Refused(why)
             | Answer::Lost(why)
-            | Answer::Later(_, why) => why,
-        };
-        // If `reached` is not empty, this was a resend to the recipients that an earlier attempt missed.
+            | Answer::Later(_, why) => {
+                let failed = Failed { batch, answer, why };
+                self.conclude_failed(sink, delivery, now, wall, failed);
+            }
+        }
+    }
+
+    /// Clears the [`THROTTLED`] mark once the sink's pause is over and no other alert waits for a retry. The
+    /// mark keeps nodes from reporting to external monitors that alerting works.
+    fn end_throttling(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        batch: &Batch,
+        answer: &Answer,
+    ) {
+        delivery.postponed.take_if(|(until, _)| *until <= now);
+
+        let is_paused = delivery.postponed.is_some() || matches!(answer, Answer::Later(..));
+        let has_other_retries = delivery.retries.count() > batch.alerts.len();
+        if !is_paused && !has_other_retries {
+            self.set_failure(sink, delivery, now, THROTTLED.into(), None);
+        }
+    }
+
+    fn conclude_delivered(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        batch: &Batch,
+    ) {
+        delivery.delivered_at = Some(wall);
+        delivery.retries.succeeded(&batch.alerts);
+
+        // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps nodes from
+        // reporting to external monitors that alerting works.
+        if !delivery.retries.expects_success() {
+            self.set_failure(sink, delivery, now, FAILING.into(), None);
+        }
+        self.set_failure(sink, delivery, now, Arc::clone(&self.me), None);
+    }
+
+    /// Schedules the retries of a failed message, and stores the failure for the peers.
+    fn conclude_failed(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        failed: Failed<'_>,
+    ) {
+        let Failed {
+            batch,
+            mut answer,
+            why,
+        } = failed;
+        let first = &batch.alerts[0];
+        let reached_before = &first.record.reached;
+
+        // A message that has reached a further recipient proves that the sink works.
+        if let Answer::Partial(reached, _) = answer
+            && reached
+                .iter()
+                .any(|recipient| !reached_before.contains(recipient))
+        {
+            delivery.retries.succeeded(&[]);
+        }
+
+        // If `reached_before` is not empty, this was a resend to the recipients that an earlier attempt missed.
         // Treat any error as a partial delivery, so that the whole sink is not marked as failing or paused.
-        let leftover = Answer::Partial(Vec::new(), Arc::clone(why));
-        let answer = if batch.alerts[0].record.reached.is_empty() {
-            answer
-        } else {
-            &leftover
-        };
-        let may_split = !Defect::FailedBatchesStayWhole.is_in(self.defect);
-        let diagnosis = delivery.retries.failed(batch, answer, may_split, now);
+        let partial = Answer::Partial(Vec::new(), Arc::clone(why));
+        if !reached_before.is_empty() {
+            answer = &partial;
+        }
+
+        let diagnosis = delivery.retries.failed(batch, answer, self.defect, now);
         let failure = Failure {
             at: delivery.failures.timestamp(wall),
             since: delivery.failing_since().unwrap_or(wall),
@@ -125,15 +182,19 @@ impl Alerts {
             times: delivery.retries.streak,
             is_partial: !delivery.retries.blame_sink(),
         };
+
         if let Answer::Later(wait, _) = answer {
             // The sink asks for a pause. It would throttle other nodes too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.postponed = Some((now + *wait, failure.clone()));
             // Store the pause, so that peers also stop reporting to external monitors that alerting works.
-            return self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
+            self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
+            return;
         }
+
         if diagnosis == Diagnosis::Message {
-            let name = batch.alerts[0].id.trim_start_matches(char::is_control);
+            // The id of a node begins with a control character.
+            let name = first.id.trim_start_matches(char::is_control);
             let rejected = Failure {
                 at: wall,
                 why: format!("{name}: {why}").into(),
@@ -141,14 +202,21 @@ impl Alerts {
             };
             self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
         }
+
         // Store this node's failure, so that another node takes over. Do so even if the sink rejected the
         // message: the other node may have different secrets or routes.
         if diagnosis != Diagnosis::Splitting {
-            self.set_failure(sink, delivery, now, me, Some(failure));
+            self.set_failure(sink, delivery, now, Arc::clone(&self.me), Some(failure));
         }
-        let failures = &delivery.failures;
-        if let (Some(failure), None) = (failures.of_all(&delivery.order), failures.get(FAILING)) {
-            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure.clone()));
+        self.mark_failing_if_all_failed(sink, delivery, now);
+    }
+
+    /// Stores the [`FAILING`] mark once every node has failed to reach the sink.
+    fn mark_failing_if_all_failed(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        if delivery.failures.get(FAILING).is_none()
+            && let Some(failure) = delivery.failures.of_all(&delivery.order).cloned()
+        {
+            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
         }
     }
 
@@ -163,64 +231,15 @@ impl Alerts {
     ) {
         for alert in &batch.alerts {
             delivery.invalidate(&alert.id);
-            let known = delivery.record(alert);
-            let mut updated = match answer {
-                Answer::Delivered => delivered(alert, known, &[], wall),
-                Answer::Partial(reached, _) | Answer::Doubtful(reached, _)
-                    if !reached.is_empty() =>
-                {
-                    delivered(alert, known, reached, wall)
-                }
-                Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
-                    possibly_delivered(alert, known)
-                }
-                // The message did not arrive. If the record was created for this attempt, delete it, so that
-                // the sink gets no recovery for an alert that it never saw.
-                Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
-                    let is_unsent = alert.is_first && known == Some(&alert.record);
-                    if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
-                        continue;
-                    }
-                    None
-                }
-            };
-            if let (Some(record), Answer::Doubtful(..)) = (&mut updated, answer) {
-                record.doubt = Some(alert.next_doubt(wall));
-            }
-            let mut has_changed = updated.as_ref() != known;
-            let was_member = known.is_some_and(|record| record.times > 0);
-            if alert.act == Act::Begins && *answer == Answer::Delivered {
-                // The alert has arrived, so mark its group (the incidents first sent together) as open. The
-                // queued recovery of another incident must not close the group too early.
-                delivery
-                    .groups
-                    .entry(alert.record.group)
-                    .or_default()
-                    .get_or_insert(alert.record.kind);
-                if !was_member {
-                    add_member(&mut delivery.members, &alert.id, &alert.record);
-                }
-            }
-            match updated {
-                Some(record) => delivery.put(&alert.id, record),
-                None => delivery.take(&alert.id, &alert.record),
-            }
-            if *answer == Answer::Delivered && alert.act == Act::Ends {
-                has_changed |= self.resend_newer(delivery, alert);
-            } else if *answer == Answer::Delivered && sink.repeat.is_some() {
-                delivery
-                    .repeated
-                    .insert((Arc::clone(&alert.id), alert.record.kind));
-            }
-            if has_changed {
-                self.write_records(sink, delivery, &alert.id);
-            }
+            self.record_alert(sink, delivery, wall, alert, answer);
         }
+
         // Some sinks, such as PagerDuty, track incidents by group (`is_keyed`). Each message to such a sink
         // is about one group. After a recovery, record whether that group is still open.
-        if let Some(alert) = batch.alerts.last().filter(|it| it.act == Act::Ends)
+        if sink.is_keyed
             && *answer == Answer::Delivered
-            && sink.is_keyed
+            && let Some(alert) = batch.alerts.last()
+            && alert.act == Act::Ends
         {
             let group = alert.record.group;
             if !batch.closes_group || delivery.awaits_recovery(group) {
@@ -230,6 +249,60 @@ impl Alerts {
             } else {
                 self.close_group(sink, delivery, group);
             }
+        }
+    }
+
+    /// Updates the delivery record of one alert, and stores it if it has changed.
+    fn record_alert(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        wall: Wall,
+        alert: &Alert,
+        answer: &Answer,
+    ) {
+        let known = delivery.record(alert);
+        let mut updated = match answer {
+            Answer::Delivered => delivered(alert, known, &[], wall),
+            Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
+                delivered(alert, known, reached, wall)
+            }
+            Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
+                possibly_delivered(alert, known)
+            }
+            // The message did not arrive. If the record was created for this attempt, delete it, so that the
+            // sink gets no recovery for an alert that it never saw.
+            Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
+                let is_unsent = alert.is_first && known == Some(&alert.record);
+                if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
+                    return;
+                }
+                None
+            }
+        };
+        if matches!(answer, Answer::Doubtful(..))
+            && let Some(record) = &mut updated
+        {
+            record.doubt = Some(alert.next_doubt(wall));
+        }
+
+        let mut has_changed = updated.as_ref() != known;
+        let is_delivered = *answer == Answer::Delivered;
+        if is_delivered && alert.act == Act::Begins {
+            open_group(delivery, alert);
+        }
+        match updated {
+            Some(record) => delivery.put(&alert.id, record),
+            None => delivery.take(&alert.id, &alert.record),
+        }
+
+        if is_delivered && alert.act == Act::Ends {
+            has_changed |= self.resend_newer(delivery, alert);
+        } else if is_delivered && sink.repeat.is_some() {
+            delivery.repeated.insert(alert.incident());
+        }
+        if has_changed {
+            self.write_records(sink, delivery, &alert.id);
         }
     }
 
@@ -258,7 +331,9 @@ impl Alerts {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
             for (id, records) in &mut delivery.records {
-                records.iter_mut().for_each(|it| it.is_restored = true);
+                records
+                    .iter_mut()
+                    .for_each(|record| record.is_restored = true);
                 let key = Key::Delivery(Arc::clone(sink), Arc::clone(id));
                 writes.push((key, DeliveryRecord::encode_all(records)));
             }
@@ -312,16 +387,19 @@ fn delivered(
     only: &[u64],
     wall: Wall,
 ) -> Option<DeliveryRecord> {
+    let has_reached_all = only.is_empty();
     let mut record = alert.record.clone();
     record.doubt = None;
-    record.reached.extend(only);
-    record.reached.sort_unstable();
-    record.reached.dedup();
-    if only.is_empty() {
+    if has_reached_all {
         record.reached.clear();
+    } else {
+        record.reached.extend(only);
+        record.reached.sort_unstable();
+        record.reached.dedup();
     }
+
     match alert.act {
-        Act::Ends if only.is_empty() => None,
+        Act::Ends if has_reached_all => None,
         Act::Ends => Some(DeliveryRecord {
             is_delivered: false,
             is_ending: true,
@@ -335,17 +413,16 @@ fn delivered(
         Act::Repeats if known.is_some() => known.cloned(),
         // Return a record even if none is stored (`known` is `None`). In that case, this alert reached the
         // sink after another node's recovery, and the new record causes the recovery to be sent again.
-        Act::Begins | Act::Repeats => Some(DeliveryRecord {
-            is_delivered: true,
+        Act::Begins | Act::Repeats => {
             // Resending to the recipients that a message missed does not postpone the next reminder.
-            at: if alert.record.reached.is_empty() {
-                wall
-            } else {
-                record.at
-            },
-            times: record.times.saturating_add(1),
-            ..record
-        }),
+            let is_resend = !alert.record.reached.is_empty();
+            Some(DeliveryRecord {
+                is_delivered: true,
+                at: if is_resend { record.at } else { wall },
+                times: record.times.saturating_add(1),
+                ..record
+            })
+        }
     }
 }
 
@@ -359,5 +436,19 @@ fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<D
         }),
         Act::Acknowledges => known.cloned(),
         Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.record).clone()),
+    }
+}
+
+/// Marks the group of a delivered alert as open, so that the queued recovery of another incident does not close
+/// the group too early. Call this before the alert's delivery record is updated.
+fn open_group(delivery: &mut Delivery, alert: &Alert) {
+    let open_kind = delivery.groups.entry(alert.record.group).or_default();
+    open_kind.get_or_insert(alert.record.kind);
+
+    let was_member = delivery
+        .record(alert)
+        .is_some_and(|record| record.times > 0);
+    if !was_member {
+        add_member(&mut delivery.members, &alert.id, &alert.record);
     }
 }

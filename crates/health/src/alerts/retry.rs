@@ -15,6 +15,7 @@ use base::{Duration, Time, Wall};
 use super::delivery::{Alert, AlertKey, Batch, Priority};
 use super::record::Ring;
 use super::{Act, Answer, Kind, Sink};
+use crate::defect::Defect;
 use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
 
 /// How many messages may fail in a row before back-off begins. This is enough to split the largest message in
@@ -138,19 +139,26 @@ impl Retries {
         self.has_extra_turn &= batch.failures.is_none();
     }
 
+    /// Ends the back-off after the sink has accepted a message, and forgets the `delivered` alerts.
     pub(super) fn succeeded(&mut self, delivered: &[Alert]) {
         for alert in delivered {
             self.alerts.remove(&alert.key());
         }
         self.not_before = Time::ZERO;
-        if std::mem::take(&mut self.streak) == 0 {
+        if self.streak == 0 {
             return;
         }
+        self.streak = 0;
+
+        // The sink works again. Merge the alerts that were not suspect yet into one message, which is due at once.
         self.last_batch += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
-            if !std::mem::replace(&mut retry.is_suspect, true) {
-                (retry.batch, retry.failures, retry.not_before) = (self.last_batch, 0, Time::ZERO);
+            if !retry.is_suspect {
+                retry.is_suspect = true;
+                retry.batch = self.last_batch;
+                retry.failures = 0;
+                retry.not_before = Time::ZERO;
             }
         }
     }
@@ -160,73 +168,112 @@ impl Retries {
         &mut self,
         batch: &Batch,
         answer: &Answer,
-        may_split: bool,
+        defect: Option<Defect>,
         now: Time,
     ) -> Diagnosis {
         let first = &batch.alerts[0];
         let count = batch.alerts.len();
-        let mut retry = self.get(first).copied().unwrap_or_default();
         let is_partial = matches!(answer, Answer::Partial(..));
         let is_permanent = is_partial || matches!(answer, Answer::Rejected(_));
+
+        // The alerts of one message share their retry state, so the first stands for all.
+        let mut retry = self.get(first).copied().unwrap_or_default();
         retry.is_suspect |= is_partial;
         retry.failures = retry.failures.saturating_add(1);
         self.streak = self.streak.saturating_add(1);
 
-        let is_message = is_permanent || retry.is_suspect && matches!(answer, Answer::Lost(_));
-        // `tolerated` is how often a message may fail before it is split. Splitting adds requests, so
-        // tolerate more failures if the sink is rate limiting.
-        let tolerated = if matches!(answer, Answer::Later(..)) {
-            4
-        } else {
-            1
-        };
+        let is_message_at_fault =
+            is_permanent || (retry.is_suspect && matches!(answer, Answer::Lost(_)));
+        let may_split = count > 1 && !is_partial && !Defect::FailedBatchesStayWhole.is_in(defect);
         let splits =
-            may_split && count > 1 && !is_partial && (is_message || retry.failures > tolerated);
+            may_split && (is_message_at_fault || retry.failures > tolerated_failures(answer));
         // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
         // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
-        retry.blames_sink = !is_message || !retry.is_suspect && first.act != Act::Ends;
+        let blames_message = is_message_at_fault && (retry.is_suspect || first.act == Act::Ends);
+        retry.blames_sink = !blames_message;
+
         // While parts of a split message are untried, return `Splitting`, so that this node remains the
         // sender. Another node would start again with the whole message.
-        let is_untried = |it: &Retry| it.is_suspect && it.failures == 0 && it.batch != retry.batch;
-        let continues = splits || self.alerts.values().any(is_untried);
-        let (diagnosis, pause) = match is_message {
-            true if continues && self.streak <= BURST => (Diagnosis::Splitting, Duration::ZERO),
-            true => (Diagnosis::Message, RETRY_TEMPORARY.0),
-            false => (Diagnosis::Sink, delay(RETRY_TEMPORARY, retry.failures)),
+        let is_splitting = splits || self.has_untried_part(retry.batch);
+        let diagnosis = if !is_message_at_fault {
+            Diagnosis::Sink
+        } else if is_splitting && self.streak <= BURST {
+            Diagnosis::Splitting
+        } else {
+            Diagnosis::Message
         };
-        if is_message && splits {
+        self.back_off(diagnosis, retry.failures, now);
+        self.has_extra_turn |= batch.priority == Priority::Outage;
+
+        // A message that is at fault also has a delay of its own, unless its halves are tried next.
+        if is_message_at_fault && splits {
             retry.failures = 0;
         } else if is_permanent {
             retry.rejections += 1;
             retry.not_before = now + delay(RETRY_REJECTED, retry.rejections);
-        } else if is_message {
+        } else if is_message_at_fault {
             retry.not_before = now + delay(RETRY_TEMPORARY, retry.failures);
         }
-        // Some messages, such as first attempts, are sent during a back-off. Their failure must not extend
-        // the back-off, so keep the earlier end time.
-        self.not_before = match self.not_before > now {
-            true => self.not_before.min(now + pause),
-            false => now + pause,
-        };
-        self.has_extra_turn |= batch.priority == Priority::Outage;
-        let size = if splits { count.div_ceil(2) } else { count };
-        for part in batch.alerts.chunks(size) {
-            self.last_batch += 1;
-            retry.batch = self.last_batch;
-            for alert in part {
-                let group = match alert.record.ring {
-                    Ring::Own(_) => alert.record.group,
-                    Ring::Shared | Ring::Recheck(_) => 0,
-                };
-                self.alerts.insert(alert.key(), Retry { group, ..retry });
-            }
+
+        let part_size = if splits { count.div_ceil(2) } else { count };
+        for part in batch.alerts.chunks(part_size) {
+            self.retry_together(part, retry);
         }
         diagnosis
+    }
+
+    /// Whether a suspect message other than `batch` has not failed since it was split or merged.
+    fn has_untried_part(&self, batch: u64) -> bool {
+        self.alerts
+            .values()
+            .any(|retry| retry.is_suspect && retry.failures == 0 && retry.batch != batch)
+    }
+
+    /// Delays all retries to the sink, after a message has failed `failures` times.
+    fn back_off(&mut self, diagnosis: Diagnosis, failures: u32, now: Time) {
+        let (shortest, _) = RETRY_TEMPORARY;
+        let pause = match diagnosis {
+            Diagnosis::Splitting => Duration::ZERO,
+            Diagnosis::Message => shortest,
+            Diagnosis::Sink => delay(RETRY_TEMPORARY, failures),
+        };
+
+        // Some messages, such as first attempts, are sent during a back-off. Their failure must not extend
+        // the back-off, so keep the earlier end time.
+        self.not_before = if self.not_before > now {
+            self.not_before.min(now + pause)
+        } else {
+            now + pause
+        };
+    }
+
+    /// Schedules `alerts` to be retried in one message.
+    fn retry_together(&mut self, alerts: &[Alert], mut retry: Retry) {
+        self.last_batch += 1;
+        retry.batch = self.last_batch;
+        for alert in alerts {
+            let group = match alert.record.ring {
+                Ring::Own(_) => alert.record.group,
+                Ring::Shared | Ring::Recheck(_) => 0,
+            };
+            self.alerts.insert(alert.key(), Retry { group, ..retry });
+        }
     }
 }
 
 /// A delay that doubles with each failure.
-fn delay((first, longest): (Duration, Duration), failures: u32) -> Duration {
-    (first * (1 << failures.saturating_sub(1).min(8))).min(longest)
+fn delay(range: (Duration, Duration), failures: u32) -> Duration {
+    let (first, longest) = range;
+    let doublings = failures.saturating_sub(1).min(8);
+    (first * (1 << doublings)).min(longest)
+}
+
+/// How often a message may fail before it is split. Splitting adds requests, so more failures are tolerated if
+/// the sink is rate limiting.
+const fn tolerated_failures(answer: &Answer) -> u32 {
+    match answer {
+        Answer::Later(..) => 4,
+        _ => 1,
+    }
 }

@@ -56,6 +56,7 @@ impl Failure {
         let mut times = 1;
         let mut is_partial = false;
         let mut since = None;
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => at = Wall(field.signed()?),
@@ -66,6 +67,7 @@ impl Failure {
                 _ => {}
             }
         }
+
         Ok(Self {
             at,
             since: since.unwrap_or(at),
@@ -79,7 +81,10 @@ impl Failure {
 /// The names of all members in the order in which they send to a sink.
 pub(crate) fn order(sink: &str, members: &[Member]) -> Vec<Arc<str>> {
     let order = ownership::order(sink, members);
-    order.iter().map(|m| Arc::clone(&m.name)).collect()
+    order
+        .iter()
+        .map(|member| Arc::clone(&member.name))
+        .collect()
 }
 
 /// The failure records of one sink by node, each with the time at which this node received it.
@@ -92,9 +97,13 @@ pub(super) struct Failures(BTreeMap<Arc<str>, (Failure, Time)>);
 impl Failures {
     /// When the sink began to fail. Records from before this node's last delivery describe an earlier failure.
     pub(super) fn since(&self, delivered_at: Option<Wall>) -> Option<Wall> {
-        let records = self.0.iter().filter(|(node, _)| ***node != *REJECTED);
-        let (_, (newest, _)) = records.max_by_key(|(_, (failure, _))| failure.at)?;
-        Some(newest.since).filter(|since| Some(*since) >= delivered_at)
+        let newest = self
+            .0
+            .iter()
+            .filter(|(node, _)| ***node != *REJECTED)
+            .map(|(_, (failure, _))| failure)
+            .max_by_key(|failure| failure.at)?;
+        (Some(newest.since) >= delivered_at).then_some(newest.since)
     }
 
     pub(super) fn get(&self, node: &str) -> Option<&Failure> {
