@@ -85,7 +85,7 @@ impl Groups {
         Self {
             has_candidates: due
                 .iter()
-                .any(|it| it.is_first && it.record.kind == Kind::Outage),
+                .any(|alert| alert.is_first && alert.record.kind == Kind::Outage),
             defect,
             ..Self::default()
         }
@@ -97,11 +97,13 @@ impl Groups {
         group.size += 1;
         group.is_acknowledged |= record.is_acknowledged;
         group.sharing.add(record, subject);
-        group.failed_at = earlier(group.failed_at, subject.onset.map(|it| it.failed_at));
-        group.passed_at = group.passed_at.max(subject.onset.map(|it| it.passed_at));
+        group.failed_at = earlier(group.failed_at, subject.onset.map(|onset| onset.failed_at));
+        group.passed_at = group
+            .passed_at
+            .max(subject.onset.map(|onset| onset.passed_at));
         group.has_undecided |= subject
             .incident(Kind::Outage)
-            .is_some_and(|it| it.level.max(record.level) < CERTAIN);
+            .is_some_and(|outage| outage.level.max(record.level) < CERTAIN);
 
         if self.has_candidates {
             self.causes.add(record, subject);
@@ -118,11 +120,12 @@ impl Groups {
         alerts: &mut Vec<Alert>,
         wall: Wall,
     ) -> Option<Wall> {
+        // The end of a gap is needed only until its recovery is delivered, or another outage begins.
         delivery.gaps_ended.retain(|id, _| {
             delivery.records.contains_key(id)
                 && subjects
                     .get(id)
-                    .is_some_and(|it| it.incident(Kind::Outage).is_none())
+                    .is_some_and(|subject| subject.incident(Kind::Outage).is_none())
         });
         delivery.rechecks.clear();
         // Alertmanager groups alerts by its own rules.
@@ -131,30 +134,23 @@ impl Groups {
         }
 
         self.index_causes(delivery, alerts, wall);
+
+        // Take out all alerts that may wait, because the end of a group's wait depends on all of its changes.
         let mut cursor = Cursor::new(subjects);
-        let changes = alerts.extract_if(.., |alert| {
-            let subject = cursor.find(&alert.id);
-            let Some(subject) = subject.filter(|_| alert.record.kind == Kind::Outage) else {
-                return false;
-            };
-            if alert.record.group == 0 {
-                self.join(alert, subject, subjects, delivery, wall);
-            }
-            if !delivery.is_unattempted(alert) {
-                return false;
-            }
-
-            let group = self.all.get_mut(&alert.record.group);
-            group.is_some_and(|group| match alert.act {
-                Act::Ends => recovered_at(alert, subject, delivery, wall)
-                    .map(|at| group.collect_recovery(subject, at))
-                    .is_some(),
-                Act::Begins => group.collect(alert, subject, sink.after),
-                Act::Repeats | Act::Acknowledges => false,
+        let changes: Vec<Alert> = alerts
+            .extract_if(.., |alert| {
+                let subject = cursor.find(&alert.id);
+                let Some(subject) = subject.filter(|_| alert.record.kind == Kind::Outage) else {
+                    return false;
+                };
+                if alert.record.group == 0 {
+                    self.join(alert, subject, subjects, delivery, wall);
+                }
+                self.collect_change(sink, delivery, alert, subject, wall)
             })
-        });
-        let changes: Vec<Alert> = changes.collect();
+            .collect();
 
+        // Put back those whose wait is over.
         let mut next = self.end_sharing(delivery, wall);
         for alert in changes {
             let id = alert.record.group;
@@ -166,6 +162,36 @@ impl Groups {
         next
     }
 
+    /// Notes an alert about an outage in its group, and returns whether it may wait for more changes.
+    fn collect_change(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        alert: &Alert,
+        subject: &Subject,
+        wall: Wall,
+    ) -> bool {
+        if !delivery.is_unattempted(alert) {
+            return false;
+        }
+        let Some(group) = self.all.get_mut(&alert.record.group) else {
+            return false;
+        };
+
+        match alert.act {
+            Act::Begins => group.collect(alert, subject, sink.after),
+            Act::Ends => {
+                let Some(at) = recovered_at(alert, subject, delivery, wall) else {
+                    return false;
+                };
+                group.collect_recovery(subject, at);
+                true
+            }
+            Act::Repeats | Act::Acknowledges => false,
+        }
+    }
+
+    /// Prepares `causes` for finding the groups that new outages can still join.
     fn index_causes(&mut self, delivery: &Delivery, alerts: &[Alert], wall: Wall) {
         if !self.has_candidates {
             return;
@@ -175,13 +201,15 @@ impl Groups {
         let retries = alerts
             .iter()
             .filter(|alert| !delivery.is_unattempted(alert));
-        let attempted = retries.chain(delivery.in_flight());
-        let recoveries = attempted.filter(|alert| alert.act == Act::Ends);
-        let groups = recoveries.map(|alert| alert.record.group);
-        let closing: BTreeSet<u64> = groups.filter(|id| !delivery.is_open(*id)).collect();
+        let closing: BTreeSet<u64> = retries
+            .chain(delivery.in_flight())
+            .filter(|alert| alert.act == Act::Ends)
+            .map(|alert| alert.record.group)
+            .filter(|id| !delivery.is_open(*id))
+            .collect();
 
-        self.causes
-            .index(|id| !closing.contains(&id) && self.all[&id].sharing.ring(wall).is_some());
+        let is_joinable = |id| !closing.contains(&id) && self.all[&id].sharing.ring(wall).is_some();
+        self.causes.index(is_joinable);
     }
 
     /// Gives a first alert the key of a group whose ring it may share, if there is one.
@@ -220,11 +248,16 @@ impl Groups {
             }
 
             let recheck_at = sharing.recheck_at(wall);
-            if let Some(at) = recheck_at.filter(|_| sharing.lacks_recheck()) {
+            if sharing.lacks_recheck()
+                && let Some(at) = recheck_at
+            {
                 delivery.rechecks.insert(*id, at);
             }
-            let change = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));
-            next = earlier(next, Some(change).filter(|at| *at > wall));
+
+            let changes_at = recheck_at.unwrap_or_else(|| sharing.ends_at(wall));
+            if changes_at > wall {
+                next = earlier(next, Some(changes_at));
+            }
         }
         next
     }
@@ -244,14 +277,16 @@ fn recovered_at(
     if subject.since >= alert.record.began {
         return Some(subject.since);
     }
-    // A gap ends without a change of state.
-    let has_ended = subject.incident(Kind::Outage).is_none();
-    has_ended.then(|| {
-        *delivery
-            .gaps_ended
-            .entry(Arc::clone(&alert.id))
-            .or_insert(wall)
-    })
+    if subject.incident(Kind::Outage).is_some() {
+        return None;
+    }
+
+    // A gap ends without a change of state, so use the time at which this node first saw its end.
+    let ended_at = delivery
+        .gaps_ended
+        .entry(Arc::clone(&alert.id))
+        .or_insert(wall);
+    Some(*ended_at)
 }
 
 impl Group {
@@ -268,27 +303,29 @@ impl Group {
 
     /// Notes a due alert about a member, and returns whether it may wait for others.
     fn collect(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
-        let record = &alert.record;
-        let proves_down = record.times == 0 && self.has_undecided;
-        let Some(onset) = subject.onset.filter(|_| alert.is_first || proves_down) else {
+        let proves_down = alert.record.times == 0 && self.has_undecided;
+        if !alert.is_first && !proves_down {
+            return false;
+        }
+        let Some(onset) = subject.onset else {
             return false;
         };
+
+        // The sink's `after` delays only the first alert about an incident.
         let delay = if alert.is_first {
             delay
         } else {
             Duration::ZERO
         };
-        let failed_at = self
-            .failed_at
-            .map_or(onset.failed_at, |at| at.min(onset.failed_at));
-        // A new owner estimates the first failed check, and dates it too early after extra checks.
-        let failed_at = self.passed_at.map_or(failed_at, |at| at.max(failed_at));
-        let last_change = after(record.began, delay).max(subject.since);
+        let last_change = after(alert.record.began, delay).max(subject.since);
+
+        let failed_at = self.began_to_fail_at(onset.failed_at);
         // By then, the cause has brought down all targets with the same settings, unless checks were missed.
         let mut deadline = after(failed_at, subject.down_within + GATHER + delay);
         if deadline < last_change {
             deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
         }
+
         // Targets that fail alike go down within one interval, however long their timeout is.
         let spread = (subject.interval + GATHER).max(OVERDUE);
         let wait = Wait {
@@ -298,6 +335,13 @@ impl Group {
         };
         self.alerts = Some(wait.and(self.alerts));
         true
+    }
+
+    /// The first failed check of the members and of a further target, which first failed at `failed_at`.
+    fn began_to_fail_at(&self, failed_at: Wall) -> Wall {
+        let earliest = self.failed_at.map_or(failed_at, |at| at.min(failed_at));
+        // A new owner estimates the first failed check, and dates it too early after extra checks.
+        self.passed_at.map_or(earliest, |at| at.max(earliest))
     }
 
     /// Until when the collected alerts or recoveries wait. `is_open` says that a member still fails.

@@ -14,6 +14,7 @@ use super::{Act, Alerts, End, Item, Kind, Message, Sink, Subject};
 const OTHERS_MAX: usize = 1_000;
 
 impl Alerts {
+    /// Builds the message for `batch`, and gives it a new id.
     pub(super) fn message(
         &mut self,
         sink: &Sink,
@@ -78,64 +79,48 @@ impl Alerts {
         message.other_count = message.others.len() + further.count();
     }
 
-    fn item(
-        &self,
-        delivery: &Delivery,
-        Alert {
-            id,
-            act,
-            record,
-            is_first,
-        }: &Alert,
-        wall: Wall,
-    ) -> Item {
+    /// Describes one alert for a message.
+    fn item(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
+        let Alert { id, record, .. } = alert;
         let known = self.subjects.get(id).cloned();
         let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
-        let end = match subject.state {
-            _ if subject.is_gone => End::Gone,
-            State::Paused => End::Paused,
-            _ => End::Well,
-        };
+
+        // A gap counts as an outage, but the target has not gone down.
         let is_outage = record.kind == Kind::Outage;
-        // An outage ends at the target's last state change (`subject.since`). A gap also counts as an outage
-        // but ends without a state change, so use the time at which this node noticed its end.
-        let start = subject.outage_start(record.began, record.level);
-        let is_gap = is_outage && start.is_none();
-        let has_turned = is_outage && !is_gap && subject.since >= record.began;
-        let at = match subject.incident(Kind::Outage) {
-            _ if !has_turned => delivery
-                .gaps_ended
-                .get(id)
-                .copied()
-                .filter(|_| is_gap)
-                .unwrap_or(wall),
-            // The target has failed again while its recovery was waiting.
-            Some(next) if next.floor > record.began => next.floor,
-            _ => subject.since,
-        };
-        // Incidents that were first sent in one message form a group, and the last recovery closes the group.
-        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
-        // such a group, even if the warnings have not ended.
-        let open = delivery.groups.get(&record.group).copied().flatten();
-        let is_last = match open {
-            Some(open) => is_outage && open != Kind::Outage,
-            None => !delivery.awaits_recovery(record.group),
-        };
+        let went_down = subject
+            .outage_start(record.began, record.level)
+            .filter(|_| is_outage);
+        let is_gap = is_outage && went_down.is_none();
+
+        let is_recovery = alert.act == Act::Ends;
+        let ended = is_recovery.then(|| {
+            // A gap ends without a state change, so use the time at which this node noticed its end.
+            let at = if is_gap {
+                delivery.gaps_ended.get(id).copied()
+            } else {
+                outage_end(record, &subject)
+            };
+            (at.unwrap_or(wall), how_it_ended(&subject))
+        });
+
         let was_shared = |earlier: &DeliveryRecord| {
             earlier.began < record.began && earlier.has_outlasted_sharing(&subject)
         };
+        let rings_again =
+            alert.is_first && is_outage && delivery.records(id).iter().any(was_shared);
+
         Item {
             kind: record.kind,
             began: record.began,
-            since: start.filter(|_| is_outage).unwrap_or(record.began),
+            since: went_down.unwrap_or(record.began),
             is_gap,
             times: record.times,
             group: record.group,
-            joins_group: *is_first && open.is_some(),
+            joins_group: alert.is_first && delivery.is_open(record.group),
             shares_ring: !matches!(record.ring, Ring::Own(_)),
-            rings_again: *is_first && is_outage && delivery.records(id).iter().any(was_shared),
-            closes_group: *act == Act::Ends && is_last,
-            ended: (*act == Act::Ends).then_some((at, end)),
+            rings_again,
+            closes_group: is_recovery && closes_group(delivery, record),
+            ended,
             held_by: None,
             subject,
         }
@@ -145,4 +130,37 @@ impl Alerts {
 /// Lists the targets of a first message first, because they show the cause.
 fn order(item: &Item) -> (bool, Wall, &str) {
     (item.shares_ring, item.began, &item.subject.name)
+}
+
+/// When the outage of `record` ended; `None` for a warning, or if the state has not changed since it began.
+fn outage_end(record: &DeliveryRecord, subject: &Subject) -> Option<Wall> {
+    if record.kind != Kind::Outage || subject.since < record.began {
+        return None;
+    }
+
+    match subject.incident(Kind::Outage) {
+        // The target has failed again while its recovery was waiting.
+        Some(next) if next.floor > record.began => Some(next.floor),
+        _ => Some(subject.since),
+    }
+}
+
+fn how_it_ended(subject: &Subject) -> End {
+    if subject.is_gone {
+        End::Gone
+    } else if subject.state == State::Paused {
+        End::Paused
+    } else {
+        End::Well
+    }
+}
+
+/// Whether the recovery of `record` is the last of its group, the incidents that were first sent in one message.
+fn closes_group(delivery: &Delivery, record: &DeliveryRecord) -> bool {
+    match delivery.groups.get(&record.group).copied().flatten() {
+        // A group from an older release may mix outages and warnings. The recovery of its last outage closes
+        // such a group, even if the warnings have not ended.
+        Some(open_kind) => record.kind == Kind::Outage && open_kind != Kind::Outage,
+        None => !delivery.awaits_recovery(record.group),
+    }
 }

@@ -28,18 +28,8 @@ impl Alerts {
             return;
         }
 
-        let mut waits: BTreeMap<Collection, Duration> = BTreeMap::new();
-        for alert in alerts.iter() {
-            let Some(collection) = self.collection(delivery, alert) else {
-                continue;
-            };
-            if collection.0 == Act::Begins || delivery.is_open(alert.record.group) {
-                let wait = self.warning_wait(alert);
-                let shortest = waits.entry(collection).or_insert(wait);
-                *shortest = wait.min(*shortest);
-            }
-        }
-
+        // Keep the collections that are still waiting. Each has waited since its first warning became due.
+        let mut waits = self.shortest_waits(delivery, alerts);
         let started = &mut delivery.warnings_since;
         started.retain(|collection, _| waits.contains_key(collection));
         waits.retain(|collection, wait| {
@@ -54,6 +44,27 @@ impl Alerts {
             let collection = self.collection(delivery, alert);
             collection.is_none_or(|collection| !waits.contains_key(&collection))
         });
+    }
+
+    /// How long each collection waits, which is the shortest wait of its alerts.
+    fn shortest_waits(
+        &self,
+        delivery: &Delivery,
+        alerts: &[Alert],
+    ) -> BTreeMap<Collection, Duration> {
+        let mut waits = BTreeMap::new();
+        for alert in alerts {
+            let Some((act, kind)) = self.collection(delivery, alert) else {
+                continue;
+            };
+            // A recovery has others to wait for only while its group is open.
+            if act == Act::Begins || delivery.is_open(alert.record.group) {
+                let wait = self.warning_wait(alert);
+                let shortest = waits.entry((act, kind)).or_insert(wait);
+                *shortest = wait.min(*shortest);
+            }
+        }
+        waits
     }
 
     /// `None` for outages, reminders and retries, which do not wait here.
@@ -71,8 +82,9 @@ impl Alerts {
             Act::Ends => {
                 // If another warning replaces this one, both are sent at the same time.
                 let subject = self.subjects.get(&alert.id);
-                let successor = subject.and_then(|subject| subject.incident(kind));
-                Some((successor.map_or(Act::Ends, |_| Act::Begins), kind))
+                let is_replaced = subject.is_some_and(|subject| subject.incident(kind).is_some());
+                let act = if is_replaced { Act::Begins } else { Act::Ends };
+                Some((act, kind))
             }
             Act::Repeats | Act::Acknowledges => None,
         }
@@ -80,7 +92,8 @@ impl Alerts {
 
     fn warning_wait(&self, alert: &Alert) -> Duration {
         if alert.record.kind.is_fault() {
-            return GATHER * u32::from(self.members.is_some());
+            let is_clustered = self.members.is_some();
+            return if is_clustered { GATHER } else { Duration::ZERO };
         }
 
         let subject = self.subjects.get(&alert.id);

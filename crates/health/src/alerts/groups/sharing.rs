@@ -147,7 +147,7 @@ impl Causes {
             outages.sort_unstable_by_key(|(moment, group)| (moment.passed_at, *group));
             // A moment that lies within an earlier one overlaps nothing that the earlier one does not. Without
             // those, the rest is sorted by both ends.
-            outages.dedup_by(|later, earlier| later.0.failed_at <= earlier.0.failed_at);
+            outages.dedup_by(|(later, _), (earlier, _)| later.failed_at <= earlier.failed_at);
         }
     }
 
@@ -161,7 +161,13 @@ impl Causes {
         let own = Moment::of(subject);
         ties(subject).into_iter().filter_map(move |tie| {
             let own = own?;
-            let outages = self.0.get(&tie).filter(|_| tie.may_be_cause(subjects))?;
+            let outages = self.0.get(&tie)?;
+            if !tie.may_be_cause(subjects) {
+                return None;
+            }
+
+            // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
+            // latest, so no other can overlap if that one does not.
             let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
             let (other, group) = outages[..count].last()?;
             let overlaps = own.passed_at <= other.failed_at;

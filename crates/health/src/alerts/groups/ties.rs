@@ -42,27 +42,33 @@ impl Tie {
         };
         subjects
             .get(name)
-            .is_some_and(|it| it.incident(Kind::Outage).is_some() && !it.is_unchecked)
+            .is_some_and(|target| target.incident(Kind::Outage).is_some() && !target.is_unchecked)
     }
 }
 
+/// The possible causes of a target's outage or gap. Nodes and jobs have none.
 pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
     if subject.is_node || subject.is_job {
         return Vec::new();
     }
+
     if subject.is_unchecked && *subject.reason == *SILENT_NETWORK {
         return vec![Tie::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
         let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
-        let detail = subject.detail.clone().filter(|it| !names_target(it));
+        let detail = subject
+            .detail
+            .clone()
+            .filter(|detail| !names_target(detail));
         return vec![Tie::Gap(Arc::clone(&subject.reason), detail)];
     }
 
     let mut ties = Vec::with_capacity(subject.depends_on.len() + 3);
     ties.push(Tie::Target(Arc::clone(&subject.name)));
     ties.extend(subject.depends_on.iter().cloned().map(Tie::Target));
-    if let Some(address) = subject.onset.and_then(|it| it.address) {
+
+    if let Some(address) = subject.onset.and_then(|onset| onset.address) {
         let is_public = Scope::of(address) == Scope::Public;
         let zones = subject.zones.clone().filter(|_| !is_public);
         ties.push(Tie::Subnet(Network::of(address), zones));
@@ -70,7 +76,10 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
         // Without a scheme or a port, the address may be a plugin that checks many hosts.
         ties.push(Tie::Host(host.into(), subject.zones.clone()));
     }
-    if DOMAIN_FAILURES.iter().any(|it| *it == *subject.reason)
+
+    if DOMAIN_FAILURES
+        .iter()
+        .any(|failure| *failure == *subject.reason)
         && let Some(host) = subject.host()
     {
         ties.push(Tie::Domain(
