@@ -8,6 +8,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 use model::between;
 
+use super::delivery::Delivery;
 use super::{Alerts, Key, Silence, after};
 use crate::defect::Defect;
 
@@ -28,18 +29,21 @@ impl Alerts {
         is_announced: impl Fn(&str) -> bool,
     ) -> Vec<Key> {
         let mut expired = Vec::new();
-        self.deliveries.retain(|name, it| {
-            let is_removed = it.sink.is_none() && !it.is_elsewhere && !is_announced(name);
-            let since = it.removed_since.unwrap_or(now);
-            it.removed_since = is_removed.then_some(since);
-            if !is_removed || kept.is_none_or(|kept| now.since(since) < kept) {
+        self.deliveries.retain(|name, delivery| {
+            let is_removed =
+                delivery.sink.is_none() && !delivery.is_elsewhere && !is_announced(name);
+            if !is_removed {
+                delivery.removed_since = None;
                 return true;
             }
-            let sink = || Arc::clone(name);
-            let records = (it.records.keys()).map(|id| Key::Delivery(sink(), Arc::clone(id)));
-            let groups = (it.left_open.keys()).map(|group| Key::OpenGroup(sink(), *group));
-            let failures = (it.failures.nodes()).map(|node| Key::Failure(sink(), Arc::clone(node)));
-            let mut keys = records.chain(groups).chain(failures).peekable();
+
+            let removed_since = *delivery.removed_since.get_or_insert(now);
+            let has_expired = kept.is_some_and(|kept| now.since(removed_since) >= kept);
+            if !has_expired {
+                return true;
+            }
+
+            let mut keys = store_keys(name, delivery).peekable();
             let has_keys = keys.peek().is_some();
             expired.extend(keys.take(DELETIONS_MAX - expired.len()));
             has_keys
@@ -50,19 +54,24 @@ impl Alerts {
     /// Updates the active silences. A silence also ends when its duration has passed on the
     /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
-        let remaining = |silence: &Silence| {
+        let millis_left = |silence: &Silence| {
             let known_for = now.since(*self.silences_received.get(&silence.id)?);
-            Some(
-                silence
-                    .until
-                    .0
-                    .saturating_sub(after(silence.updated, known_for).0),
-            )
+            let proven_time = after(silence.updated, known_for);
+            Some(silence.until.0.saturating_sub(proven_time.0))
         };
-        let has_elapsed = |silence: &Silence| remaining(silence).is_some_and(|millis| millis <= 0);
+        let has_elapsed =
+            |silence: &Silence| millis_left(silence).is_some_and(|millis| millis <= 0);
         self.silences.refresh(&self.quiet, wall, has_elapsed);
-        let active = self.quiet.silences.values().filter(|s| s.is_active(wall));
-        if let Some(millis) = active.filter_map(|s| remaining(s)).filter(|n| *n > 0).min() {
+
+        let next_end = self
+            .quiet
+            .silences
+            .values()
+            .filter(|silence| silence.is_active(wall))
+            .filter_map(|silence| millis_left(silence))
+            .filter(|millis| *millis > 0)
+            .min();
+        if let Some(millis) = next_end {
             self.wake_at(now, wall, Wall(wall.0.saturating_add(millis)));
         }
     }
@@ -74,34 +83,70 @@ impl Alerts {
         Some(Time(received.0.saturating_add(span)))
     }
 
+    /// Deletes the silences that have provably ended more than [`KEPT`] ago.
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
-        let all = self.quiet.silences.values();
         let expiry = |silence: &Silence| after(silence.until, KEPT);
-        let mut old: Vec<Arc<Silence>> =
-            all.clone().filter(|s| expiry(s) < wall).cloned().collect();
-        // The order is empty in a cluster that has never had a sink.
-        let is_left_to = |first: &Arc<str>| *first != self.me;
-        if old.is_empty()
-            || self
-                .order("silences", |_| true)
-                .first()
-                .is_some_and(is_left_to)
-        {
+        let mut old: Vec<Arc<Silence>> = self
+            .quiet
+            .silences
+            .values()
+            .filter(|silence| expiry(silence) < wall)
+            .cloned()
+            .collect();
+        if old.is_empty() || !self.deletes_silences() {
             return;
         }
-        let mut written: Vec<Wall> = all.map(|silence| silence.updated).collect();
-        written.sort_unstable();
-        let proven_time = written.iter().nth_back(LATER_SILENCES - 1);
+
+        // The wall clock may be wrong, so the monotonic clock or later silences must confirm the age.
+        let time_by_silences = self.time_proven_by_silences();
         old.retain(|silence| {
             let known_for = now.since(self.silences_received[&silence.id]);
-            expiry(silence) < after(silence.updated.min(silence.until), known_for)
-                || proven_time.is_some_and(|at| expiry(silence) < *at)
+            let time_by_clock = after(silence.updated.min(silence.until), known_for);
+            expiry(silence) < time_by_clock
+                || time_by_silences.is_some_and(|at| expiry(silence) < at)
                 || Defect::WallClockDeletesSilences.is_in(self.defect)
         });
+
         for silence in old {
             let key = Key::Silence(Arc::clone(&silence.id));
             self.stored(now, wall, key.clone(), &[]);
             self.write(key, None);
         }
     }
+
+    /// Whether this node is the one that deletes old silences.
+    fn deletes_silences(&self) -> bool {
+        // The order is empty in a cluster that has never had a sink.
+        let order = self.order("silences", |_| true);
+        order.first().is_none_or(|first| *first == self.me)
+    }
+
+    /// The latest time at or after which [`LATER_SILENCES`] silences were written.
+    fn time_proven_by_silences(&self) -> Option<Wall> {
+        let mut written: Vec<Wall> = self
+            .quiet
+            .silences
+            .values()
+            .map(|silence| silence.updated)
+            .collect();
+        written.sort_unstable();
+        written.iter().nth_back(LATER_SILENCES - 1).copied()
+    }
+}
+
+/// The keys of everything that the store holds about a sink.
+fn store_keys(sink: &Arc<str>, delivery: &Delivery) -> impl Iterator<Item = Key> {
+    let records = delivery
+        .records
+        .keys()
+        .map(|id| Key::Delivery(Arc::clone(sink), Arc::clone(id)));
+    let groups = delivery
+        .left_open
+        .keys()
+        .map(|group| Key::OpenGroup(Arc::clone(sink), *group));
+    let failures = delivery
+        .failures
+        .nodes()
+        .map(|node| Key::Failure(Arc::clone(sink), Arc::clone(node)));
+    records.chain(groups).chain(failures)
 }

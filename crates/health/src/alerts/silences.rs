@@ -88,44 +88,53 @@ impl Silences {
     ) {
         self.backlog.clear();
         let before = std::mem::take(&mut self.rules);
-        let numbers: BTreeMap<_, _> = before
+        let old_numbers: BTreeMap<_, _> = before
             .iter()
-            .map(|(n, (s, _))| ((&s.id, s.from), *n))
+            .map(|(number, (silence, _))| ((&silence.id, silence.from), *number))
             .collect();
+
         for silence in quiet.silences.values().chain(&quiet.windows) {
-            if wall < silence.from || after(silence.until, Silence::AFFECTS_FLAPPING) < wall {
+            let is_long_over = after(silence.until, Silence::AFFECTS_FLAPPING) < wall;
+            if wall < silence.from || is_long_over {
                 continue;
             }
             let is_active = silence.is_active(wall) && !has_elapsed(silence);
             let rule = (Arc::clone(silence), is_active);
-            let number = numbers
-                .get(&(&silence.id, silence.from))
-                .filter(|n| before[n] == rule);
-            self.last += u64::from(number.is_none());
-            self.rules
-                .insert(number.copied().unwrap_or(self.last), rule);
+
+            // An unchanged rule keeps its number, so that the cached results remain valid.
+            let number = match old_numbers.get(&(&silence.id, silence.from)) {
+                Some(number) if before[number] == rule => *number,
+                _ => {
+                    self.last += 1;
+                    self.last
+                }
+            };
+            self.rules.insert(number, rule);
         }
+
         if !self.rules.keys().eq(before.keys()) {
             self.reindex();
         }
     }
 
+    /// Rebuilds the index. A silence without a matcher that requires a substring cannot be indexed.
     fn reindex(&mut self) {
         self.indexed.clear();
         self.unindexed.clear();
+
         for (number, (silence, _)) in &self.rules {
-            let texts = silence.of.iter().map(|m| (m, m.required_text().as_bytes()));
-            let keys = texts.map(|(m, text)| ((m.name.clone(), text.len()), text));
+            let candidates = silence.of.iter().filter_map(|matcher| {
+                let text = matcher.required_text().as_bytes();
+                let key = (matcher.name.clone(), text.len());
+                (!text.is_empty()).then_some((key, text))
+            });
             // Index the silence under the matcher that the fewest other silences are indexed under. A common
             // matcher such as `env="production"` would not narrow the search.
-            let rarest = keys
-                .filter(|(_, text)| !text.is_empty())
-                .min_by_key(|(key, text)| {
-                    self.indexed
-                        .get(key)
-                        .and_then(|texts| texts.get(*text))
-                        .map(Vec::len)
-                });
+            let rarest = candidates.min_by_key(|(key, text)| {
+                let others = self.indexed.get(key).and_then(|texts| texts.get(*text));
+                others.map(Vec::len)
+            });
+
             match rarest {
                 Some((key, text)) => {
                     let texts = self.indexed.entry(key).or_default();
@@ -157,20 +166,20 @@ impl Silences {
         }
     }
 
+    /// Whether a silence covers an incident. If the cache has no answer and this turn's budget is spent, the
+    /// query is left for [`Self::resume`].
     pub(super) fn coverage(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Coverage {
         if self.rules.is_empty() {
             return Coverage::Clear;
         }
+
         let silenced = |(silence, _): &Rule| Coverage::Silenced(Arc::clone(silence.title()));
-        let mut cached = self.cache.get(id).into_iter().flatten();
-        let checked = match cached
-            .find(|(one, _)| *one == query)
-            .map(|(_, result)| *result)
-        {
+        let checked_up_to = match self.cached(id, query) {
             Some(Cached::ClearUpTo(last)) if last == self.last => return Coverage::Clear,
             Some(Cached::ClearUpTo(last)) => last,
             Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
                 Some(rule) => return silenced(rule),
+                // That silence has changed or is gone, so all others must be tried.
                 None => 0,
             },
             None => 0,
@@ -179,15 +188,30 @@ impl Silences {
             self.backlog.push((Arc::clone(id), query));
             return Coverage::Unknown;
         }
-        let found = self.search(subject, query, checked);
-        let cached = self.cache.entry(Arc::clone(id)).or_default();
-        cached.retain(|(one, _)| *one != query);
-        cached.reserve_exact(1);
-        cached.push((
-            query,
-            found.map_or(Cached::ClearUpTo(self.last), Cached::SilencedBy),
-        ));
-        found.map_or(Coverage::Clear, |number| silenced(&self.rules[&number]))
+
+        match self.search(subject, query, checked_up_to) {
+            Some(number) => {
+                self.remember(id, query, Cached::SilencedBy(number));
+                silenced(&self.rules[&number])
+            }
+            None => {
+                self.remember(id, query, Cached::ClearUpTo(self.last));
+                Coverage::Clear
+            }
+        }
+    }
+
+    fn cached(&self, id: &str, query: Query) -> Option<Cached> {
+        let results = self.cache.get(id)?;
+        let (_, result) = results.iter().find(|(asked, _)| *asked == query)?;
+        Some(*result)
+    }
+
+    fn remember(&mut self, id: &Arc<str>, query: Query, result: Cached) {
+        let results = self.cache.entry(Arc::clone(id)).or_default();
+        results.retain(|(asked, _)| *asked != query);
+        results.reserve_exact(1);
+        results.push((query, result));
     }
 
     /// The title of the acknowledgement that covers an incident at one sink, which [`Self::coverage`] omits.
@@ -205,45 +229,62 @@ impl Silences {
         let own = all_of(id)
             .into_iter()
             .flatten()
-            .filter(|it| it.cause.as_deref().is_none_or(&receives));
+            .filter(|acknowledged| acknowledged.cause.as_deref().is_none_or(&receives));
         // A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
         let of_zones = subject
             .depends_on
             .iter()
-            .filter(|it| is_node(it) && receives(it))
+            .filter(|dependency| is_node(dependency) && receives(dependency))
             .filter_map(all_of)
             .flatten();
-        own.chain(of_zones).next().map(|it| &it.title)
+        own.chain(of_zones)
+            .next()
+            .map(|acknowledged| &acknowledged.title)
     }
 
     /// Returns the key in `self.rules` of a silence that covers `subject`. Skips the keys up to `checked`.
-    fn search(&mut self, subject: &Subject, (kind, at): Query, checked: u64) -> Option<u64> {
+    fn search(&mut self, subject: &Subject, query: Query, checked: u64) -> Option<u64> {
+        let (kind, at) = query;
         let labels = Labels::of(subject, kind);
-        let few: Option<Vec<u64>> = (self.last - checked <= FEW)
-            .then(|| self.rules.range(checked + 1..).map(|(n, _)| *n).collect());
-        let mut lists = BTreeSet::from([few.as_ref().unwrap_or(&self.unindexed)]);
-        for ((label, length), texts) in self.indexed.iter().take_while(|_| few.is_none()) {
-            self.spent += 1;
-            for text in labels
-                .values(label)
-                .flat_map(|value| value.as_bytes().windows(*length))
-            {
+
+        // Collect the sorted lists of the silences that could match.
+        let few: Vec<u64>;
+        let mut lists = BTreeSet::new();
+        if self.last - checked <= FEW {
+            few = self
+                .rules
+                .range(checked + 1..)
+                .map(|(number, _)| *number)
+                .collect();
+            lists.insert(&few);
+        } else {
+            lists.insert(&self.unindexed);
+            for ((label, length), by_text) in &self.indexed {
                 self.spent += 1;
-                lists.extend(texts.get(text));
+                let substrings = labels
+                    .values(label)
+                    .flat_map(|value| value.as_bytes().windows(*length));
+                for text in substrings {
+                    self.spent += 1;
+                    lists.extend(by_text.get(text));
+                }
             }
         }
-        let newer = lists
-            .into_iter()
-            .flat_map(|list| &list[list.partition_point(|n| *n <= checked)..]);
-        newer.copied().find(|number| {
+
+        let candidates = lists.into_iter().flat_map(|list| {
+            let first_unchecked = list.partition_point(|number| *number <= checked);
+            &list[first_unchecked..]
+        });
+        candidates.copied().find(|number| {
             let (silence, is_active) = &self.rules[number];
             self.spent += silence.of.len().max(1);
+
             // If `at` is set, the caller asks whether the outage at that time counts towards flapping. An
             // outage during a silence or maintenance window does not count. An acknowledged outage does,
             // because an acknowledgement covers only one outage.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
-            at.map_or(*is_active, |_| is_planned)
-                && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)
+            let applies = if at.is_some() { is_planned } else { *is_active };
+            applies && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)
         })
     }
 }
