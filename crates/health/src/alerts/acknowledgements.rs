@@ -59,21 +59,32 @@ impl<'a> Acknowledgements<'a> {
             .any(|(scope, silence)| self.applies(scope, silence, alert))
     }
 
+    /// Whether the acknowledgement `silence`, whose scope is `scope`, covers `alert`.
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
         let subject = &alert.subject;
         let kind = alert.id.kind.incident();
         if scope.follows_status() {
             return silence.covers(subject, kind, self.wall, self.alerts.quiet.patterns);
         }
-        if scope.alert != alert.id || scope.cause.as_ref().is_some_and(|it| !self.cover_cause(it)) {
+        if scope.alert != alert.id {
             return false;
         }
+
+        // The acknowledgement of a dependent ends with that of its dependency.
+        if let Some(cause) = &scope.cause
+            && !self.cover_cause(cause)
+        {
+            return false;
+        }
+        // For a certificate or a domain, `began` is the expiry, which a renewal changes.
         if kind.asset().is_some() {
             return scope.began == alert.began;
         }
+
+        // The acknowledgement must not cover the next incident; see the module documentation.
         let is_current = subject
             .incident(kind)
-            .is_none_or(|it| scope.began >= subject.floor(it));
+            .is_none_or(|incident| scope.began >= subject.floor(incident));
         let had_begun = alert.earliest_start <= scope.began.max(silence.from);
         is_current && (had_begun || alert.id.kind == AlertKind::Outage)
     }
@@ -98,10 +109,12 @@ impl Alerts {
         let mut acknowledged: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut lapsed = BTreeSet::new();
         let mut ended = Vec::new();
+
         for (scope, silence) in all.by_name.values().flatten() {
             if scope.follows_status() {
                 continue;
             }
+
             let id = scope.alert.subject();
             let kind = scope.alert.kind.incident();
             let alert = self.open_alert(&scope.alert, wall);
@@ -111,7 +124,7 @@ impl Alerts {
                     updated: wall.max(silence.updated),
                     ..Silence::clone(silence)
                 });
-            } else if alert.is_some_and(|it| all.applies(scope, silence, &it)) {
+            } else if alert.is_some_and(|alert| all.applies(scope, silence, &alert)) {
                 let applied = Acknowledged {
                     title: Arc::clone(silence.title()),
                     cause: scope.cause.as_ref().map(AlertId::subject),
@@ -126,6 +139,8 @@ impl Alerts {
         if *self.lapsed != lapsed {
             self.lapsed = Arc::new(lapsed);
         }
+
+        // Apply each end here at once, so that the coming evaluation need not wait for the store.
         for silence in ended {
             let key = Key::Silence(Arc::clone(&silence.id));
             self.stored(now, wall, key.clone(), &[silence.encode()]);
@@ -180,15 +195,19 @@ impl Alerts {
         let is_over = self
             .subjects
             .get(id)
-            .is_some_and(|it| it.incident(kind).is_none());
+            .is_some_and(|subject| subject.incident(kind).is_none());
         if !is_over || !self.is_complete || now < self.hold_until {
             return false;
         }
+
         self.deliveries.values().any(|delivery| {
-            let has_record = delivery.records(id).iter().any(|it| it.kind == kind);
+            let has_record = delivery
+                .records(id)
+                .iter()
+                .any(|record| record.kind == kind);
             let is_removed = delivery.sink.is_none() && !delivery.is_elsewhere;
-            has_record
-                && (is_removed || self.is_sender(delivery) && !delivery.awaited.contains_key(id))
+            let sends_recovery = || self.is_sender(delivery) && !delivery.awaited.contains_key(id);
+            has_record && (is_removed || sends_recovery())
         })
     }
 }

@@ -78,25 +78,27 @@ impl OpenAlert {
                 incident.began,
             ));
         }
-        let flapping = subject
-            .flapping
-            .filter(|it| kind == Kind::Outage && wall < after(it.changed_at, FLAPS_FOR))?;
+
+        let flapping = subject.flapping?;
+        if kind != Kind::Outage || after(flapping.changed_at, FLAPS_FOR) <= wall {
+            return None;
+        }
         let began = subject.outages.starts().fold(flapping.floor, Wall::max);
         Some(Self::new(subject, AlertKind::Outage, began))
     }
 
+    /// Whether `record` is about this alert.
     fn has_record(&self, record: &DeliveryRecord) -> bool {
         let kind = self.id.kind.incident();
-        match self.subject.incident(kind) {
-            Some(incident) => record.is(&self.subject, incident),
-            None => {
-                record.kind == kind
-                    && self
-                        .subject
-                        .flapping
-                        .is_none_or(|it| record.began >= it.floor)
-            }
+        if let Some(incident) = self.subject.incident(kind) {
+            return record.is(&self.subject, incident);
         }
+
+        let predates_flapping = self
+            .subject
+            .flapping
+            .is_some_and(|flapping| record.began < flapping.floor);
+        record.kind == kind && !predates_flapping
     }
 }
 
@@ -115,11 +117,13 @@ impl OpenAlerts {
 }
 
 impl Alerts {
+    /// Finds the open alerts that `query` selects, and the dependents that those suppress.
     pub(crate) fn open_alerts(&self, query: &AlertQuery, now: Time, wall: Wall) -> OpenAlerts {
         // Without a sink, the subjects are not kept up to date.
         if !self.has_sinks() {
             return OpenAlerts::default();
         }
+
         let mut search = Search {
             alerts: self,
             acknowledgements: Acknowledgements::new(self, now, wall),
@@ -129,59 +133,77 @@ impl Alerts {
             found: OpenAlerts::default(),
         };
         match query {
-            AlertQuery::Targets(names) => names.iter().for_each(|it| search.add_subject(it)),
+            AlertQuery::Targets(names) => names.iter().for_each(|name| search.add_subject(name)),
             AlertQuery::Names(names) => search.add_names(names),
             AlertQuery::GroupsOf(names) => {
                 search.add_names(names);
-                let keys: BTreeSet<u64> = search
-                    .found
-                    .items
-                    .iter()
-                    .flat_map(|it| &it.keys)
-                    .copied()
-                    .collect();
+                let keys = search.found_keys();
                 search.add_groups(|key| keys.contains(&key));
             }
-            AlertQuery::Ids(ids) => ids
-                .iter()
-                .filter_map(|id| self.open_alert(id, wall))
-                .for_each(|it| search.add(it)),
+            AlertQuery::Ids(ids) => {
+                for alert in ids.iter().filter_map(|id| self.open_alert(id, wall)) {
+                    search.add(alert);
+                }
+            }
             AlertQuery::Key(wanted) => search.add_groups(|key| key == *wanted),
             AlertQuery::Notified => search.add_groups(|_| true),
         }
+
         search.add_dependents();
         search.found
     }
 
     pub(super) fn open_alert(&self, id: &AlertId, wall: Wall) -> Option<OpenAlert> {
         self.alert_of(&id.subject(), id.kind.incident(), wall)
-            .filter(|it| it.id == *id)
+            .filter(|alert| alert.id == *id)
     }
 
+    /// The open alert about an incident of the target or node `id`, with the keys of its delivery records.
     pub(super) fn alert_of(&self, id: &str, kind: Kind, wall: Wall) -> Option<OpenAlert> {
         let subject = self.subjects.get(id)?;
         let mut alert =
             OpenAlert::of(subject, kind, wall).or_else(|| self.alert_of_peer(id, subject, kind))?;
-        let deliveries = self
+
+        let records = self
             .deliveries
             .values()
-            .filter(|it| it.sink.is_some() || it.is_elsewhere);
-        for record in deliveries.flat_map(|it| it.records(id)) {
-            if alert.has_record(record) {
-                alert.keys.push(record.group);
-                alert.earliest_start = alert.earliest_start.min(record.began);
-                // The sender's clock may be ahead of this node's.
-                if matches!(
-                    alert.id.kind,
-                    AlertKind::Gap | AlertKind::Node | AlertKind::Zone
-                ) {
-                    alert.began = alert.began.max(record.began);
-                }
+            .filter(|delivery| delivery.sink.is_some() || delivery.is_elsewhere)
+            .flat_map(|delivery| delivery.records(id));
+        for record in records {
+            if !alert.has_record(record) {
+                continue;
+            }
+            alert.keys.push(record.group);
+            alert.earliest_start = alert.earliest_start.min(record.began);
+            // The sender's clock may be ahead of this node's.
+            if matches!(
+                alert.id.kind,
+                AlertKind::Gap | AlertKind::Node | AlertKind::Zone
+            ) {
+                alert.began = alert.began.max(record.began);
             }
         }
-        let is_suspicion =
-            subject.is_node && subject.incident(kind).is_some_and(|it| it.level == PENDING);
-        (!is_suspicion || !alert.keys.is_empty()).then_some(alert)
+
+        // A node that is merely suspected has an open alert only if some sink has a record of it.
+        let is_suspicion = subject.is_node
+            && subject
+                .incident(kind)
+                .is_some_and(|incident| incident.level == PENDING);
+        if is_suspicion && alert.keys.is_empty() {
+            return None;
+        }
+        Some(alert)
+    }
+
+    /// For each dependency, the ids of the tracked subjects that depend on it directly.
+    fn dependents_by_parent(&self) -> BTreeMap<&str, Vec<&Arc<str>>> {
+        let mut dependents: BTreeMap<&str, Vec<&Arc<str>>> = BTreeMap::new();
+        for (id, subject) in &self.subjects {
+            for parent in &subject.depends_on {
+                dependents.entry(parent).or_default().push(id);
+            }
+        }
+        dependents
     }
 
     /// A gap or an absence that another node has notified, although this one does not observe it.
@@ -189,13 +211,15 @@ impl Alerts {
         if kind != Kind::Outage || subject.is_gone {
             return None;
         }
+
         let of_peers = self
             .deliveries
             .values()
-            .filter(|it| !it.order.is_empty() && !self.is_sender(it));
+            .filter(|delivery| !delivery.order.is_empty() && !self.is_sender(delivery));
         let record = of_peers
-            .flat_map(|it| it.records(id))
-            .find(|it| it.kind == kind)?;
+            .flat_map(|delivery| delivery.records(id))
+            .find(|record| record.kind == kind)?;
+
         if subject.is_node {
             return Some(OpenAlert::new(
                 subject,
@@ -230,6 +254,16 @@ impl Search<'_> {
         }
     }
 
+    /// The keys of the groups of all alerts that have been found so far.
+    fn found_keys(&self) -> BTreeSet<u64> {
+        self.found
+            .items
+            .iter()
+            .flat_map(|alert| &alert.keys)
+            .copied()
+            .collect()
+    }
+
     fn add_names(&mut self, names: &[Arc<str>]) {
         for name in names {
             self.add_subject(name);
@@ -245,6 +279,7 @@ impl Search<'_> {
         let Some(subject) = self.alerts.subjects.get(id) else {
             return;
         };
+
         // While an outage lasts, its acknowledgement covers the target's warnings too.
         let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
         let mut has_outage = false;
@@ -259,10 +294,14 @@ impl Search<'_> {
 
     fn add_groups(&mut self, is_wanted: impl Fn(u64) -> bool) {
         let alerts = self.alerts;
-        for (id, records) in alerts.deliveries.values().flat_map(|it| &it.records) {
-            for record in records.iter().filter(|it| is_wanted(it.group)) {
+        for (id, records) in alerts
+            .deliveries
+            .values()
+            .flat_map(|delivery| &delivery.records)
+        {
+            for record in records.iter().filter(|record| is_wanted(record.group)) {
                 let alert = alerts.alert_of(id, record.kind, self.wall);
-                if let Some(alert) = alert.filter(|it| it.keys.contains(&record.group)) {
+                if let Some(alert) = alert.filter(|alert| alert.keys.contains(&record.group)) {
                     self.add(alert);
                 }
             }
@@ -274,31 +313,40 @@ impl Search<'_> {
 
     /// A sink that is never notified of an acknowledged dependency would be notified of its dependents instead.
     fn add_dependents(&mut self) {
-        let causes = self.found.items.iter().filter(|it| {
-            it.id.kind.incident() == Kind::Outage && it.subject.incident(Kind::Outage).is_some()
-        });
-        let mut next: Vec<_> = causes.map(|it| (it.id.subject(), it.id.clone())).collect();
-        if next.is_empty() || self.found.has_more {
+        let is_outage = |alert: &OpenAlert| {
+            alert.id.kind.incident() == Kind::Outage
+                && alert.subject.incident(Kind::Outage).is_some()
+        };
+        // Each entry is a subject whose dependents remain to be visited, and the alert that suppresses them.
+        let mut to_visit: Vec<(Arc<str>, AlertId)> = self
+            .found
+            .items
+            .iter()
+            .filter(|alert| is_outage(alert))
+            .map(|alert| (alert.id.subject(), alert.id.clone()))
+            .collect();
+        if to_visit.is_empty() || self.found.has_more {
             return;
         }
-        let alerts = self.alerts;
-        let mut dependents: BTreeMap<&str, Vec<&Arc<str>>> = BTreeMap::new();
-        for (id, subject) in &alerts.subjects {
-            for parent in &subject.depends_on {
-                dependents.entry(parent).or_default().push(id);
-            }
-        }
 
-        while let Some((parent, cause)) = next.pop() {
+        let alerts = self.alerts;
+        let mut dependents = alerts.dependents_by_parent();
+        while let Some((parent, cause)) = to_visit.pop() {
             let is_parent_unchecked = alerts.has_gap(&parent);
+            // Removing the entry ensures that a dependency cycle is followed only once.
             for id in dependents.remove(&*parent).unwrap_or_default() {
-                if !alerts.has_outage(id) || is_parent_unchecked && !alerts.has_gap(id) {
+                // A dependency that no node can check suppresses only dependents that no node can check either.
+                let is_suppressed =
+                    alerts.has_outage(id) && (!is_parent_unchecked || alerts.has_gap(id));
+                if !is_suppressed {
                     continue;
                 }
-                next.push((Arc::clone(id), cause.clone()));
+                to_visit.push((Arc::clone(id), cause.clone()));
+
                 // A dependent that was notified has an alert of its own, perhaps for another team.
-                let alert = alerts.alert_of(id, Kind::Outage, self.wall);
-                if let Some(mut alert) = alert.filter(|it| it.keys.is_empty()) {
+                if let Some(mut alert) = alerts.alert_of(id, Kind::Outage, self.wall)
+                    && alert.keys.is_empty()
+                {
                     alert.cause = Some(cause.clone());
                     self.add(alert);
                 }

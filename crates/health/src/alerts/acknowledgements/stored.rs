@@ -63,7 +63,7 @@ impl AlertKind {
         let mut all = [Self::Outage, Self::Gap, Self::Node, Self::Zone]
             .into_iter()
             .chain(warnings);
-        all.find(|it| it.name() == name)
+        all.find(|kind| kind.name() == name)
     }
 
     /// The kind of the incident, and of its delivery records.
@@ -152,6 +152,7 @@ impl Scope {
             kind: AlertKind::Outage,
             name: Arc::from(&*target.value),
         };
+
         let mut cause = None;
         for matcher in further {
             match &*matcher.name {
@@ -160,6 +161,7 @@ impl Scope {
                 _ => return None,
             }
         }
+
         Some(Self {
             alert,
             began,
