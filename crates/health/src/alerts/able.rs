@@ -68,7 +68,9 @@ impl Able {
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => able.incarnation = field.number()?,
-                2 => drop(able.sinks.insert(field.number()?)),
+                2 => {
+                    able.sinks.insert(field.number()?);
+                }
                 3 => able.knows_gaps = field.number()? > 0,
                 _ => {}
             }

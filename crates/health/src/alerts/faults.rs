@@ -49,6 +49,7 @@ impl Faults {
             changed: now,
             first_failure: None,
         });
+
         if report.text.is_some() != text.is_some() {
             // A fault that clears only briefly, as on a nearly full disk, keeps its start time.
             if text.is_some() && (report.first_failure.is_none() || report.is_over(now)) {
@@ -72,19 +73,23 @@ impl Faults {
     pub(crate) fn update(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
         let before = self.entries.get(me).cloned().unwrap_or_default();
         let mut entry = before.clone();
+
         for (fault, report) in &self.reports {
             let lasted = now.since(report.first_failure.unwrap_or(now));
             match (&report.text, entry.get_mut(fault)) {
-                (Some(text), Some(published)) => published.1 = Arc::clone(text),
+                (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
                 (Some(text), None) if lasted >= FAULT_GRACE && !self.is_shared(*fault, text) => {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
                 }
-                (None, Some(_)) if report.is_over(now) => drop(entry.remove(fault)),
+                (None, Some(_)) if report.is_over(now) => {
+                    entry.remove(fault);
+                }
                 (Some(_), None) | (None, _) => {}
             }
         }
+
         (entry != before).then(|| encode(&entry))
     }
 
@@ -107,23 +112,24 @@ impl Faults {
             // If the value is corrupt, ignore the error and keep the faults decoded up to that point.
             let _ = decode_into(&mut entry, value);
         }
+
+        let is_removed = values.is_empty();
         let before = self.entries.remove(node).unwrap_or_default();
-        let changed = Fault::ALL.iter().copied();
-        let changed = changed.filter(|fault| before.get(fault) != entry.get(fault));
-        let subjects = changed.map(|fault| {
-            let subject = match entry.get(&fault) {
+        let mut subjects = Vec::new();
+        for &fault in Fault::ALL {
+            if before.get(&fault) == entry.get(&fault) {
+                continue;
+            }
+            let mut subject = match entry.get(&fault) {
                 Some((began, text)) => failing(node, fault, *began, text),
                 None => Subject::returned_node(node, wall),
             };
-            let subject = Subject {
-                rises_in: GATHER,
-                ..subject
-            };
-            let subject = (!values.is_empty()).then(|| Arc::new(subject));
-            (fault_id(node, fault), subject)
-        });
-        let subjects = subjects.collect();
-        if !values.is_empty() {
+            subject.rises_in = GATHER;
+            let state = (!is_removed).then(|| Arc::new(subject));
+            subjects.push((fault_id(node, fault), state));
+        }
+
+        if !is_removed {
             self.entries.insert(Arc::clone(node), entry);
         }
         subjects
@@ -139,7 +145,10 @@ impl Faults {
     pub(crate) fn orphans(&mut self, now: Time, is_member: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let since = |node| self.orphans.get(node).copied().unwrap_or(now);
         let unknown = self.entries.keys().filter(|node| !is_member(node));
-        self.orphans = unknown.map(|it| (Arc::clone(it), since(it))).collect();
+        self.orphans = unknown
+            .map(|node| (Arc::clone(node), since(node)))
+            .collect();
+
         let all = self.orphans.iter();
         let expired = all.filter(|(_, since)| now.since(**since) >= NEWS_MAX);
         expired.map(|(node, _)| Arc::clone(node)).collect()

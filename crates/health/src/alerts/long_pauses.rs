@@ -31,18 +31,27 @@ fn is_too_long(pause: &Pause, wall: Wall) -> bool {
 
 /// Adds a warning to `subject` about the oldest overly long pause of the target, if there is one.
 pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, wall: Wall) {
-    let all = pauses.of(row).map(|(_, pause)| pause);
-    let old = all.filter(|pause| is_too_long(pause, wall));
-    if let Some(pause) = old.min_by_key(|pause| pause.since) {
-        let incident = Incident::warning(Kind::LongPause, pause.since);
-        subject.incidents = subject
-            .incidents
-            .iter()
-            .cloned()
-            .chain([incident])
-            .collect();
-        let parts = [&*pause.by, &*pause.comment].into_iter();
-        let text = Vec::from_iter(parts.filter(|part| !part.is_empty())).join(": ");
-        subject.detail = (!text.is_empty()).then(|| text.into());
-    }
+    let oldest = pauses
+        .of(row)
+        .map(|(_, pause)| pause)
+        .filter(|pause| is_too_long(pause, wall))
+        .min_by_key(|pause| pause.since);
+    let Some(pause) = oldest else {
+        return;
+    };
+
+    let incident = Incident::warning(Kind::LongPause, pause.since);
+    subject.incidents = subject
+        .incidents
+        .iter()
+        .cloned()
+        .chain([incident])
+        .collect();
+
+    let parts: Vec<&str> = [&*pause.by, &*pause.comment]
+        .into_iter()
+        .filter(|part| !part.is_empty())
+        .collect();
+    let text = parts.join(": ");
+    subject.detail = (!text.is_empty()).then(|| text.into());
 }

@@ -225,30 +225,40 @@ impl DeliveryRecord {
         let began = Wall(r.signed()?);
         let level = r.small("level")?;
         let delivery = r.number()?;
+        let at = Wall(r.signed()?);
+        let times = r.small("times")?;
+        let group = r.number()?;
+
+        // The remaining values are written only after a partial or doubtful delivery.
+        let is_ending = !r.is_empty() && r.number()? == 1;
+        let mut reached = Vec::new();
+        if !r.is_empty() {
+            let count = r.number()?;
+            for _ in 0..count {
+                reached.push(r.number()?);
+            }
+        }
+        let mut doubt = None;
+        if !r.is_empty() {
+            doubt = Some(Doubt {
+                at: Wall(r.signed()?),
+                attempts: r.small("attempts")?,
+                level: r.small("level")?,
+            });
+        }
+
         Ok(Some(Self {
             kind,
             began,
             level,
             is_delivered: delivery > 0,
             is_restored: delivery == 2,
-            at: Wall(r.signed()?),
-            times: r.small("times")?,
-            group: r.number()?,
-            is_ending: !r.is_empty() && r.number()? == 1,
-            reached: match r.is_empty() {
-                true => Vec::new(),
-                false => (0..r.number()?)
-                    .map(|_| r.number())
-                    .collect::<Result<_, _>>()?,
-            },
-            doubt: match r.is_empty() {
-                true => None,
-                false => Some(Doubt {
-                    at: Wall(r.signed()?),
-                    attempts: r.small("attempts")?,
-                    level: r.small("level")?,
-                }),
-            },
+            at,
+            times,
+            group,
+            is_ending,
+            reached,
+            doubt,
             // An older sender does not say which outages have joined, so its alerts do not ring again.
             ring: Ring::Own(began),
             is_gap: false,
@@ -266,7 +276,11 @@ impl DeliveryRecord {
                 let Ok(Some(mut record)) = Self::decode(field) else {
                     continue;
                 };
-                if fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some() {
+
+                // The field after a record either marks it as a spare, which only older releases need, or
+                // holds its ring. Older releases write neither.
+                let is_spare = fields.next_if(|(tag, _)| *tag == SPARE_TAG).is_some();
+                if is_spare {
                     continue;
                 }
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
@@ -283,10 +297,13 @@ impl DeliveryRecord {
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;
-        if (&self.reached, self.is_ending) != (&other.reached, other.is_ending) {
+        if self.reached != other.reached || self.is_ending != other.is_ending {
             // The values disagree on which recipients were reached, so send to all again.
-            (self.reached, self.is_ending, self.is_delivered) = (Vec::new(), false, false);
+            self.reached = Vec::new();
+            self.is_ending = false;
+            self.is_delivered = false;
         }
+
         self.doubt = self.doubt.max(other.doubt);
         self.at = self.at.max(other.at);
         self.times = self.times.max(other.times);
