@@ -148,8 +148,10 @@ impl Subscription {
         match input {
             Input::Seen(seen) => self.see(now, &seen),
             Input::Answered(wall, answer) => {
-                if let (Some(sent), Some(record)) = (self.in_flight.take(), &mut self.record) {
-                    conclude(record, sent, wall, answer);
+                if let Some((id, news)) = self.in_flight.take()
+                    && let Some(record) = &mut self.record
+                {
+                    conclude(record, id, news, wall, answer);
                     self.store(now);
                 }
             }
@@ -167,110 +169,169 @@ impl Subscription {
         self.deadline
     }
 
+    /// Merges the stored record into this node's, and starts a delivery if one is due.
     fn see(&mut self, now: Time, seen: &Snapshot) {
         self.deadline = None;
-        match (&mut self.record, &seen.stored, &seen.periods) {
-            (Some(own), Some(stored), _) => own.merge(stored),
-            (None, Some(stored), _) => self.record = Some(stored.clone()),
-            (None, None, Some(periods)) => self.record = Some(Record::new(self.began, periods)),
-            (_, None, _) => {}
+
+        if let Some(stored) = &seen.stored {
+            match &mut self.record {
+                Some(own) => own.merge(stored),
+                None => self.record = Some(stored.clone()),
+            }
+        } else if self.record.is_none()
+            && let Some(periods) = &seen.periods
+        {
+            self.record = Some(Record::new(self.began, periods));
         }
         if self.record != seen.stored {
             self.store(now);
         }
+
+        // A node may have returned, so wait for the records of what was sent in the meantime.
         if self.nodes != seen.nodes {
             let is_alone = self.nodes.is_empty() && seen.nodes == [Arc::clone(&self.node)];
             self.settled = if is_alone { now } else { now + BULLETIN_SETTLE };
             self.nodes.clone_from(&seen.nodes);
         }
+
         self.send(now, seen);
     }
 
+    /// Writes the record, unless the same one was written recently.
     fn store(&mut self, now: Time) {
         let Some(record) = &self.record else { return };
-        if (self.written.as_ref()).is_none_or(|(last, again)| last != record || now >= *again) {
+        let is_written = self
+            .written
+            .as_ref()
+            .is_some_and(|(last, repeat_at)| last == record && now < *repeat_at);
+        if !is_written {
             self.written = Some((record.clone(), now + BULLETIN_REWRITE));
             self.outputs.push_back(Output::Store(record.clone().into()));
         }
     }
 
+    /// Sends the next bulletin if it is this node's turn, or else sets the deadline to that turn.
     fn send(&mut self, now: Time, seen: &Snapshot) {
         let waiting = self.waiting.take();
-        let (Some(record), Some(timeout), None) = (&self.record, seen.timeout, self.in_flight)
-        else {
+        if self.in_flight.is_some() {
+            return;
+        }
+        let (Some(record), Some(timeout)) = (&self.record, seen.timeout) else {
             return;
         };
         let Some((id, news)) = due(record, seen) else {
             return;
         };
+
+        // The wait begins again if another bulletin is next, or if any node has recorded an attempt.
         let key = (id, record.attempt.serial);
-        let since = waiting.filter(|it| it.0 == key).map_or(now, |it| it.1);
+        let since = match waiting {
+            Some((waiting_key, since)) if waiting_key == key => since,
+            _ => now,
+        };
         self.waiting = Some((key, since));
+
+        // Each node leaves the nodes before it enough time to send the bulletin and to record the result.
         let attempt = record.attempt.of(id);
         let delay = match news {
             News::Post(_) => BULLETIN_DELAY,
             News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
         };
-        let count = self.nodes.len() as u32;
-        let rank = match self.nodes.iter().position(|it| *it == self.node) {
-            Some(at) => (at as u32 + count - attempt.failures % count) % count,
-            None => count,
-        };
-        let first = (since + delay.max(attempt.pause)).max(self.settled);
-        let at = first + (timeout + BULLETIN_TAKEOVER) * rank;
-        if now < at {
-            self.deadline = Some(at);
+        let first_turn = (since + delay.max(attempt.pause)).max(self.settled);
+        let own_turn = first_turn + (timeout + BULLETIN_TAKEOVER) * self.rank(attempt.failures);
+        if now < own_turn {
+            self.deadline = Some(own_turn);
             return;
         }
         if seen.is_unsettled {
             return;
         }
+
         self.in_flight = Some((id, news));
         let reached = attempt.reached;
         self.outputs.push_back(Output::Send { id, news, reached });
+    }
+
+    /// How many nodes have their turn before this one. Each failure moves the first node to the back, and a
+    /// node that is not listed comes last.
+    fn rank(&self, failures: u32) -> u32 {
+        let count = self.nodes.len() as u32;
+        match self.nodes.iter().position(|node| *node == self.node) {
+            Some(index) => (index as u32 + count - failures % count) % count,
+            None => count,
+        }
     }
 }
 
 /// The next bulletin, with its ID.
 fn due(record: &Record, seen: &Snapshot) -> Option<(u64, News)> {
     let oldest = record.since.max(Wall(seen.wall.0 - AGE_MAX_MS));
-    let is_due = |it: &&Post| it.at >= oldest && !record.posts.contains_key(&it.id);
+    let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
     if let Some(post) = seen.posts.iter().find(is_due) {
         return Some((post.id, News::Post(*post)));
     }
-    let periods = seen.periods.as_ref()?;
-    let id = |span: Span| {
-        let text = format!("{} {} {}", span.0.0, span.1.0, record.count(span));
-        hash64(text.as_bytes())
+
+    due_maintenance(record, seen.periods.as_ref()?, seen.wall)
+}
+
+/// The next bulletin about maintenance, with its ID. New periods are announced before any is withdrawn.
+fn due_maintenance(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
+    let unended = record
+        .periods
+        .iter()
+        .filter(|((_, until), _)| *until > wall);
+    let has_space = unended.clone().count() < record::PERIODS_MAX;
+    // These periods were announced, but the page no longer shows them.
+    let mut gone = unended.filter(|(span, announcement)| {
+        announcement.is_announced() && shown.iter().all(|period| period.span != **span)
+    });
+
+    let is_new = |period: &&Planned| {
+        let known = record
+            .periods
+            .get(&period.span)
+            .copied()
+            .unwrap_or_default();
+        period.is_news && !known.includes(period) && known.count < MESSAGES_PER_PERIOD
     };
-    let current = record.periods.iter().filter(|it| it.0.1 > seen.wall);
-    let has_space = current.clone().count() < record::PERIODS_MAX;
-    let mut gone = current
-        .filter(|(span, it)| it.is_announced() && periods.iter().all(|shown| shown.span != **span));
-    let is_new = |it: &&Planned| {
-        let known = record.periods.get(&it.span).copied().unwrap_or_default();
-        it.is_news && has_space && !known.includes(it) && known.count < MESSAGES_PER_PERIOD
-    };
-    if let Some(period) = periods.iter().find(is_new) {
-        let replaced = gone.find(|it| it.1.window == period.window);
-        let news = News::Planned(*period, replaced.map(|it| *it.0));
-        return Some((id(period.span), news));
+    if has_space && let Some(period) = shown.iter().find(is_new) {
+        let replaced = gone
+            .find(|(_, announcement)| announcement.window == period.window)
+            .map(|(span, _)| *span);
+        return Some((
+            period_id(record, period.span),
+            News::Planned(*period, replaced),
+        ));
     }
-    let is_continued = |window| (periods.iter()).any(|it| it.window == window && !it.is_news);
-    let (span, _) = gone.find(|it| !is_continued(it.1.window))?;
-    Some((id(*span), News::Withdrawn(*span)))
+
+    let is_continued = |window| {
+        shown
+            .iter()
+            .any(|period| period.window == window && !period.is_news)
+    };
+    let (span, _) = gone.find(|(_, announcement)| !is_continued(announcement.window))?;
+    Some((period_id(record, *span), News::Withdrawn(*span)))
+}
+
+/// The ID of the next bulletin about a period. It includes the count, so that each further message has its own.
+fn period_id(record: &Record, span: Span) -> u64 {
+    let (from, until) = span;
+    let text = format!("{} {} {}", from.0, until.0, record.count(span));
+    hash64(text.as_bytes())
 }
 
 /// Records the result of an attempt.
-fn conclude(record: &mut Record, (id, news): (u64, News), wall: Wall, answer: Answer) {
+fn conclude(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
         id,
         failure: record.attempt.failure.clone(),
         ..record.attempt.of(id)
     };
+    // Assume a failure. After a success, the bulletin is no longer due, so its count and pause are not used.
     attempt.failures += 1;
     attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(BULLETIN_RETRY_MAX);
+
     let (is_over, why) = match answer {
         Answer::Delivered => (true, None),
         Answer::Rejected(why) => (true, Some(why)),
@@ -284,27 +345,22 @@ fn conclude(record: &mut Record, (id, news): (u64, News), wall: Wall, answer: An
         }
         Answer::Refused(why) | Answer::Lost(why) => (false, Some(why)),
     };
-    let since = attempt.failure.take().map_or(wall, |it| it.0);
+
+    let since = attempt.failure.take().map_or(wall, |(since, _)| since);
     match why {
         Some(why) => attempt.failure = Some((since, why)),
         None => record.delivered = record.delivered.max(Some(wall)),
     }
     record.attempt = attempt;
+
     if is_over {
         mark_sent(record, news, wall);
     }
     record.trim();
 }
 
+/// Notes that a bulletin needs no further attempt.
 fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
-    let mut set = |span: Span, period: Option<Planned>| {
-        let entry: &mut Announcement = record.periods.entry(span).or_default();
-        match period {
-            Some(period) if entry.includes(&period) => {}
-            Some(period) => *entry = Announcement::of(&period, (entry.count + 1) | 1),
-            None => entry.count += u32::from(entry.is_announced()),
-        }
-    };
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
@@ -312,12 +368,29 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
-            set(period.span, Some(period));
+            mark_announced(record, &period);
             if let Some(span) = replaced {
-                set(span, None);
+                mark_withdrawn(record, span);
             }
         }
-        News::Withdrawn(span) => set(span, None),
+        News::Withdrawn(span) => mark_withdrawn(record, span),
     }
+
     record.since = record.since.max(Wall(at.0 - AGE_MAX_MS));
+}
+
+fn mark_announced(record: &mut Record, period: &Planned) {
+    let announcement = record.periods.entry(period.span).or_default();
+    if !announcement.includes(period) {
+        // An odd count means that the period is announced.
+        let next_odd = (announcement.count + 1) | 1;
+        *announcement = Announcement::of(period, next_odd);
+    }
+}
+
+fn mark_withdrawn(record: &mut Record, span: Span) {
+    let announcement = record.periods.entry(span).or_default();
+    if announcement.is_announced() {
+        announcement.count += 1;
+    }
 }

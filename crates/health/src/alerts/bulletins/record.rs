@@ -70,9 +70,10 @@ pub(super) struct Attempt {
 impl Attempt {
     /// The progress of the bulletin `id`.
     pub(super) fn of(&self, id: u64) -> Self {
-        match self.id == id {
-            true => self.clone(),
-            false => Self::default(),
+        if self.id == id {
+            self.clone()
+        } else {
+            Self::default()
         }
     }
 }
@@ -80,8 +81,8 @@ impl Attempt {
 impl Record {
     /// Treats what the page showed at `since` as sent.
     pub(super) fn new(since: Wall, periods: &[Planned]) -> Self {
-        let known = periods.iter().filter(|it| it.written < Some(since));
-        let announced = |it: &Planned| (it.span, Announcement::of(it, 1));
+        let known = periods.iter().filter(|period| period.written < Some(since));
+        let announced = |period: &Planned| (period.span, Announcement::of(period, 1));
         let mut record = Self {
             since,
             periods: known.map(announced).collect(),
@@ -99,12 +100,15 @@ impl Record {
     }
 
     pub(super) fn count(&self, span: Span) -> u32 {
-        self.periods.get(&span).map_or(0, |it| it.count)
+        self.periods
+            .get(&span)
+            .map_or(0, |announcement| announcement.count)
     }
 
     pub(super) fn merge(&mut self, other: &Self) {
         self.since = self.since.max(other.since);
         self.delivered = self.delivered.max(other.delivered);
+
         for (id, at) in &other.posts {
             let own = self.posts.entry(*id).or_insert(*at);
             *own = (*own).max(*at);
@@ -113,6 +117,7 @@ impl Record {
             let own = self.periods.entry(*span).or_default();
             *own = (*own).max(*announcement);
         }
+
         if other.attempt > self.attempt {
             self.attempt = other.attempt.clone();
         }
@@ -121,21 +126,34 @@ impl Record {
 
     /// Applies the limits without a clock, so that all nodes get the same result.
     pub(super) fn trim(&mut self) {
-        let mut times = Vec::from_iter(self.posts.values().copied());
-        times.sort_unstable();
-        if let Some(dropped) = times.iter().rev().nth(POSTS_MAX) {
-            self.since = self.since.max(Wall(dropped.0 + 1));
-        }
-        self.posts.retain(|_, at| *at >= self.since);
-        let mut spans = Vec::from_iter(self.periods.keys().copied());
-        spans.sort_unstable_by_key(|span| (span.1, span.0));
-        let ended = spans.partition_point(|span| span.1 < self.since);
-        for span in &spans[..ended.max(spans.len().saturating_sub(PERIODS_MAX))] {
-            self.periods.remove(span);
-        }
+        self.trim_posts();
+        self.trim_periods();
+
         self.attempt.reached.truncate(REACHED_MAX);
         if let Some((_, why)) = &mut self.attempt.failure {
             *why = Arc::from(&why[..why.floor_char_boundary(ERROR_MAX)]);
+        }
+    }
+
+    /// Keeps the newest updates. `since` moves past the others, so that they are not sent again.
+    fn trim_posts(&mut self) {
+        let mut times = Vec::from_iter(self.posts.values().copied());
+        times.sort_unstable();
+        if let Some(newest_dropped) = times.iter().rev().nth(POSTS_MAX) {
+            self.since = self.since.max(Wall(newest_dropped.0 + 1));
+        }
+        self.posts.retain(|_, at| *at >= self.since);
+    }
+
+    /// Drops the periods that have ended before `since`. If too many remain, drops those that end first.
+    fn trim_periods(&mut self) {
+        let mut spans = Vec::from_iter(self.periods.keys().copied());
+        spans.sort_unstable_by_key(|&(from, until)| (until, from));
+
+        let ended = spans.partition_point(|(_, until)| *until < self.since);
+        let excess = spans.len().saturating_sub(PERIODS_MAX);
+        for span in &spans[..ended.max(excess)] {
+            self.periods.remove(span);
         }
     }
 
@@ -151,21 +169,25 @@ impl Record {
                 w.signed(at.0);
             });
         }
-        for ((from, until), it) in &self.periods {
+        for ((from, until), announcement) in &self.periods {
             w.field(3, |w| {
                 w.signed(from.0);
                 w.signed(until.0);
-                w.number(it.count.into());
-                w.number(it.window);
-                w.number(it.parts.into());
+                w.number(announcement.count.into());
+                w.number(announcement.window);
+                w.number(announcement.parts.into());
             });
         }
+
         w.field(4, |w| {
             w.number(attempt.serial);
             w.number(attempt.id);
             w.number(attempt.failures.into());
             w.number(attempt.pause.as_secs());
-            attempt.reached.iter().for_each(|it| w.number(*it));
+            attempt
+                .reached
+                .iter()
+                .for_each(|recipient| w.number(*recipient));
         });
         if let Some((since, why)) = &attempt.failure {
             w.field(5, |w| {
@@ -200,7 +222,8 @@ impl Record {
                     record.periods.insert(span, announcement);
                 }
                 4 => {
-                    (attempt.serial, attempt.id) = (field.number()?, field.number()?);
+                    attempt.serial = field.number()?;
+                    attempt.id = field.number()?;
                     attempt.failures = field.small("failures")?;
                     attempt.pause = Duration::from_secs(field.small::<u32>("pause")?.into());
                     while !field.is_empty() {
