@@ -67,6 +67,21 @@ pub(super) struct Watch {
     steady_at: Option<Time>,
 }
 
+impl Watch {
+    /// A watch that waits for a result at most `until` this time.
+    fn ending_at(until: Time) -> Self {
+        Self {
+            until: Some(until),
+            ..Self::default()
+        }
+    }
+
+    /// The time from which a check counts as evidence: [`CONFIRM_MAX`] before the wait ends.
+    pub(super) fn held_since(&self) -> Option<Time> {
+        self.until.map(|until| until - CONFIRM_MAX)
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Clear,
@@ -82,51 +97,96 @@ pub(super) enum Condition {
 
 /// Returns a target's condition and its next watch. `watch` is the previous one.
 pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
-    let wait_until = |until| Watch {
-        until: Some(until),
-        ..Watch::default()
-    };
     if let Some(outage) = facts.outage {
-        let rise = facts.interval * u32::from(facts.rise);
-        let longest = CONFIRM_MAX + rise * u32::from(outage.is_reconnected);
-        let until = watch.until.unwrap_or(now + longest);
-        let is_recovering = outage.has_passed.unwrap_or(watch.is_recovering) && now < until + rise;
-        let is_doubted =
-            outage.is_old && (outage.is_news || watch.until.is_some()) && !facts.is_confirmed;
-        let watch = Watch {
+        during_outage(facts, outage, watch, now)
+    } else if let Gap::Lasting(since, returned) = facts.gap {
+        during_gap(facts, since, returned, now)
+    } else {
+        without_outage_or_gap(facts, watch, now)
+    }
+}
+
+/// An outage counts at once, unless it may already be over. It is then pending until a check
+/// confirms it or the wait for that check ends.
+fn during_outage(
+    facts: &Facts,
+    outage: Outage,
+    watch: Watch,
+    now: Time,
+) -> (Condition, Option<Watch>) {
+    let rise_time = facts.interval * u32::from(facts.rise);
+    let longest_wait = if outage.is_reconnected {
+        CONFIRM_MAX + rise_time
+    } else {
+        CONFIRM_MAX
+    };
+    let until = watch.until.unwrap_or(now + longest_wait);
+
+    // A passed check extends the wait by the time that the target needs to be marked as up.
+    let has_passed = outage.has_passed.unwrap_or(watch.is_recovering);
+    let is_recovering = has_passed && now < until + rise_time;
+    let may_wait = now < until || is_recovering;
+
+    let was_waiting = watch.until.is_some();
+    let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;
+    if is_doubted && may_wait {
+        let next_watch = Watch {
             is_recovering,
-            ..wait_until(until)
+            ..Watch::ending_at(until)
         };
-        return match is_doubted && (now < until || is_recovering) {
-            true => (Condition::PendingOutage, Some(watch)),
-            false => (Condition::Outage, None),
+        (Condition::PendingOutage, Some(next_watch))
+    } else {
+        (Condition::Outage, None)
+    }
+}
+
+/// A gap is pending just after the uplink or the zone has `returned`, because the next check may
+/// end it.
+fn during_gap(
+    facts: &Facts,
+    since: Wall,
+    returned: Option<Time>,
+    now: Time,
+) -> (Condition, Option<Watch>) {
+    let result_due = returned.map(|at| at + RETRY_AFTER + facts.timeout);
+    match result_due {
+        Some(until) if now < until => (Condition::PendingGap(since), Some(Watch::ending_at(until))),
+        _ => (Condition::Gap(since), None),
+    }
+}
+
+/// The target is clear, unless sinks know of an incident whose end is not proven yet.
+fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
+    // A gap whose cause is gone stays watched, so that the first result closes it.
+    let ending_watch = (facts.gap == Gap::Ending).then(Watch::default);
+    let Some(began) = facts.notified else {
+        return (Condition::Clear, ending_watch);
+    };
+
+    if facts.has_changed {
+        return match facts.lasting_failure {
+            Some(reason) => (Condition::StillDown(began, reason), ending_watch),
+            None => (Condition::Clear, ending_watch),
         };
     }
-    if let Gap::Lasting(since, returned) = facts.gap {
-        // The next check may end the gap.
-        return match returned.map(|at| at + RETRY_AFTER + facts.timeout) {
-            Some(until) if now < until => (Condition::PendingGap(since), Some(wait_until(until))),
-            _ => (Condition::Gap(since), None),
-        };
-    }
-    let ending = (facts.gap == Gap::Ending).then(Watch::default);
-    let steady_at = (watch.steady_at).unwrap_or(now + LOSSY_DELAY + facts.interval * 2);
+
+    // A gap does not change the status, so no change of state will end its incident. A result must
+    // end it. On a lossy link, a single result may be luck, so results must keep coming until
+    // `steady_at`.
+    let steady_at = watch
+        .steady_at
+        .unwrap_or(now + LOSSY_DELAY + facts.interval * 2);
     let is_steady = facts.is_confirmed && (!facts.is_lossy || steady_at <= now);
-    match (facts.notified, facts.lasting_failure) {
-        (Some(began), Some(reason)) if facts.has_changed => {
-            (Condition::StillDown(began, reason), ending)
-        }
-        // A gap does not change the status, so no change of state will end its incident.
-        (Some(_), _) if !facts.has_changed && !is_steady => {
-            let watch = Watch {
-                steady_at: facts.is_confirmed.then_some(steady_at),
-                ..Watch::default()
-            };
-            let watch = (facts.gap != Gap::Young).then_some(watch);
-            (Condition::AwaitingResult, watch)
-        }
-        _ => (Condition::Clear, ending),
+    if is_steady {
+        return (Condition::Clear, ending_watch);
     }
+
+    let next_watch = (facts.gap != Gap::Young).then_some(Watch {
+        // A missing result restarts the wait for steady ones.
+        steady_at: facts.is_confirmed.then_some(steady_at),
+        ..Watch::default()
+    });
+    (Condition::AwaitingResult, next_watch)
 }
 
 #[cfg(test)]

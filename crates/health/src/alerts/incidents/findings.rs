@@ -7,6 +7,7 @@ use base::{Duration, Slot, Time, Wall};
 
 use super::Incidents;
 use super::nodes::is_remembered;
+use super::targets::unmasked_row;
 use crate::alerts::{self, Kind, Message, PENDING, Subject};
 use crate::context::Context;
 use crate::history::journal::{Cause, Ending, GAPS_MAX, IncidentKind, Observed, Topic};
@@ -16,13 +17,20 @@ use crate::verdicts::{NO_PEER, Verdicts};
 /// The gaps that have become incidents.
 #[derive(Debug, Default)]
 pub(super) struct Findings {
-    /// For at most [`GAPS_MAX`] targets, the gap and whether this node's own connection causes it.
-    gaps: BTreeMap<Slot, (Observed, bool)>,
+    /// The gaps of at most [`GAPS_MAX`] targets.
+    gaps: BTreeMap<Slot, FoundGap>,
     /// For each open gap, when the target first had no result. The gap opens later if it follows failed
     /// checks that turned out to be inconclusive, or yields of other nodes.
     starts: BTreeMap<Slot, Wall>,
     /// When this node last had no contact with a majority of the nodes.
     cut_off_at: Option<Time>,
+}
+
+#[derive(Debug)]
+struct FoundGap {
+    observed: Observed,
+    /// Whether this node's own connection causes the gap.
+    is_own: bool,
 }
 
 impl Findings {
@@ -32,7 +40,7 @@ impl Findings {
     }
 
     /// Notes that a target has had no result for `delay`, although not since before `floor`.
-    pub(super) fn unchecked(&mut self, slot: Slot, (wall, floor): (Wall, Wall), delay: Duration) {
+    pub(super) fn unchecked(&mut self, slot: Slot, wall: Wall, floor: Wall, delay: Duration) {
         let delay = i64::try_from(delay.as_millis()).unwrap_or(0);
         let start = Wall(wall.0.saturating_sub(delay)).max(floor);
         self.starts.entry(slot).or_insert(start);
@@ -40,7 +48,27 @@ impl Findings {
 
     /// When the target of a gap that was `opened` at this time first had no result.
     pub(super) fn start(&self, slot: Slot, opened: Wall) -> Wall {
-        self.starts.get(&slot).map_or(opened, |it| opened.min(*it))
+        self.starts
+            .get(&slot)
+            .map_or(opened, |start| opened.min(*start))
+    }
+
+    /// A gap as the journal should record it, or `None` while it is left to this node's peers.
+    fn for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
+        let mut began = gap.observed.began;
+        if gap.is_own
+            && let Some(cut_off_at) = self.cut_off_at
+        {
+            // A node that has just reconnected needs time to learn its peers' results.
+            if cx.now.since(cut_off_at) < BACKLOG {
+                return None;
+            }
+            began = began.max(cx.clock.wall(cut_off_at));
+        }
+        Some(Observed {
+            began,
+            ..gap.observed.clone()
+        })
     }
 
     /// Shows each gap in a message from the time at which its target first had no result.
@@ -61,11 +89,12 @@ impl Incidents {
         verdicts: &Verdicts,
         slot: Slot,
     ) -> bool {
-        if cx.masked(slot).unwrap_or_else(|| cx.row(slot)).is_outage() {
+        if unmasked_row(cx, slot).is_outage() {
             self.gaps.close(slot);
         } else if self.gaps.is_open(slot) || verdicts.gap_cause(cx, slot).is_some() {
             return true;
         }
+
         self.watches.remove(&slot);
         self.findings.remove(slot);
         false
@@ -77,23 +106,25 @@ impl Incidents {
         if !self.gaps.is_open(slot) {
             self.findings.remove(slot);
         }
-        let is_alertable = |it: &Subject| {
-            it.incident(Kind::Outage)
-                .is_some_and(|it| it.level != PENDING)
+
+        let Some(subject) = subject.filter(|subject| has_alertable_gap(subject)) else {
+            return;
         };
-        if let Some(subject) = subject.filter(|it| it.is_unchecked && is_alertable(it))
-            && self.findings.gaps.len() < GAPS_MAX
-        {
-            // The subject may keep the start of an earlier gap, whose recovery is not delivered yet.
-            let opened = self.gaps.incident(slot).unwrap_or(subject.since);
-            let gap = Observed {
-                topic: Topic::new(IncidentKind::Gap, &subject.name),
-                began: self.findings.start(slot, opened.max(subject.since)),
-                cause: Cause::of(subject),
-            };
-            let is_own = subject.lacks_uplink() || subject.detail.as_deref() == Some(NO_PEER);
-            self.findings.gaps.insert(slot, (gap, is_own));
+        if self.findings.gaps.len() >= GAPS_MAX {
+            return;
         }
+
+        // The subject may keep the start of an earlier gap, whose recovery is not delivered yet.
+        let opened = self.gaps.incident(slot).unwrap_or(subject.since);
+        let observed = Observed {
+            topic: Topic::new(IncidentKind::Gap, &subject.name),
+            began: self.findings.start(slot, opened.max(subject.since)),
+            cause: Cause::of(subject),
+        };
+        let is_own = subject.lacks_uplink() || subject.detail.as_deref() == Some(NO_PEER);
+        self.findings
+            .gaps
+            .insert(slot, FoundGap { observed, is_own });
     }
 
     /// The incidents that this node observes. Call this once a second.
@@ -101,38 +132,24 @@ impl Incidents {
     /// A node that is cut off from the majority has a gap for every target, although its peers probably check
     /// them. It leaves those gaps to its peers, and the journal records them only if they are notified.
     pub(crate) fn observed(&mut self, cx: &Context<'_>) -> Vec<Observed> {
-        let cluster = &*cx.cluster;
-        let is_minority = cluster.living_in(None) * 2 <= cluster.members().others() + 1;
-        if cluster.members().others() > 0
-            && (is_minority || cx.now.since(cluster.members().last_packet) > PEER_TIMEOUT)
-        {
+        if is_cut_off(cx) {
             self.findings.cut_off_at = Some(cx.now);
         }
-        let cut_off_at = self.findings.cut_off_at;
-        let gaps = self.findings.gaps.values().filter_map(|(gap, is_own)| {
-            let began = match cut_off_at.filter(|_| *is_own) {
-                Some(at) if cx.now.since(at) < BACKLOG => return None,
-                Some(at) => gap.began.max(cx.clock.wall(at)),
-                None => gap.began,
-            };
-            Some(Observed {
+
+        let absences = self
+            .absences
+            .reported()
+            .map(|(name, began, description)| Observed {
+                topic: topic_of_absence(name),
                 began,
-                ..gap.clone()
-            })
-        });
-        let absent = self.absences.reported().map(|(name, began, cause)| {
-            let topic = match alerts::node_as_zone(name) {
-                Some(zone) => Topic::new(IncidentKind::Zone, &zone.into()),
-                None => Topic::new(IncidentKind::Node, name),
-            };
-            let cause = Cause::new(cause);
-            Observed {
-                topic,
-                began,
-                cause,
-            }
-        });
-        absent.chain(gaps).collect()
+                cause: Cause::new(description),
+            });
+        let gaps = self
+            .findings
+            .gaps
+            .values()
+            .filter_map(|gap| self.findings.for_journal(cx, gap));
+        absences.chain(gaps).collect()
     }
 
     /// The end of a gap or an absence; `None` if it lasts, or if this node has no evidence yet.
@@ -152,13 +169,18 @@ impl Incidents {
             ),
             IncidentKind::Outage | IncidentKind::Uplink => return None,
         };
+
         // After a start or a stall, this node's knowledge of the members is outdated.
         if self.absences.contains(&id) || cx.continuity.running_for(cx.now) < RESTART {
             return None;
         }
-        match is_back {
-            true => Some((cx.wall(), Ending::Recovered)),
-            false => (!is_remembered(cx, &id)).then(|| (cx.wall(), Ending::Deleted)),
+
+        if is_back {
+            Some((cx.wall(), Ending::Recovered))
+        } else if is_remembered(cx, &id) {
+            None
+        } else {
+            Some((cx.wall(), Ending::Deleted))
         }
     }
 
@@ -168,23 +190,50 @@ impl Incidents {
         verdicts: &Verdicts,
         name: &str,
     ) -> Option<(Wall, Ending)> {
-        let Some(slot) = cx.known(name).map(|it| it.slot) else {
+        let Some(slot) = cx.known(name).map(|target| target.slot) else {
             let may_be_defined =
                 cx.is_booting || cx.cluster.revision.is_pending || cx.cluster.is_store_partial();
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
         };
-        let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
+
+        let row = unmasked_row(cx, slot);
         if row.is_paused() {
             return Some((cx.wall(), Ending::Paused));
         }
         if row.is_outage() {
             let outage = alerts::outage(&row.status());
-            return Some((outage.map_or(row.since(), |it| it.began), Ending::Down));
+            return Some((
+                outage.map_or(row.since(), |outage| outage.began),
+                Ending::Down,
+            ));
         }
+
         let is_checked = !self.gaps.is_open(slot)
             && !self.watches.contains_key(&slot)
             && verdicts.gap_cause(cx, slot).is_none()
             && verdicts.has_result(cx, slot, None);
         is_checked.then(|| (cx.wall(), Ending::Recovered))
+    }
+}
+
+fn has_alertable_gap(subject: &Subject) -> bool {
+    subject.is_unchecked
+        && subject
+            .incident(Kind::Outage)
+            .is_some_and(|gap| gap.level != PENDING)
+}
+
+/// Whether this node has peers, but no contact with a majority of the nodes.
+fn is_cut_off(cx: &Context<'_>) -> bool {
+    let members = cx.members();
+    let is_minority = cx.cluster.living_in(None) * 2 <= members.others() + 1;
+    let hears_nobody = cx.now.since(members.last_packet) > PEER_TIMEOUT;
+    members.others() > 0 && (is_minority || hears_nobody)
+}
+
+fn topic_of_absence(name: &Arc<str>) -> Topic {
+    match alerts::node_as_zone(name) {
+        Some(zone) => Topic::new(IncidentKind::Zone, &zone.into()),
+        None => Topic::new(IncidentKind::Node, name),
     }
 }

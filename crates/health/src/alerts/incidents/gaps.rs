@@ -50,15 +50,89 @@ struct Group {
     has_incident: bool,
 }
 
+impl Group {
+    /// The form in which another time is stored next to the gaps.
+    const fn of_fact(since: Wall) -> Self {
+        Self {
+            count: 1,
+            since,
+            found_within: PEER_TIMEOUT,
+            has_incident: false,
+        }
+    }
+}
+
+/// The summary of the gaps that were open before the restart.
+#[derive(Debug)]
+struct Inherited {
+    group: Group,
+    /// Until this time, a new gap with the same reason takes over the stored start time.
+    until: Time,
+}
+
+/// The waits before the gap of a target becomes an incident.
+#[derive(Clone, Copy, Debug)]
+struct Waits {
+    /// What is added to the time that the target needs to be marked as down.
+    grace: Duration,
+    /// The whole wait, including `grace`.
+    full: Duration,
+    /// The wait that remains, however long the target has already been without a result.
+    least: Duration,
+    /// The wait after which the gap may share another gap's notification.
+    to_join: Duration,
+}
+
+impl Waits {
+    fn of(definition: &Definition, cause: &Cause) -> Self {
+        // A node that is cut off has a gap for every job, including those that are not late.
+        let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
+        let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
+
+        let grace = if is_late_job {
+            JOB_GAP_GRACE
+        } else {
+            GAP_GRACE + definition.timeout
+        };
+        let to_join = if is_late_job {
+            JOB_GAP_GRACE / 2
+        } else if is_domain {
+            DOMAIN_GAP_GRACE / 2
+        } else if cause.is_no_uplink() {
+            // A lost uplink gets the same short wait as a job, instead of the `GAP_GRACE` of a lost
+            // zone, because all targets become reachable at the same time when an uplink returns.
+            JOB_GAP_GRACE
+        } else {
+            GAP_GRACE
+        };
+
+        Self {
+            grace,
+            full: definition.interval * (u32::from(definition.rule.fall) - 1) + grace,
+            least: if is_domain { DOMAIN_GAP_GRACE } else { STARTUP },
+            to_join,
+        }
+    }
+
+    /// The wait that is left at `wall` for a gap that began at `since`.
+    fn left(&self, since: Wall, wall: Wall) -> Duration {
+        let whole = self.full.max(self.least);
+        if since >= wall {
+            return whole;
+        }
+        let millis = after(since, whole).0.saturating_sub(wall.0);
+        Duration::from_millis(u64::try_from(millis).unwrap_or(0)).max(self.least)
+    }
+}
+
 /// The open gaps.
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<Arc<str>, Group>,
-    /// The summaries of the gaps that were open before the restart, by reason, each with an expiry time.
-    /// Until the expiry, a new gap with the same reason takes over the stored start time.
-    inherited: BTreeMap<Arc<str>, (Group, Time)>,
+    /// The summaries of the gaps that were open before the restart, by reason.
+    inherited: BTreeMap<Arc<str>, Inherited>,
     stored: Vec<u8>,
 }
 
@@ -67,65 +141,71 @@ impl Gaps {
     /// `floor` is the last time at which the target is known to have had a result, so no gap starts earlier.
     pub(crate) fn open(
         &mut self,
-        (now, wall): (Time, Wall),
-        (slot, floor): (Slot, Wall),
+        now: Time,
+        wall: Wall,
+        slot: Slot,
+        floor: Wall,
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
-        // A node that is cut off has a gap for every job, including those that are not late.
-        let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
-        let grace = match is_late_job {
-            true => JOB_GAP_GRACE,
-            false => GAP_GRACE + definition.timeout,
-        };
-        let full = definition.interval * (u32::from(definition.rule.fall) - 1) + grace;
-        let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
-        let least = match is_domain {
-            true => DOMAIN_GAP_GRACE,
-            false => STARTUP,
-        };
-        let gap = self.open.entry(slot).or_insert_with(|| {
-            let mut wait = full.max(least);
+        let waits = Waits::of(definition, cause);
+        if !self.is_open(slot) {
             let reason = cause.class();
-            let inherited = self.inherited.get(&reason).map(|(it, _)| it);
-            let inherited =
-                inherited.filter(|it| it.has_incident || after(it.since, wait + NEWS_MAX) > wall);
-            let since = inherited.map_or(wall, |it| it.since.max(floor).min(wall));
-            if since < wall {
-                let left = u64::try_from(after(since, wait).0.saturating_sub(wall.0));
-                wait = Duration::from_millis(left.unwrap_or(0)).max(least);
-            }
-            self.timers.insert((now + wait, slot));
-            let group = self.groups.entry(Arc::clone(&reason)).or_default();
-            (group.count, group.since) = (group.count + 1, group.since.max(since));
-            group.found_within = group.found_within.max(definition.interval + grace);
-            group.has_incident |= inherited.is_some_and(|it| it.has_incident);
-            let joins_at = match is_late_job {
-                true => now + JOB_GAP_GRACE / 2,
-                false if is_domain => now + DOMAIN_GAP_GRACE / 2,
-                // From `joins_at` on, this gap may share another gap's notification. A lost uplink gets the
-                // same short wait as a job, instead of the `GAP_GRACE` of a lost zone, because all targets become
-                // reachable at the same time when an uplink returns.
-                false if cause.is_no_uplink() => now + JOB_GAP_GRACE,
-                false => now + GAP_GRACE,
-            };
-            Gap {
+            let since = self.join_group(&reason, wall, floor, definition, waits);
+            let due = now + waits.left(since, wall);
+            let gap = Gap {
                 since,
-                joins_at,
+                joins_at: now + waits.to_join,
                 reason,
-                due: Some(now + wait),
+                due: Some(due),
                 returned: None,
-            }
-        });
-        let sooner = now + full.saturating_sub(cause.delay).max(least);
-        if let Some(due) = gap.due.as_mut().filter(|due| sooner < **due) {
-            self.timers.remove(&(std::mem::replace(due, sooner), slot));
+            };
+            self.open.insert(slot, gap);
+            self.timers.insert((due, slot));
+        }
+        let gap = self.open.get_mut(&slot).expect("the gap is open");
+
+        // The time for which the target has already been without a result counts towards the wait.
+        let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
+        if let Some(due) = gap.due
+            && sooner < due
+        {
+            gap.due = Some(sooner);
+            self.timers.remove(&(due, slot));
             self.timers.insert((sooner, slot));
         }
+
         let has_returned =
             !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.description();
         gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
         gap.due.is_none().then_some(gap.since)
+    }
+
+    /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
+    /// unless the gap continues one from before the restart.
+    fn join_group(
+        &mut self,
+        reason: &Arc<str>,
+        wall: Wall,
+        floor: Wall,
+        definition: &Definition,
+        waits: Waits,
+    ) -> Wall {
+        // A stored gap that never became an incident is continued only if it is recent.
+        let max_age = waits.full.max(waits.least) + NEWS_MAX;
+        let continued = self
+            .inherited
+            .get(reason)
+            .map(|inherited| &inherited.group)
+            .filter(|old| old.has_incident || after(old.since, max_age) > wall);
+        let since = continued.map_or(wall, |old| old.since.max(floor).min(wall));
+
+        let group = self.groups.entry(Arc::clone(reason)).or_default();
+        group.count += 1;
+        group.since = group.since.max(since);
+        group.found_within = group.found_within.max(definition.interval + waits.grace);
+        group.has_incident |= continued.is_some_and(|old| old.has_incident);
+        since
     }
 
     /// When a live node returned to the target's zones, if the gap began because they had none.
@@ -136,10 +216,14 @@ impl Gaps {
     /// Restores the gaps from the bytes that [`Self::take_change`] returned before the restart.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
-        let mut r = Reader::new(value);
-        while let (Ok(reason), Ok(since), Ok(millis), Ok(has_incident)) =
-            (r.text(), r.signed(), r.number(), r.number())
-        {
+
+        let mut reader = Reader::new(value);
+        while let (Ok(reason), Ok(since), Ok(millis), Ok(has_incident)) = (
+            reader.text(),
+            reader.signed(),
+            reader.number(),
+            reader.number(),
+        ) {
             let group = Group {
                 count: 0,
                 since: Wall(since),
@@ -147,13 +231,16 @@ impl Gaps {
                 has_incident: has_incident != 0,
             };
             let until = now + group.found_within;
-            self.inherited.insert(reason.into(), (group, until));
+            self.inherited
+                .insert(reason.into(), Inherited { group, until });
         }
     }
 
     /// The start time that the previous process stored under this key.
     pub(crate) fn inherited(&self, key: &str) -> Option<Wall> {
-        self.inherited.get(key).map(|(group, _)| group.since)
+        self.inherited
+            .get(key)
+            .map(|inherited| inherited.group.since)
     }
 
     /// Returns the encoded groups of gaps and `facts`, if they changed since the last call. `facts` are other
@@ -164,26 +251,40 @@ impl Gaps {
         now: Time,
         facts: Vec<(Arc<str>, Wall)>,
     ) -> Option<Vec<u8>> {
-        let group = |since| Group {
-            count: 1,
-            since,
-            found_within: PEER_TIMEOUT,
-            has_incident: false,
-        };
-        let facts = Vec::from_iter(facts.into_iter().map(|(id, since)| (id, group(since))));
-        self.inherited.retain(|_, (_, until)| *until > now);
-        let inherited = self.inherited.iter().map(|(reason, it)| (reason, &it.0));
-        let facts = facts.iter().map(|(id, group)| (id, group));
-        let groups: BTreeMap<_, _> = inherited.chain(&self.groups).chain(facts).collect();
-        let mut w = Writer::new();
-        for (reason, group) in groups {
-            w.bytes(reason.as_bytes());
-            w.signed(group.since.0);
-            w.number(crate::timing::micros(group.found_within) / 1_000);
-            w.number(group.has_incident.into());
+        self.inherited.retain(|_, inherited| inherited.until > now);
+
+        let encoded = self.encode(facts);
+        if encoded == self.stored {
+            return None;
         }
-        let value = w.finish();
-        (std::mem::replace(&mut self.stored, value) != self.stored).then(|| self.stored.clone())
+        self.stored.clone_from(&encoded);
+        Some(encoded)
+    }
+
+    fn encode(&self, facts: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
+        let facts: Vec<_> = facts
+            .into_iter()
+            .map(|(key, since)| (key, Group::of_fact(since)))
+            .collect();
+
+        // What this process knows replaces what it has inherited under the same key.
+        let mut groups: BTreeMap<&Arc<str>, &Group> = BTreeMap::new();
+        groups.extend(
+            self.inherited
+                .iter()
+                .map(|(key, inherited)| (key, &inherited.group)),
+        );
+        groups.extend(&self.groups);
+        groups.extend(facts.iter().map(|(key, group)| (key, group)));
+
+        let mut writer = Writer::new();
+        for (key, group) in groups {
+            writer.bytes(key.as_bytes());
+            writer.signed(group.since.0);
+            writer.number(crate::timing::micros(group.found_within) / 1_000);
+            writer.number(group.has_incident.into());
+        }
+        writer.finish()
     }
 
     pub(crate) fn is_open(&self, slot: Slot) -> bool {
@@ -203,6 +304,7 @@ impl Gaps {
         if let Some(due) = gap.due {
             self.timers.remove(&(due, slot));
         }
+
         let group = self
             .groups
             .get_mut(&gap.reason)
@@ -224,15 +326,22 @@ impl Gaps {
         if reasons.is_empty() {
             return Vec::new();
         }
+
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            *due <= now || gap.joins_at <= now && reasons.contains(&gap.reason)
+            let joins_another = gap.joins_at <= now && reasons.contains(&gap.reason);
+            *due <= now || joins_another
         };
-        let due: Vec<Slot> = self.timers.extract_if(.., is_due).map(|it| it.1).collect();
+        let due: Vec<Slot> = self
+            .timers
+            .extract_if(.., is_due)
+            .map(|(_, slot)| slot)
+            .collect();
+
         for reason in reasons {
             self.groups
                 .entry(reason)
-                .and_modify(|it| it.has_incident = true);
+                .and_modify(|group| group.has_incident = true);
         }
         for slot in &due {
             self.open.entry(*slot).and_modify(|gap| gap.due = None);

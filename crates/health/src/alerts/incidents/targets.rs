@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use base::{Duration, Slot, Time, Wall};
+use base::{Duration, NodeId, Slot, Time, Wall};
 use model::{InconclusiveReason, Onset, Reason, State, split_zone};
 
 use super::condition::{Condition, Facts, Gap, Outage, Watch, condition};
@@ -13,7 +13,7 @@ use super::{Effect, Incidents};
 use crate::alerts::{self, Absences, Key, Subject, after};
 use crate::context::Context;
 use crate::defect::Defect;
-use crate::targets::{OpenRow, Pauses, Role};
+use crate::targets::{OpenRow, Pauses, Role, Row};
 use crate::timing::{CLOCK_AHEAD, CONFIRM_MAX, OLD_NEWS, ZONE_LOSS_KEPT};
 use crate::verdicts::{Cause, Verdicts};
 
@@ -22,63 +22,113 @@ impl Incidents {
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
         self.core.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
+
+        self.update_zone_losses(cx.now);
+        self.store_start_times(cx);
+
+        self.review_waiting_targets(cx, verdicts);
+        self.touch_overdue_reports(cx.now);
+        self.request_rechecks(cx);
+    }
+
+    /// Remembers the time at which each absent zone was lost, so that its nodes can read it when
+    /// they return.
+    fn update_zone_losses(&mut self, now: Time) {
+        for (id, since) in self.absences.starts() {
+            // An alert id is a one-character prefix followed by the name of the node.
+            if let Some(zone) = alerts::node_as_zone(&id[1..]) {
+                let expiry = now + ZONE_LOSS_KEPT;
+                self.zone_losses.insert(zone_loss(zone), (since, expiry));
+            }
+        }
+        self.zone_losses.retain(|_, (_, expiry)| *expiry > now);
+    }
+
+    /// Writes this node's entry with the start times of gaps and absences, if it has changed.
+    fn store_start_times(&mut self, cx: &mut Context<'_>) {
+        let mut facts = Vec::new();
+
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
         // majority. In a majority, the other live nodes remember those times while this node restarts.
         let is_minority = cx.cluster.living_in(None) * 2 <= cx.members().others() + 1;
-        let absences = self.absences.starts().take_while(|_| is_minority);
-        // Store the time at which each absent zone was lost, so that its nodes can read it when they return.
-        let zones =
-            (self.absences.starts()).filter(|(id, _)| alerts::node_as_zone(&id[1..]).is_some());
-        let zones =
-            zones.map(|(id, since)| (zone_loss(&id[2..]), (since, cx.now + ZONE_LOSS_KEPT)));
-        self.zone_losses.extend(zones);
-        self.zone_losses.retain(|_, (_, until)| *until > cx.now);
-        let zones = (self.zone_losses.iter()).map(|(key, (since, _))| (Arc::clone(key), *since));
-        let unseen = (cx.members().unseen_members()).filter(|(_, name)| self.is_node_out(name));
-        let unseen = unseen.map(|(id, name)| (unseen_member(name), Wall(id.0.cast_signed())));
-        let facts = absences.chain(zones).chain(unseen).collect();
-        if let Some(value) = self.gaps.take_change(cx.now, facts) {
-            let key = Key::Gaps(Arc::clone(&cx.members().name));
-            self.write_entry(cx, key, Some(value).filter(|it| !it.is_empty()));
+        if is_minority {
+            facts.extend(self.absences.starts());
         }
+        for (key, (since, _)) in &self.zone_losses {
+            facts.push((Arc::clone(key), *since));
+        }
+        for (NodeId(id), name) in cx.members().unseen_members() {
+            if self.is_node_out(name) {
+                // This fact holds the member's id in place of a time.
+                facts.push((unseen_member(name), Wall(id.cast_signed())));
+            }
+        }
+
+        if let Some(encoded) = self.gaps.take_change(cx.now, facts) {
+            let key = Key::Gaps(Arc::clone(&cx.members().name));
+            let value = (!encoded.is_empty()).then_some(encoded);
+            self.write_entry(cx, key, value);
+        }
+    }
+
+    /// Requests the checks that pending incidents wait for, and touches the targets whose wait may
+    /// be over.
+    fn review_waiting_targets(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         // A backlog may still hold the targets of the last review. Adding them again could keep it from ending.
         let has_backlog = self.backlog_at.is_some() && !self.touched.is_empty();
         if !has_backlog {
-            self.touched
-                .extend(std::mem::take(&mut self.waiting_dependents));
+            let dependents = std::mem::take(&mut self.waiting_dependents);
+            self.touched.extend(dependents);
         }
-        let watches = self.watches.iter().map(|(slot, it)| (*slot, it.until));
-        for (slot, until) in watches.filter(|(slot, _)| cx.targets.rows().get(*slot).is_some()) {
-            if until.is_some_and(|until| needs_check(cx, slot, until - CONFIRM_MAX)) {
-                self.effects.push_back(Effect::CheckSoon(slot));
-            }
-            if has_backlog {
+
+        for (&slot, watch) in &self.watches {
+            if cx.targets.rows().get(slot).is_none() {
                 continue;
             }
-            if until.is_some_and(|until| until <= cx.now)
-                || verdicts.has_result(cx, slot, until.map(|it| it - CONFIRM_MAX))
-            {
+
+            let held_since = watch.held_since();
+            if held_since.is_some_and(|since| needs_check(cx, slot, since)) {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+
+            let has_expired = watch.until.is_some_and(|until| until <= cx.now);
+            if !has_backlog && (has_expired || verdicts.has_result(cx, slot, held_since)) {
                 self.touched.push(slot);
             }
         }
-        let due = self.reports_due.extract_if(.., |_, at| *at <= cx.now);
-        self.touched.extend(due.map(|(slot, _)| slot));
+    }
+
+    /// Touches the targets whose owners should have reported a zone's failure by now.
+    fn touch_overdue_reports(&mut self, now: Time) {
+        let overdue = self.reports_due.extract_if(.., |_, due| *due <= now);
+        self.touched.extend(overdue.map(|(slot, _)| slot));
+    }
+
+    /// Requests the early checks that [`Self::recheck_outages`] has scheduled.
+    fn request_rechecks(&mut self, cx: &Context<'_>) {
         self.rechecks
-            .retain(|_, at| cx.now.since(*at) < CONFIRM_MAX);
-        let due = (self.rechecks.iter()).filter(|(slot, at)| needs_check(cx, **slot, **at));
-        self.effects
-            .extend(due.map(|(slot, _)| Effect::CheckSoon(*slot)));
+            .retain(|_, returned_at| cx.now.since(*returned_at) < CONFIRM_MAX);
+        for (&slot, &returned_at) in &self.rechecks {
+            if needs_check(cx, slot, returned_at) {
+                self.effects.push_back(Effect::CheckSoon(slot));
+            }
+        }
     }
 
     /// After a partition, schedules early checks of this node's down targets. The node that notifies the
     /// sinks waits only [`CONFIRM_MAX`] for a check to confirm an outage. That wait may end before the next
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
-        // A target that is being handed to the returned node may come back, if that node yields it.
-        let owned = cx.active.iter().filter(|(_, it)| it.role != Role::None);
-        for (slot, _) in owned.filter(|(_, it)| it.counters.state == State::Down) {
-            let target = split_zone(cx.row(slot).name()).0;
-            if !self.core.has_outage_by_sink(target).all(|has| has) {
+        for (slot, active) in cx.active.iter() {
+            // Any role counts, because a target that is being handed to the returned node may come
+            // back, if that node yields it.
+            if active.role == Role::None || active.counters.state != State::Down {
+                continue;
+            }
+
+            let (target, _) = split_zone(cx.row(slot).name());
+            let all_sinks_know = self.core.has_outage_by_sink(target).all(|knows| knows);
+            if !all_sinks_know {
                 self.rechecks.entry(slot).or_insert(cx.now);
             }
         }
@@ -86,13 +136,16 @@ impl Incidents {
 
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>) {
-        (self.absences, self.are_members_old) = (Absences::default(), true);
+        self.absences = Absences::default();
+        self.are_members_old = true;
+
         for entry in self.core.outages().filter_map(|name| cx.known(name)) {
             self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
             self.touched.push(entry.slot);
         }
     }
 
+    /// Passes the removed targets and one slice of the touched ones to the alerts state machine.
     pub(super) fn update_subjects(
         &mut self,
         cx: &mut Context<'_>,
@@ -105,31 +158,43 @@ impl Incidents {
                 self.handle(cx, alerts::Input::Subject(name, None));
             }
         }
-        let mut touched = match self.touched.len().saturating_sub(self.slice) {
-            0 => std::mem::take(&mut self.touched),
-            rest => self.touched.split_off(rest),
-        };
-        // A per-zone check has no alerts of its own. Examine its parent target, which may now have a gap.
-        touched = Vec::from_iter(touched.into_iter().filter_map(|slot| {
-            match split_zone(cx.targets.rows().get(slot)?.name()) {
-                (_, None) => Some(slot),
-                (target, Some(_)) => Some(cx.known(target)?.slot),
-            }
-        }));
-        touched.sort_unstable();
-        touched.dedup();
-        for slot in touched {
+
+        for slot in self.take_touched(cx) {
+            // Without a sink, only gaps matter, because the journal records them.
             if !self.is_watching && !self.may_have_gap(cx, verdicts, slot) {
                 continue;
             }
+
             let subject = self.subject_of(cx, verdicts, pauses, slot);
             self.note_gap(slot, subject.as_ref());
-            let subject = subject.map(|it| self.holds.apply(cx, verdicts, slot, it));
-            if let Some(subject) = subject.filter(|_| self.is_watching) {
+            let Some(subject) = subject else {
+                continue;
+            };
+
+            let subject = self.holds.apply(cx, verdicts, slot, subject);
+            if self.is_watching {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
         }
+    }
+
+    /// Takes one slice from the end of `touched`, and returns the targets to examine, each once.
+    fn take_touched(&mut self, cx: &Context<'_>) -> Vec<Slot> {
+        let left_over = self.touched.len().saturating_sub(self.slice);
+        let touched = if left_over == 0 {
+            std::mem::take(&mut self.touched)
+        } else {
+            self.touched.split_off(left_over)
+        };
+
+        let mut targets: Vec<Slot> = touched
+            .into_iter()
+            .filter_map(|slot| alerting_target(cx, slot))
+            .collect();
+        targets.sort_unstable();
+        targets.dedup();
+        targets
     }
 
     /// Returns the cause of a target's gap, or `None` if the target has no gap.
@@ -141,30 +206,37 @@ impl Incidents {
         self.reports_due.remove(&slot);
         let cause = verdicts.gap_cause(cx, slot);
         let report = verdicts.awaited_report(cx, slot, &self.warnings);
-        let Some(((delay, limit), owner)) = report.zip(cx.cluster.ownership.owners(slot).next())
-        else {
+        let owner = cx.cluster.ownership.owners(slot).next();
+        let (Some((waited, limit)), Some(owner)) = (report, owner) else {
             return cause;
         };
-        let is_flapping = cx.continuity.is_flapping(cx.now, &owner.name);
+
+        let is_owner_flapping = cx.continuity.is_flapping(cx.now, &owner.name);
         // A late report from the owner keeps an open gap open, because over a lossy link the gap's first
         // cause comes and goes. This applies only if the zone's failure is current: a zone that was absent
         // may still show a failure that ended long ago.
-        let is_current = verdicts.has_current_failure(cx, slot);
-        let is_overdue = delay >= limit && (is_flapping || is_current && self.gaps.is_open(slot));
-        if !is_overdue {
-            let wait = limit.saturating_sub(delay).max(OLD_NEWS / 2);
+        let is_failure_current = verdicts.has_current_failure(cx, slot);
+        let keeps_gap_open = is_failure_current && self.gaps.is_open(slot);
+        let is_overdue = waited >= limit && (is_owner_flapping || keeps_gap_open);
+
+        let cause = if is_overdue {
+            Cause::silent_owner()
+        } else {
+            let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
             self.reports_due.insert(slot, cx.now + wait);
-        }
-        if !is_overdue && !is_current {
-            return cause;
-        }
-        let cause = is_overdue.then(Cause::silent_owner).or(cause)?;
+            if !is_failure_current {
+                return cause;
+            }
+            cause?
+        };
         Some(Cause {
-            delay: delay.max(cause.delay),
+            delay: waited.max(cause.delay),
             ..cause
         })
     }
 
+    /// Updates a target's gap and watch, and describes the target with its incident, if it has one.
+    /// Returns `None` if there is nothing to tell the alerts state machine.
     fn subject_of(
         &mut self,
         cx: &Context<'_>,
@@ -172,72 +244,119 @@ impl Incidents {
         pauses: &Pauses,
         slot: Slot,
     ) -> Option<Subject> {
-        let wall = cx.wall();
-        let cause = self.cause_of_gap(cx, verdicts, slot);
-        let cause = cause.filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
+        let cause = self
+            .cause_of_gap(cx, verdicts, slot)
+            .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
+        // Read this before `update_gap` can close the gap, because an outage continues the gap's
+        // incident.
         let gap_began = self.gaps.incident(slot);
-        let watch = self.watches.remove(&slot);
-        // While a target's zones have no live node, its row is masked as `unknown`. Use the real status
-        // behind the mask, so that an ongoing outage does not alert a second time.
-        let row = cx.masked(slot).unwrap_or_else(|| cx.row(slot));
-        if row.transition() == 0 && !self.core.knows(row.name()) && cause.is_none() {
+        let watch = self.watches.remove(&slot).unwrap_or_default();
+
+        let row = unmasked_row(cx, slot);
+        let has_never_changed = row.transition() == 0;
+        if has_never_changed && !self.core.knows(row.name()) && cause.is_none() {
             self.gaps.close(slot);
             return None;
         }
+
         let row = row.open();
-        let watch = watch.unwrap_or_default();
-        let mut facts = self.facts(cx, verdicts, (slot, &row), cause.as_ref(), watch);
-        facts.gap = self.update_gap(cx, (slot, &row), cause.as_ref(), &facts);
-        let (condition, watch) = condition(&facts, watch, cx.now);
-        self.watches.extend(watch.map(|it| (slot, it)));
-        if condition == Condition::Clear && facts.notified.is_none() {
-            self.relocated.remove(&slot);
-        }
-        let warnings = self.warnings.get(row.name());
-        let warnings = warnings.map_or(&[][..], |warnings| warnings);
-        let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
-        let titled = subject.depends_on.iter().filter_map(|name| {
-            let title = cx.targets.rows().get(cx.known(name)?.slot)?.own_title()?;
-            Some((Arc::clone(name), title.into()))
-        });
-        subject.dependency_titles = titled.collect();
-        alerts::add_long_pause(&mut subject, pauses, &row, wall);
-        let cause = cause.unwrap_or_else(|| match facts.is_lossy {
-            true => Cause::of(InconclusiveReason::NothingAnswers, None),
-            false => Cause::no_result(),
-        });
-        let zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        let why = (cause.reason, cause.detail);
-        let floor = gap_floor(&row);
+        let mut facts = self.facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
+        facts.gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
+        let condition = self.update_condition(slot, &facts, watch, cx.now);
+
+        let mut subject = self.describe(cx, pauses, &row);
         if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
             subject.awaits_check = true;
             self.waiting_dependents.insert(slot);
         }
+
+        let cause = cause.unwrap_or_else(|| fallback_cause(&facts));
         let subject = match condition {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
-                let before = gap_began.or(self.core.known_outage(row.name()));
-                subject.continuing(before.or(self.zone_lost_before(cx, slot, &row)))
+                let earlier_start = gap_began
+                    .or(self.core.known_outage(row.name()))
+                    .or(self.zone_lost_before(cx, slot, &row));
+                subject.continuing(earlier_start)
             }
-            Condition::Gap(since) | Condition::PendingGap(since) => {
-                // After a restart, keep the original start, so that the sinks' `after` delays do not reset.
-                let notified = facts.notified.filter(|_| !facts.has_changed);
-                let since = since.min(notified.unwrap_or(since));
-                subject.onset = Some(gap_onset(
-                    self.findings.start(slot, since),
-                    subject.falls_in,
-                ));
-                subject.unchecked((since, floor), why, zones.map_or(&[], |zones| zones))
+            Condition::Gap(opened) | Condition::PendingGap(opened) => {
+                self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
             }
-            Condition::AwaitingResult => subject.unchecked((wall, floor), why, &[]),
+            Condition::AwaitingResult => {
+                let why = (cause.reason, cause.detail);
+                subject.unchecked((cx.wall(), gap_floor(&row)), why, &[])
+            }
         };
+
         let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
-        Some(if is_certain && !subject.awaits_check {
-            subject
+        if is_certain && !subject.awaits_check {
+            Some(subject)
         } else {
-            subject.pending()
-        })
+            Some(subject.pending())
+        }
+    }
+
+    /// Decides a target's condition, and keeps its next watch. `watch` is the previous one.
+    fn update_condition(
+        &mut self,
+        slot: Slot,
+        facts: &Facts,
+        watch: Watch,
+        now: Time,
+    ) -> Condition {
+        let (condition, next_watch) = condition(facts, watch, now);
+        if let Some(next_watch) = next_watch {
+            self.watches.insert(slot, next_watch);
+        }
+
+        let is_incident_over = condition == Condition::Clear && facts.notified.is_none();
+        if is_incident_over {
+            self.relocated.remove(&slot);
+        }
+        condition
+    }
+
+    /// Describes a target by its row, its warnings and its pause, regardless of its [`Condition`].
+    fn describe(&self, cx: &Context<'_>, pauses: &Pauses, row: &OpenRow) -> Subject {
+        let wall = cx.wall();
+        let warnings = self
+            .warnings
+            .get(row.name())
+            .map_or(&[][..], |warnings| warnings);
+        let mut subject = Subject::of((&row.definition, &row.status), warnings, wall, self.probes);
+
+        let titles = subject.depends_on.iter().filter_map(|name| {
+            let dependency = cx.known(name)?;
+            let title = cx.targets.rows().get(dependency.slot)?.own_title()?;
+            Some((Arc::clone(name), title.into()))
+        });
+        subject.dependency_titles = titles.collect();
+
+        alerts::add_long_pause(&mut subject, pauses, row, wall);
+        subject
+    }
+
+    /// Gives a subject the incident of a gap that has lasted `since` this time.
+    fn with_gap(
+        &self,
+        cx: &Context<'_>,
+        slot: Slot,
+        row: &OpenRow,
+        mut subject: Subject,
+        since: Wall,
+        cause: Cause,
+    ) -> Subject {
+        let first_missing_result = self.findings.start(slot, since);
+        subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
+
+        let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
+        let why = (cause.reason, cause.detail);
+        subject.unchecked(
+            (since, gap_floor(row)),
+            why,
+            lost_zones.map_or(&[], |zones| zones),
+        )
     }
 
     /// Collects the facts about a target, except for its gap.
@@ -245,43 +364,69 @@ impl Incidents {
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
-        (slot, row): (Slot, &OpenRow),
+        slot: Slot,
+        row: &OpenRow,
         cause: Option<&Cause>,
         watch: Watch,
     ) -> Facts {
-        let name = row.name();
-        let wall = cx.wall();
-        let active = &cx.active[slot.index()];
-        let outage = row.is_outage().then(|| {
-            // Measure the age from the outage's start, not from its verdict, as a partition can delay votes.
-            let began = alerts::outage(&row.status).map_or(row.status.since, |it| it.began);
-            let is_reconnected =
-                cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
-            let is_known = self.core.has_outage(name) && !self.core.has_gap(name);
-            Outage {
-                is_old: after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD),
-                is_news: !is_known || is_reconnected && cx.owns(slot),
-                is_reconnected,
-                has_passed: (active.role != Role::None).then_some(active.counters.successes > 0),
-            }
-        });
-        let learned_at = outage.map(|_| watch.until.map_or(cx.now, |until| until - CONFIRM_MAX));
-        let notified = self.core.outage_began(name);
-        let is_zonal = !self.relocated.contains(&slot) && !row.is_paused();
+        let outage = row
+            .is_outage()
+            .then(|| self.outage_facts(cx, verdicts, slot, row, cause));
+
+        let learned_at = outage
+            .is_some()
+            .then(|| watch.held_since().unwrap_or(cx.now));
+        let has_result = cause.is_none() && verdicts.has_result(cx, slot, learned_at);
+        let is_confirmed = has_result
+            || cx.row(slot).is_paused()
+            || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
+
+        let notified = self.core.outage_began(row.name());
+        let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
+        let lasting_failure = match notified {
+            Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
+            _ => None,
+        };
+
         Facts {
             interval: row.definition.interval,
             timeout: row.definition.timeout,
             rise: row.definition.rule.rise,
             outage,
             gap: Gap::None,
-            is_confirmed: cause.is_none() && verdicts.has_result(cx, slot, learned_at)
-                || cx.row(slot).is_paused()
-                || Defect::IncidentsNeedNoEvidence.is_in(cx.defect),
+            is_confirmed,
             notified,
             has_changed: notified.is_some_and(|began| began < gap_floor(row)),
-            lasting_failure: (notified.filter(|_| is_zonal))
-                .and_then(|began| verdicts.lasting_failure(cx, slot, began)),
-            is_lossy: verdicts.uplink().loses_packets(cx.now) && self.core.lacks_uplink(name),
+            lasting_failure,
+            is_lossy: verdicts.uplink().loses_packets(cx.now) && self.core.lacks_uplink(row.name()),
+        }
+    }
+
+    /// Collects the facts about the outage in a target's row.
+    fn outage_facts(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        slot: Slot,
+        row: &OpenRow,
+        cause: Option<&Cause>,
+    ) -> Outage {
+        // Measure the age from the outage's start, not from its verdict, as a partition can delay
+        // votes.
+        let began = alerts::outage(&row.status).map_or(row.status.since, |outage| outage.began);
+        let wall = cx.wall();
+        let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
+
+        let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
+        let is_known = self.core.has_outage(row.name()) && !self.core.has_gap(row.name());
+
+        let active = &cx.active[slot.index()];
+        let is_checked_here = active.role != Role::None;
+        Outage {
+            is_old,
+            is_news: !is_known || (is_reconnected && cx.owns(slot)),
+            is_reconnected,
+            has_passed: is_checked_here.then_some(active.counters.successes > 0),
         }
     }
 
@@ -289,31 +434,43 @@ impl Incidents {
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
-        (slot, row): (Slot, &OpenRow),
+        slot: Slot,
+        row: &OpenRow,
         cause: Option<&Cause>,
         facts: &Facts,
     ) -> Gap {
         let Some(cause) = cause else {
-            if self.gaps.is_open(slot) && !facts.is_confirmed && facts.outage.is_none() {
+            let awaits_result = !facts.is_confirmed && facts.outage.is_none();
+            if self.gaps.is_open(slot) && awaits_result {
                 return Gap::Ending;
             }
             self.gaps.close(slot);
             return Gap::None;
         };
+
         let wall = cx.wall();
         let floor = gap_floor(row);
-        self.findings.unchecked(slot, (wall, floor), cause.delay);
+        self.findings.unchecked(slot, wall, floor, cause.delay);
+
+        // A gap does not take over a start from before the restart if the target has had a result
+        // since.
         let has_had_result = cx.active[slot.index()].passed.get().is_some();
-        let floor = if has_had_result { wall } else { floor };
-        let since = (self.gaps).open((cx.now, wall), (slot, floor), &row.definition, cause);
-        let reconnected = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
-        let returned = reconnected.max(self.gaps.returned(slot));
-        since.map_or(Gap::Young, |since| Gap::Lasting(since, returned))
+        let earliest_start = if has_had_result { wall } else { floor };
+        let incident = self
+            .gaps
+            .open(cx.now, wall, slot, earliest_start, &row.definition, cause);
+
+        let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
+        let zone_returned = self.gaps.returned(slot);
+        match incident {
+            Some(since) => Gap::Lasting(since, uplink_returned.max(zone_returned)),
+            None => Gap::Young,
+        }
     }
 
     /// When this node's zone was lost, if the target's first verdict since then is this node's.
     fn zone_lost_before(&self, cx: &Context<'_>, slot: Slot, row: &OpenRow) -> Option<Wall> {
-        let is_first_verdict = cx.zones_of(slot).is_some_and(|it| it.len() == 1)
+        let is_first_verdict = cx.zones_of(slot).is_some_and(|zones| zones.len() == 1)
             && cx.owns(slot)
             && !cx.active[slot.index()].has_passed
             && cx.now.since(cx.members().began()) < row.definition.verdict_time() + CONFIRM_MAX;
@@ -321,15 +478,53 @@ impl Incidents {
     }
 }
 
+/// A target's real row. While its zones have no live node, the row is masked as `unknown`. Alerts
+/// use the status behind the mask, so that an ongoing outage does not alert a second time.
+pub(super) fn unmasked_row<'a>(cx: &Context<'a>, slot: Slot) -> &'a Row {
+    cx.masked(slot).unwrap_or_else(|| cx.row(slot))
+}
+
+/// The target to examine when the row in `slot` has changed, or `None` if it has been removed. A
+/// per-zone check has no alerts of its own, but its parent target may now have a gap.
+fn alerting_target(cx: &Context<'_>, slot: Slot) -> Option<Slot> {
+    let row = cx.targets.rows().get(slot)?;
+    match split_zone(row.name()) {
+        (_, None) => Some(slot),
+        (parent, Some(_)) => Some(cx.known(parent)?.slot),
+    }
+}
+
 /// Whether to check a down target ahead of its schedule. `since` is when the target's alert was put on hold.
 /// A check is needed if none has started since then, or if the target has begun to recover.
 fn needs_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
     let active = &cx.active[slot.index()];
-    active.role != Role::None
-        && cx.row(slot).is_outage()
-        && active.interval > CONFIRM_MAX / 2
-        && cx.now.since(active.last_start) >= CONFIRM_MAX / 4
-        && (active.last_start < since || active.counters.successes > 0)
+    if active.role == Role::None || !cx.row(slot).is_outage() {
+        return false;
+    }
+
+    let has_long_interval = active.interval > CONFIRM_MAX / 2;
+    let was_just_checked = cx.now.since(active.last_start) < CONFIRM_MAX / 4;
+    let is_unchecked = active.last_start < since;
+    let is_recovering = active.counters.successes > 0;
+    has_long_interval && !was_just_checked && (is_unchecked || is_recovering)
+}
+
+/// The cause to show for a target that has no result, although no cause of a gap is known.
+fn fallback_cause(facts: &Facts) -> Cause {
+    if facts.is_lossy {
+        Cause::of(InconclusiveReason::NothingAnswers, None)
+    } else {
+        Cause::no_result()
+    }
+}
+
+/// The start of the incident of a gap that was `opened` at this time. After a restart, the incident
+/// keeps the start that was notified, so that the sinks' `after` delays do not reset.
+fn gap_start(facts: &Facts, opened: Wall) -> Wall {
+    match facts.notified {
+        Some(notified) if !facts.has_changed => opened.min(notified),
+        _ => opened,
+    }
 }
 
 /// A gap's start counts as a failed check, and the check before it as passed.
@@ -348,8 +543,10 @@ fn gap_floor(row: &OpenRow) -> Wall {
         // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
         return row.status.last_recovery();
     }
+
     let mut transitions = row.status.recent.iter();
-    let last = transitions.rfind(|it| it.to != State::Unknown || it.reason != Reason::None);
+    let last =
+        transitions.rfind(|change| change.to != State::Unknown || change.reason != Reason::None);
     match last {
         Some(last) => last.at,
         None if row.status.state == State::Unknown => Wall(i64::MIN),
