@@ -17,13 +17,14 @@ use std::sync::Arc;
 use base::{Duration, Slot, Time, Wall};
 use model::{ProbeKinds, Push, between, split_zone};
 
-use crate::alerts::{Alerts, Condition, Kind, PENDING, Silence, Subject, after};
+use super::targets::unmasked_row;
+use crate::alerts::{Alerts, Condition, Kind, PENDING, Subject, after};
 use crate::context::Context;
 use crate::heartbeats::{Heartbeats, Runs};
 use crate::targets::{OpenRow, Row};
 use crate::timing::{BOOT_WAIT, NEWS_MAX};
 use crate::verdicts::Verdicts;
-use covers::{Covers, End, is_window};
+use covers::{Covers, End, EndTime, is_window};
 use release::Hold;
 
 /// Matching a target against this many covers counts as much as examining it.
@@ -67,6 +68,21 @@ struct Watched {
     recheck_due: Option<Time>,
 }
 
+impl Watched {
+    /// When the outage or else the gap began.
+    fn incident_began(&self) -> Option<Wall> {
+        self.outage.or(self.gap)
+    }
+}
+
+/// The recovery of a target or of one of its dependencies.
+#[derive(Clone, Copy, Debug)]
+struct Recovery {
+    end: End,
+    /// The target that recovered had only a gap, not an outage.
+    is_from_gap: bool,
+}
+
 /// The targets on hold, and the state that is needed to find them.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
@@ -74,8 +90,8 @@ pub(crate) struct Holds {
     watched: BTreeMap<Slot, Watched>,
     /// The watched targets by the names of their dependencies.
     dependents: BTreeSet<(Arc<str>, Slot)>,
-    /// By name: when a target or one of its dependencies has recovered, and whether only from a gap.
-    recoveries: BTreeMap<Arc<str>, (End, bool)>,
+    /// By name: the latest recovery of a target or of one of its dependencies.
+    recoveries: BTreeMap<Arc<str>, Recovery>,
     /// The start of each gap, as [`Self::apply`] has seen it.
     gaps: BTreeMap<Slot, Wall>,
     all: BTreeMap<Slot, Hold>,
@@ -116,7 +132,7 @@ impl Holds {
         self.queue.remove(&slot);
         self.all.remove(&slot);
         let before = self.unwatch(slot);
-        self.note_recovery(name, &before, (wall, false));
+        self.note_recovery(name, &before, EndTime::Local(wall));
     }
 
     /// Notes whether the target has a gap, and puts its alerts on hold if they have to wait.
@@ -127,45 +143,64 @@ impl Holds {
         slot: Slot,
         mut subject: Subject,
     ) -> Subject {
-        let gap = subject.incident(Kind::Outage).map(|it| it.began);
-        let has_changed = match gap.filter(|_| subject.is_unchecked) {
-            Some(began) => self.gaps.insert(slot, began).is_none(),
-            None => self.gaps.remove(&slot).is_some(),
-        };
-        self.queue.extend(has_changed.then_some(slot));
-        // The warning about a partial outage ends a moment after the last zone has recovered.
-        let mut zones = verdicts.overalls().zone_checks(slot).iter();
-        let real = |it: &Slot| cx.masked(*it).unwrap_or_else(|| cx.row(*it));
-        if zones.clone().any(|it| self.is_held(*it)) || !zones.any(|it| real(it).is_outage()) {
-            let is_partial = |kind| kind == Kind::Condition(Condition::Partial);
-            let warnings = subject
-                .incidents
-                .iter_mut()
-                .filter(|it| is_partial(it.kind));
-            warnings.for_each(|it| it.level = PENDING);
+        self.track_gap(slot, &subject);
+
+        if self.holds_partial_warning(cx, verdicts, slot) {
+            for incident in subject.incidents.iter_mut() {
+                if incident.kind == Kind::Condition(Condition::Partial) {
+                    incident.level = PENDING;
+                }
+            }
         }
+
         let hold = self.all.get(&slot);
         // The owner releases an alert before it has written `resumed`.
-        subject.resumed = subject.resumed.max(hold.map(|it| it.end));
+        subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
         // A hold may end without that write, as for a gap.
-        let rechecked_at = self.watched.get(&slot).and_then(|it| it.rechecked_at);
+        let rechecked_at = self
+            .watched
+            .get(&slot)
+            .and_then(|watched| watched.rechecked_at);
         subject.resumed = subject.resumed.max(rechecked_at);
-        match hold.filter(|it| it.is_active) {
-            Some(hold) => Subject {
+
+        match hold {
+            Some(hold) if hold.is_active => Subject {
                 awaits_check: !hold.is_for_run(),
                 ..subject.pending()
             },
-            None => subject,
+            _ => subject,
         }
     }
 
+    /// Records the start of the subject's gap, and queues the target if its gap has begun or ended.
+    fn track_gap(&mut self, slot: Slot, subject: &Subject) {
+        let has_changed = match subject.incident(Kind::Outage) {
+            Some(gap) if subject.is_unchecked => self.gaps.insert(slot, gap.began).is_none(),
+            _ => self.gaps.remove(&slot).is_some(),
+        };
+        if has_changed {
+            self.queue.insert(slot);
+        }
+    }
+
+    /// Whether a warning about a partial outage must wait: the check of a zone is on hold, or no
+    /// zone is down. The latter occurs because the warning ends a moment after the last zone has
+    /// recovered.
+    fn holds_partial_warning(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+        let checks = verdicts.overalls().zone_checks(slot);
+        let is_down = |check: &Slot| unmasked_row(cx, *check).is_outage();
+        checks.iter().any(|check| self.is_held(*check)) || !checks.iter().any(is_down)
+    }
+
     fn is_held(&self, slot: Slot) -> bool {
-        self.all.get(&slot).is_some_and(|it| it.is_active)
+        self.all.get(&slot).is_some_and(|hold| hold.is_active)
     }
 
     /// Whether the target is on hold after a maintenance window, so that its time is not downtime.
     pub(crate) fn is_excused(&self, slot: Slot) -> bool {
-        (self.all.get(&slot)).is_some_and(|it| it.is_active && it.is_excused)
+        self.all
+            .get(&slot)
+            .is_some_and(|hold| hold.is_active && hold.is_excused)
     }
 
     /// Finds the covers that have ended, and examines up to `slice` of the targets that may be affected.
@@ -176,9 +211,11 @@ impl Holds {
         sources: &Sources<'_>,
         slice: usize,
     ) {
-        if self.covers.update(sources.alerts, cx.now, cx.wall()) {
+        let has_cover_ended = self.covers.update(sources.alerts, cx.now, cx.wall());
+        if has_cover_ended {
             self.queue.extend(self.watched.keys());
         }
+
         for name in std::mem::take(&mut self.announced) {
             if let Some(target) = cx.known(&name) {
                 self.queue.insert(target.slot);
@@ -186,6 +223,9 @@ impl Holds {
                     .extend(sources.verdicts.overalls().zone_checks(target.slot));
             }
         }
+
+        // The work of a turn is counted in matches, so a target with many covers uses more of the
+        // slice.
         self.matches = 0;
         while self.matches / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
@@ -200,18 +240,32 @@ impl Holds {
     /// Repeats checks and ends the holds that are over. Call it once a second.
     pub(super) fn review(&mut self, cx: &Context<'_>, sources: &Sources<'_>) {
         let wall = cx.wall();
-        (self.recoveries).retain(|_, (end, _)| wall < after(end.at, NEWS_MAX));
-        let due = self
-            .rechecks
-            .extract_if(..=(cx.now, Slot(u32::MAX)), |_| true);
+        self.recoveries
+            .retain(|_, recovery| wall < after(recovery.end.at, NEWS_MAX));
+
+        let until_now = ..=(cx.now, Slot(u32::MAX));
+        let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
-        // A dead job keeps its hold until it succeeds, which changes its row.
-        let is_idle =
-            |slot, it: &Hold| it.is_for_run() && !it.is_active && cx.row(slot).is_outage();
-        let busy = self.all.iter().filter(|(slot, it)| !is_idle(**slot, it));
-        for slot in Vec::from_iter(busy.map(|(slot, _)| *slot)) {
+
+        let mut to_step = Vec::new();
+        for (&slot, hold) in &self.all {
+            // A dead job keeps its hold until it succeeds, which changes its row.
+            let is_dead_job = hold.is_for_run() && !hold.is_active && cx.row(slot).is_outage();
+            if !is_dead_job {
+                to_step.push(slot);
+            }
+        }
+        for slot in to_step {
             self.step(cx, sources, slot);
         }
+    }
+
+    fn watch(&mut self, slot: Slot, mut watched: Watched) {
+        for name in &watched.dependencies {
+            self.dependents.insert((Arc::clone(name), slot));
+        }
+        watched.seen = self.covers.last_number();
+        self.watched.insert(slot, watched);
     }
 
     fn unwatch(&mut self, slot: Slot) -> Watched {
@@ -222,35 +276,34 @@ impl Holds {
         watched
     }
 
-    /// Records that a target has recovered `at`, if it had an outage or a gap `before`.
-    fn note_recovery(&mut self, name: &str, before: &Watched, (at, is_shared): (Wall, bool)) {
-        if let Some(from) = before.outage.or(before.gap) {
-            let end = End {
-                number: 0,
-                from,
-                at,
-                is_shared,
-                is_window: false,
-                is_recovery: true,
+    /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
+    fn note_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
+        if let Some(from) = before.incident_began() {
+            let recovery = Recovery {
+                end: End::of_recovery(from, time),
+                is_from_gap: before.outage.is_none(),
             };
-            self.pass_on(name.into(), end, before.outage.is_none());
+            self.pass_on(name.into(), recovery);
         }
     }
 
     /// Applies a recovery to the dependents of the target `name`.
-    fn pass_on(&mut self, name: Arc<str>, end: End, is_gap: bool) {
+    fn pass_on(&mut self, name: Arc<str>, mut recovery: Recovery) {
         // This also stops a recovery from circling in a dependency cycle.
-        if (self.recoveries.get(&name)).is_some_and(|(known, _)| known.at >= end.at) {
+        let latest = self.recoveries.get(&name);
+        if latest.is_some_and(|latest| latest.end.at >= recovery.end.at) {
             return;
         }
+
         let range = (Arc::clone(&name), Slot(0))..=(Arc::clone(&name), Slot(u32::MAX));
-        self.queue
-            .extend(self.dependents.range(range).map(|it| it.1));
-        let number = self.covers.next_number();
-        self.recoveries
-            .insert(name, (End { number, ..end }, is_gap));
+        let dependents = self.dependents.range(range).map(|(_, slot)| *slot);
+        self.queue.extend(dependents);
+
+        recovery.end.number = self.covers.next_number();
+        self.recoveries.insert(name, recovery);
     }
 
+    /// Notes a target's recovery, or applies the new ends that affect it and advances its hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -260,129 +313,192 @@ impl Holds {
     ) {
         let slot = row.slot;
         let wall = cx.wall();
-        let before = self.unwatch(row.slot);
+        let before = self.unwatch(slot);
         let outage = row.is_outage().then_some(row.status.since);
         let gap = self.gaps.get(&slot).copied();
-        if outage.or(gap).is_none() {
-            let at = before
-                .outage
-                .map_or((wall, false), |_| (row.status.since, true));
-            self.note_recovery(row.name(), &before, at);
+
+        let has_incident = outage.is_some() || gap.is_some();
+        if !has_incident {
+            // The end of an outage is in the replicated status, whereas each node derives gaps by
+            // itself.
+            let time = if before.outage.is_some() {
+                EndTime::Shared(row.status.since)
+            } else {
+                EndTime::Local(wall)
+            };
+            self.note_recovery(row.name(), &before, time);
         }
-        let is_job = sources.jobs.is_push(slot);
-        if row.is_paused() || outage.or(gap).is_none() && !is_job {
+
+        let can_be_held = has_incident || sources.jobs.is_push(slot);
+        if row.is_paused() || !can_be_held {
             return self.end_hold(slot);
         }
+
         // A per-zone check has the covers and the dependencies of its target.
-        let target = row.zone().and_then(|_| cx.known(split_zone(row.name()).0));
-        let target = target.map(|it| cx.row(it.slot).open());
-        let subject = target.as_ref().unwrap_or(row).subject(wall, probes);
+        let parent = parent_row(cx, row);
+        let subject = parent.as_ref().unwrap_or(row).subject(wall, probes);
         let mut watched = Watched {
             dependencies: subject.depends_on.clone(),
             outage,
             gap,
             ..before
         };
+        let has_only_gap = gap.is_some() && outage.is_none();
         match sources.jobs.runs(cx, slot) {
-            Some(runs) if outage.is_some() || gap.is_none() => {
-                self.examine_job(cx, sources, (row, &subject), &mut watched, runs);
+            Some(runs) if !has_only_gap => {
+                self.examine_job(cx, sources, row, &subject, &mut watched, runs);
             }
-            _ => self.examine_probe(cx, sources, (row, &subject), &mut watched),
+            _ => self.examine_probe(cx, sources, row, &subject, &mut watched),
         }
-        let names = watched.dependencies.iter();
-        self.dependents
-            .extend(names.map(|it| (Arc::clone(it), slot)));
-        watched.seen = self.covers.last_number();
-        self.watched.insert(slot, watched);
+        self.watch(slot, watched);
+
         self.read_status(cx, sources, row);
         self.step(cx, sources, slot);
     }
 
+    /// Holds the target's alert until its next failed check, if a new end affects it.
     fn examine_probe(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
-        (row, subject): (&OpenRow, &Subject),
+        row: &OpenRow,
+        subject: &Subject,
         watched: &mut Watched,
     ) {
-        let Some(began) = watched.outage.or(watched.gap) else {
+        let Some(began) = watched.incident_began() else {
             return;
         };
+
         let mut ends = self.new_ends(row, subject, watched, began);
-        while let Some(at) = sources
-            .alerts
-            .next_recheck(&subject.name, watched.rechecked_at)
-        {
-            let wait = between(cx.wall(), at).min(BOOT_WAIT);
-            let due = *watched.recheck_due.get_or_insert(cx.now + wait);
-            if cx.now < due {
-                self.rechecks.insert((due, row.slot));
-                break;
+        while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, watched) {
+            if at > began {
+                ends.push(End::of_sharing(at));
             }
-
-            watched.recheck_due = None;
-            watched.rechecked_at = Some(at);
-            ends.extend((at > began).then(|| End::of_sharing(at)));
         }
+        let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
+            return;
+        };
 
-        if let Some(end) = ends.iter().max_by_key(|it| it.at) {
-            let is_excused = ends.iter().any(|it| it.is_window) || self.is_excused(row.slot);
-            // The owner's report about an earlier end must not be taken for one about this end.
-            let ended = self.covers.ended_after(began).iter().map(|it| it.0.at);
-            let earlier = ended.take_while(|at| *at < end.at).last();
-            let floor = earlier.map(|at| after(at, Duration::from_secs(1)).min(end.at));
-            let from = floor.map_or(end.from, |at| at.max(end.from));
-            let hold = Hold::for_check(cx, row, &End { from, ..*end }, is_excused);
-            self.begin_hold(row.slot, hold);
-        }
+        let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
+        let end = self.without_earlier_ends(*latest, began);
+        self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
     }
 
+    /// Returns the time of the target's next recheck after a shared ring, and marks it as applied.
+    /// If that recheck is not due yet, schedules another examination of the target instead.
+    fn take_due_recheck(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        slot: Slot,
+        subject: &Subject,
+        watched: &mut Watched,
+    ) -> Option<Wall> {
+        let at = sources
+            .alerts
+            .next_recheck(&subject.name, watched.rechecked_at)?;
+        let wait = between(cx.wall(), at).min(BOOT_WAIT);
+        let due = *watched.recheck_due.get_or_insert(cx.now + wait);
+        if cx.now < due {
+            self.rechecks.insert((due, slot));
+            return None;
+        }
+
+        watched.recheck_due = None;
+        watched.rechecked_at = Some(at);
+        Some(at)
+    }
+
+    /// Moves the start of `end` past the covers that ended between `began` and it. The owner's
+    /// report about an earlier end must not be taken for one about this end.
+    fn without_earlier_ends(&self, mut end: End, began: Wall) -> End {
+        let previous = self
+            .covers
+            .ended_after(began)
+            .iter()
+            .map(|(other, _)| other.at)
+            .take_while(|at| *at < end.at)
+            .last();
+        if let Some(previous) = previous {
+            let floor = after(previous, Duration::from_secs(1)).min(end.at);
+            end.from = end.from.max(floor);
+        }
+        end
+    }
+
+    /// Holds a job's alert until its next run is overdue, if a new end affects it.
     fn examine_job(
         &mut self,
         cx: &Context<'_>,
         sources: &Sources<'_>,
-        (row, subject): (&OpenRow, &Subject),
+        row: &OpenRow,
+        subject: &Subject,
         watched: &mut Watched,
         runs: Runs,
     ) {
         let missed = if runs.has_failed { runs.last } else { runs.due };
         let began = watched.outage.unwrap_or(missed);
-        watched.is_excused &= began <= cx.wall();
+        if began > cx.wall() {
+            // No run is overdue, so there is nothing to excuse.
+            watched.is_excused = false;
+        }
+
         let mut ends = self.new_ends(row, subject, watched, began.min(missed));
-        // A run that was due before a cover, and whose grace ends after it, has not been missed during it.
-        ends.retain(|it| {
-            it.from <= missed || watched.outage.is_some_and(|at| at < it.at) || watched.is_excused
-        });
-        // A dependency does not explain a failure that the job reported before its outage.
-        ends.retain(|it| !it.is_recovery || !runs.has_failed || it.from <= runs.last);
-        let Some(end) = ends.iter().max_by_key(|it| it.at) else {
+        ends.retain(|end| explains_missed_run(end, missed, &runs, watched));
+        let Some(latest) = ends.iter().max_by_key(|end| end.at) else {
             return;
         };
-        watched.is_excused |= ends.iter().any(|it| it.is_window && it.from <= began)
-            && sources.alerts.outage_began(row.name()).is_none();
+
+        let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
+        if began_in_window && sources.alerts.outage_began(row.name()).is_none() {
+            watched.is_excused = true;
+        }
+
         // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
         // begins only when the last cover has ended.
+        if !self.is_still_covered(subject, watched) {
+            self.hold_until_next_run(cx, sources, row, watched, latest);
+        }
+    }
+
+    /// Whether an active cover selects a job. Once a window has excused the job's run, only windows
+    /// count.
+    fn is_still_covered(&mut self, subject: &Subject, watched: &Watched) -> bool {
         let active = self.covers.active();
         let patterns = self.covers.quiet().patterns;
         self.matches += active.len();
-        let is_covered = active.iter().any(|it| {
-            (is_window(it) || !watched.is_excused)
-                && it.covers(subject, Kind::Outage, it.from, patterns)
-        });
-        let spent = self.all.get(&row.slot).filter(|it| it.is_for_run());
-        let grace = row.definition.probe.push().map(|it| it.grace);
-        let is_renewal = spent
-            .zip(grace)
-            .is_some_and(|(it, grace)| it.was_spoiled_by(end, grace));
-        if !is_covered
-            && (spent.is_none() || is_renewal)
-            && let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at)
-        {
-            let is_excused = std::mem::take(&mut watched.is_excused);
-            let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
-            hold.is_renewal = is_renewal;
-            self.begin_hold(row.slot, hold);
+        active.iter().any(|cover| {
+            let counts = is_window(cover) || !watched.is_excused;
+            counts && cover.covers(subject, Kind::Outage, cover.from, patterns)
+        })
+    }
+
+    /// Begins the wait for a job's first run after `end`, unless the job has already had its wait.
+    /// The wait is renewed only if the awaited run was due during the outage of a dependency.
+    fn hold_until_next_run(
+        &mut self,
+        cx: &Context<'_>,
+        sources: &Sources<'_>,
+        row: &OpenRow,
+        watched: &mut Watched,
+        end: &End,
+    ) {
+        let earlier_wait = self.all.get(&row.slot).filter(|hold| hold.is_for_run());
+        let is_renewal = match (earlier_wait, row.definition.probe.push()) {
+            (Some(hold), Some(push)) => hold.was_spoiled_by(end, push.grace),
+            _ => false,
+        };
+        if earlier_wait.is_some() && !is_renewal {
+            return;
         }
+        let Some(deadline) = sources.jobs.deadline_after(cx, row.slot, end.at) else {
+            return;
+        };
+
+        let is_excused = std::mem::take(&mut watched.is_excused);
+        let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
+        hold.is_renewal = is_renewal;
+        self.begin_hold(row.slot, hold);
     }
 
     /// The ends later than `began` that affect a target and have not been applied to it yet.
@@ -395,26 +511,31 @@ impl Holds {
     ) -> Vec<End> {
         let is_new = |end: &End| end.number > watched.seen && end.at > began;
         let mut ends = Vec::new();
+
         for name in &watched.dependencies {
+            let Some(&recovery) = self.recoveries.get(name) else {
+                continue;
+            };
             // A dependency that cannot be checked suppresses only the alerts about gaps.
-            if let Some(&(end, is_gap)) = self.recoveries.get(name)
-                && is_new(&end)
-                && (!is_gap || watched.gap.is_some())
-            {
-                ends.push(end);
-                if watched.outage.or(watched.gap).is_some() {
-                    self.pass_on(row.shared_name(), end, is_gap);
+            let was_suppressing = !recovery.is_from_gap || watched.gap.is_some();
+            if is_new(&recovery.end) && was_suppressing {
+                ends.push(recovery.end);
+                // The recovery also reaches the targets that depend on this one, if this one is
+                // failing.
+                if watched.incident_began().is_some() {
+                    self.pass_on(row.shared_name(), recovery);
                 }
             }
         }
+
         let ended = self.covers.ended_after(began);
         let patterns = self.covers.quiet().patterns;
-        let selects = |it: &Silence| it.covers(subject, Kind::Outage, it.from, patterns);
         self.matches += ended.len();
-        let covers = ended
-            .iter()
-            .filter(|(end, cover)| is_new(end) && selects(cover));
-        ends.extend(covers.map(|(end, _)| *end));
+        for (end, cover) in ended {
+            if is_new(end) && cover.covers(subject, Kind::Outage, cover.from, patterns) {
+                ends.push(*end);
+            }
+        }
         ends
     }
 
@@ -424,8 +545,28 @@ impl Holds {
     }
 
     fn end_hold(&mut self, slot: Slot) {
-        if self.all.remove(&slot).is_some_and(|it| it.is_active) {
+        if self.all.remove(&slot).is_some_and(|hold| hold.is_active) {
             self.effects.push_back(Effect::Changed(slot));
         }
     }
+}
+
+/// The row of the target that a per-zone check belongs to, or `None` if `row` is no such check.
+fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
+    row.zone()?;
+    let (name, _) = split_zone(row.name());
+    let parent = cx.known(name)?;
+    Some(cx.row(parent.slot).open())
+}
+
+/// Whether what has ended explains the run that a job `missed` or failed at this time.
+fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, watched: &Watched) -> bool {
+    // A run that was due before a cover, and whose grace ends after it, has not been missed during
+    // it.
+    let was_down_before_end = watched.outage.is_some_and(|began| began < end.at);
+    let was_affected = end.from <= missed || was_down_before_end || watched.is_excused;
+
+    // A dependency does not explain a failure that the job reported before its outage.
+    let failed_before_dependency = end.is_recovery && runs.has_failed && runs.last < end.from;
+    was_affected && !failed_before_dependency
 }

@@ -25,17 +25,40 @@ pub(super) struct End {
     pub(super) is_recovery: bool,
 }
 
+/// When something has ended, and whether all nodes agree on that time.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum EndTime {
+    /// All nodes have this time.
+    Shared(Wall),
+    /// This node learned of the end at this time.
+    Local(Wall),
+}
+
 impl End {
-    /// The delivery records announce this end, so it needs no number.
-    pub(super) const fn of_sharing(at: Wall) -> Self {
+    const fn new(from: Wall, time: EndTime) -> Self {
+        let (EndTime::Shared(at) | EndTime::Local(at)) = time;
         Self {
             number: 0,
-            from: at,
+            from,
             at,
-            is_shared: true,
+            is_shared: matches!(time, EndTime::Shared(_)),
             is_window: false,
             is_recovery: false,
         }
+    }
+
+    /// The end of a dependency's outage or gap. It gets its number when it is passed on to the
+    /// dependents.
+    pub(super) const fn of_recovery(from: Wall, time: EndTime) -> Self {
+        Self {
+            is_recovery: true,
+            ..Self::new(from, time)
+        }
+    }
+
+    /// The delivery records announce this end, so it needs no number.
+    pub(super) const fn of_sharing(at: Wall) -> Self {
+        Self::new(at, EndTime::Shared(at))
     }
 }
 
@@ -43,8 +66,9 @@ impl End {
 #[derive(Debug, Default)]
 pub(super) struct Covers {
     quiet: Arc<Quiet>,
-    /// `active` is valid from the first time until the second.
-    valid: (Wall, Option<Wall>),
+    /// `active` is valid from this time until `valid_until`.
+    valid_from: Wall,
+    valid_until: Option<Wall>,
     /// When the first active silence ends on the monotonic clock.
     elapses_at: Option<Time>,
     active: Vec<Arc<Silence>>,
@@ -59,70 +83,127 @@ pub(super) const fn is_window(cover: &Silence) -> bool {
     cover.kind.is_window()
 }
 
+/// Whether an end at this time still matters. The plan lists a closed window for this long, so a
+/// restarted node finds the same ends.
+fn is_recent(at: Wall, wall: Wall) -> bool {
+    at <= wall && wall < after(at, Silence::AFFECTS_FLAPPING)
+}
+
+/// When a cover became active, given the starts that were `opened` before an edit could move them.
+fn start_of(cover: &Silence, opened: &BTreeMap<Arc<str>, Wall>) -> Wall {
+    opened
+        .get(&cover.id)
+        .map_or(cover.from, |at| cover.from.min(*at))
+}
+
 impl Covers {
     /// Returns whether a cover has ended since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
-        let (from, until) = self.valid;
-        let is_valid = from <= wall && until.is_none_or(|it| wall < it);
-        if Arc::ptr_eq(quiet, &self.quiet) && is_valid && self.elapses_at.is_none_or(|at| now < at)
-        {
+        if self.is_current(quiet, now, wall) {
             return false;
         }
-        (self.quiet, self.valid) = (Arc::clone(quiet), (wall, quiet.next(wall)));
-        // The plan lists a closed window for this long, so a restarted node finds the same ends.
-        let is_recent = |at: Wall| at <= wall && wall < after(at, Silence::AFFECTS_FLAPPING);
-        self.ended.retain(|(end, _)| is_recent(end.at));
-        let all = || quiet.silences.values().chain(&quiet.windows);
-        let mut active = Vec::from_iter(all().filter(|it| it.is_active(wall)).cloned());
-        active.retain(|it| alerts.elapses_at(it).is_none_or(|at| now < at));
-        active.sort_by(|a, b| a.id.cmp(&b.id));
-        self.elapses_at = active.iter().filter_map(|it| alerts.elapses_at(it)).min();
-        let opened = std::mem::take(&mut self.opened);
-        let start = |it: &Silence| opened.get(&it.id).map_or(it.from, |at| it.from.min(*at));
-        self.opened = BTreeMap::from_iter(active.iter().map(|it| (Arc::clone(&it.id), start(it))));
-        let before = std::mem::replace(&mut self.active, active);
+        self.quiet = Arc::clone(quiet);
+        self.valid_from = wall;
+        self.valid_until = quiet.next(wall);
+        self.ended.retain(|(end, _)| is_recent(end.at, wall));
 
-        // A silence that has elapsed on the monotonic clock ends again at the time that other nodes know.
-        let shared = self.ended.iter().filter(|(end, _)| end.is_shared);
-        let known = BTreeSet::from_iter(shared.map(|(_, it)| (&it.id, it.until)));
-        let expired = all().filter(|it| {
-            it.from < it.until && is_recent(it.until) && !known.contains(&(&it.id, it.until))
-        });
-        let mut new = Vec::from_iter(expired.map(|it| (Arc::clone(it), true)));
-        let listed = BTreeSet::from_iter(all().map(|it| (&it.id, it.until)));
-        let is_cut_short = |old: &Arc<Silence>| {
-            let has_expired = old.until <= wall && listed.contains(&(&old.id, old.until));
-            !has_expired && !self.continues(old)
-        };
-        new.extend(
-            before
-                .into_iter()
-                .filter(is_cut_short)
-                .map(|it| (it, false)),
-        );
+        let was_active = std::mem::take(&mut self.active);
+        let was_opened = std::mem::take(&mut self.opened);
+        self.active = self.find_active(alerts, now, wall);
+        self.elapses_at = self
+            .active
+            .iter()
+            .filter_map(|cover| alerts.elapses_at(cover))
+            .min();
+        for cover in &self.active {
+            self.opened
+                .insert(Arc::clone(&cover.id), start_of(cover, &was_opened));
+        }
 
-        let has_ended = !new.is_empty();
-        for (cover, is_shared) in new {
-            let end = End {
-                number: self.next_number(),
-                from: start(&cover),
-                at: if is_shared { cover.until } else { wall },
-                is_shared,
-                is_window: is_window(&cover),
-                is_recovery: false,
-            };
-            self.ended.push((end, cover));
+        let expired = self.newly_expired(wall);
+        let cut_short = self.cut_short(was_active, wall);
+        let has_ended = !expired.is_empty() || !cut_short.is_empty();
+        for cover in expired {
+            let end = End::new(start_of(&cover, &was_opened), EndTime::Shared(cover.until));
+            self.add_end(end, cover);
+        }
+        for cover in cut_short {
+            let end = End::new(start_of(&cover, &was_opened), EndTime::Local(wall));
+            self.add_end(end, cover);
         }
         self.ended.sort_by_key(|(end, _)| end.at);
         has_ended
     }
 
+    /// Whether no cover can have begun or ended since the last update.
+    fn is_current(&self, quiet: &Arc<Quiet>, now: Time, wall: Wall) -> bool {
+        let is_valid = self.valid_from <= wall && self.valid_until.is_none_or(|until| wall < until);
+        let has_elapsed = self.elapses_at.is_some_and(|at| at <= now);
+        Arc::ptr_eq(quiet, &self.quiet) && is_valid && !has_elapsed
+    }
+
+    /// All silences and windows, whether they are active or not.
+    fn listed(&self) -> impl Iterator<Item = &Arc<Silence>> {
+        self.quiet.silences.values().chain(&self.quiet.windows)
+    }
+
+    /// The covers that are active by both the wall clock and the monotonic clock, sorted by name.
+    fn find_active(&self, alerts: &Alerts, now: Time, wall: Wall) -> Vec<Arc<Silence>> {
+        let mut active: Vec<_> = self
+            .listed()
+            .filter(|cover| cover.is_active(wall))
+            .filter(|cover| alerts.elapses_at(cover).is_none_or(|at| now < at))
+            .cloned()
+            .collect();
+        active.sort_by(|a, b| a.id.cmp(&b.id));
+        active
+    }
+
+    /// The covers that have recently ended on schedule, and whose ends are not recorded yet.
+    fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
+        // A silence that has elapsed on the monotonic clock ends again at the time that other nodes know.
+        let recorded: BTreeSet<_> = self
+            .ended
+            .iter()
+            .filter(|(end, _)| end.is_shared)
+            .map(|(_, cover)| (&cover.id, cover.until))
+            .collect();
+
+        self.listed()
+            .filter(|cover| cover.from < cover.until && is_recent(cover.until, wall))
+            .filter(|cover| !recorded.contains(&(&cover.id, cover.until)))
+            .cloned()
+            .collect()
+    }
+
+    /// Of the covers that were active before this update, those that have ended ahead of their
+    /// schedule.
+    fn cut_short(&self, mut covers: Vec<Arc<Silence>>, wall: Wall) -> Vec<Arc<Silence>> {
+        let listed: BTreeSet<_> = self
+            .listed()
+            .map(|cover| (&cover.id, cover.until))
+            .collect();
+        covers.retain(|old| {
+            let has_expired = old.until <= wall && listed.contains(&(&old.id, old.until));
+            !has_expired && !self.continues(old)
+        });
+        covers
+    }
+
+    fn add_end(&mut self, mut end: End, cover: Arc<Silence>) {
+        end.number = self.next_number();
+        end.is_window = is_window(&cover);
+        self.ended.push((end, cover));
+    }
+
     /// Whether an active cover has the name and the matchers of `old`.
     fn continues(&self, old: &Silence) -> bool {
-        let first = self.active.partition_point(|it| it.id < old.id);
-        let mut named = self.active[first..].iter().take_while(|it| it.id == old.id);
-        named.any(|it| it.of == old.of)
+        let first = self.active.partition_point(|cover| cover.id < old.id);
+        let mut named = self.active[first..]
+            .iter()
+            .take_while(|cover| cover.id == old.id);
+        named.any(|cover| cover.of == old.of)
     }
 
     pub(super) const fn next_number(&mut self) -> u64 {

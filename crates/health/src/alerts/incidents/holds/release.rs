@@ -4,7 +4,7 @@
 //! else the time by which it would have marked the target as up.
 
 use base::{Duration, Slot, Time, Wall};
-use model::State;
+use model::{State, Status};
 
 use super::covers::End;
 use super::{Effect, Holds, Sources};
@@ -12,6 +12,7 @@ use crate::alerts::after;
 use crate::context::Context;
 use crate::targets::{OpenRow, Role};
 use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
+use crate::verdicts::Verdicts;
 
 /// How much earlier than this node the owner may have learned that a cover was deleted, in milliseconds.
 const OWNER_AHEAD: i64 = 60_000;
@@ -47,12 +48,27 @@ fn rise_time(row: &OpenRow) -> Duration {
     definition.interval * u32::from(definition.rule.rise) + definition.timeout + RESTART
 }
 
+/// Whether this node should check a target that has been on hold `since` this time ahead of its
+/// schedule.
+fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
+    let active = &cx.active[slot.index()];
+    let can_check_early =
+        active.role != Role::None && active.interval > RECHECK && !active.in_flight;
+    let is_unchecked = active.last_start < since;
+    let is_rising = active.counters.successes > 0 && cx.now.since(active.last_start) >= RECHECK;
+    can_check_early && (is_unchecked || is_rising)
+}
+
 impl Hold {
     pub(super) fn for_check(cx: &Context<'_>, row: &OpenRow, end: &End, is_excused: bool) -> Self {
-        let accepted = match end.is_shared || cx.owns(row.slot) {
-            true => end.at,
-            false => Wall(end.at.0.saturating_sub(OWNER_AHEAD)).max(end.from),
+        let accepted = if end.is_shared || cx.owns(row.slot) {
+            end.at
+        } else {
+            // The owner reports the time at which it learned of the end, which may precede this
+            // node's.
+            Wall(end.at.0.saturating_sub(OWNER_AHEAD)).max(end.from)
         };
+
         let until = cx.now + rise_time(row);
         Self {
             end: end.at,
@@ -88,6 +104,11 @@ impl Hold {
         end.is_recovery && matches!(self.wait, Wait::Run(deadline) if during.contains(&deadline))
     }
 
+    /// Whether the wait that the owner has reported in `resumed` takes the place of this one.
+    fn is_replaced_by(&self, resumed: Wall) -> bool {
+        self.end < resumed || (self.end > resumed && !self.is_renewal)
+    }
+
     pub(super) const fn is_for_run(&self) -> bool {
         matches!(self.wait, Wait::Run(_))
     }
@@ -103,17 +124,25 @@ impl Holds {
 
     /// Whether the failure of a check that began at `started` ends the target's hold.
     pub(crate) fn is_awaited(&self, slot: Slot, started: Time) -> bool {
-        (self.all.get(&slot)).is_some_and(|it| !it.is_for_run() && started >= it.since)
+        self.all
+            .get(&slot)
+            .is_some_and(|hold| !hold.is_for_run() && started >= hold.since)
     }
 
+    /// Releases the alert because the outage continues. The owner also tells the other nodes.
     fn confirm(&mut self, cx: &Context<'_>, slot: Slot) {
-        self.set_active(slot, false);
+        self.release(slot);
         if let Some(hold) = self.all.get_mut(&slot) {
             hold.is_confirmed = true;
             if cx.owns(slot) {
                 self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
             }
         }
+    }
+
+    /// Releases the alert, but keeps the hold.
+    fn release(&mut self, slot: Slot) {
+        self.set_active(slot, false);
     }
 
     fn set_active(&mut self, slot: Slot, is_active: bool) {
@@ -129,17 +158,26 @@ impl Holds {
         let slot = row.slot;
         let status = &row.status;
         let hold = self.all.get(&slot).copied();
+
         if let Some(hold) = hold
             && let Wait::Check { accepted, .. } = hold.wait
         {
-            let is_confirmed = status.resumed >= Some(accepted) || status.since >= hold.end;
-            let is_over = !row.is_outage() && !self.gaps.contains_key(&slot);
-            if is_over || row.is_outage() && is_confirmed {
+            let is_over = if row.is_outage() {
+                // The owner has confirmed the outage, or this outage began after the end.
+                status.resumed >= Some(accepted) || status.since >= hold.end
+            } else {
+                !self.gaps.contains_key(&slot)
+            };
+            if is_over {
                 self.end_hold(slot);
             }
-        } else if let Some(end) = status
-            .resumed
-            .filter(|at| hold.is_none_or(|it| it.end < *at || it.end > *at && !it.is_renewal))
+            return;
+        }
+
+        // For a job, `resumed` means that the owner waits for the next run. This node joins that
+        // wait.
+        if let Some(end) = status.resumed
+            && hold.is_none_or(|hold| hold.is_replaced_by(end))
             && let Some(deadline) = sources.jobs.deadline_after(cx, slot, end)
         {
             let is_excused = status.state == State::Unknown && !row.is_outage();
@@ -147,6 +185,7 @@ impl Holds {
         }
     }
 
+    /// Ends the target's hold if it is over, or else requests what it waits for.
     pub(super) fn step(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot) {
         let Some(hold) = self.all.get(&slot).copied() else {
             return;
@@ -159,48 +198,47 @@ impl Holds {
         }
     }
 
+    /// Advances a hold that has waited for a failed check `since` this time.
     fn await_check(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot, since: Time) {
         let verdicts = sources.verdicts;
-        let active = &cx.active[slot.index()];
-        if cx.now.since(since) >= RETRY_AFTER + cx.row(slot).pace().1 {
-            if !cx.row(slot).is_outage() {
+        let row = cx.row(slot);
+
+        let (_, timeout) = row.pace();
+        let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
+        if is_result_overdue {
+            if !row.is_outage() {
                 return self.end_hold(slot);
             }
             if verdicts.gap_cause(cx, slot).is_some() {
                 // Other nodes may see no gap and keep waiting, so a later failure must still be reported.
-                return self.set_active(slot, false);
+                return self.release(slot);
             }
         }
-        let zones = verdicts.overalls().zone_checks(slot);
-        if !zones.is_empty() {
-            // The overall state is current once each failing zone has a new result, or has had a gap.
-            let is_settled = !self.is_busy() && !verdicts.overalls().is_due();
-            if cx.owns(slot)
-                && is_settled
-                && !verdicts.is_writing(slot)
-                && !zones
-                    .iter()
-                    .any(|it| self.is_held(*it) || verdicts.is_writing(*it))
-                && zones.iter().any(|it| cx.row(*it).is_outage())
-            {
+
+        let is_checked_per_zone = !verdicts.overalls().zone_checks(slot).is_empty();
+        if is_checked_per_zone {
+            if cx.owns(slot) && self.zones_confirm_outage(cx, verdicts, slot) {
                 self.confirm(cx, slot);
             }
-            return;
-        }
-        if !cx.owns(slot) && cx.row(slot).is_outage() && verdicts.has_result(cx, slot, Some(since))
-        {
-            return self.end_hold(slot);
-        }
-        let is_rising = active.counters.successes > 0 && cx.now.since(active.last_start) >= RECHECK;
-        if active.role != Role::None
-            && active.interval > RECHECK
-            && !active.in_flight
-            && (active.last_start < since || is_rising)
-        {
+        } else if !cx.owns(slot) && row.is_outage() && verdicts.has_result(cx, slot, Some(since)) {
+            self.end_hold(slot);
+        } else if needs_early_check(cx, slot, since) {
             self.effects.push_back(Effect::CheckSoon(slot));
         }
     }
 
+    /// Whether a target that is checked from each zone is still down in one of them. The overall
+    /// state is current once each failing zone has a new result, or has had a gap.
+    fn zones_confirm_outage(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
+        let checks = verdicts.overalls().zone_checks(slot);
+        let is_settled =
+            !self.is_busy() && !verdicts.overalls().is_due() && !verdicts.is_writing(slot);
+        let is_outdated = |check: &Slot| self.is_held(*check) || verdicts.is_writing(*check);
+        let is_down = |check: &Slot| cx.row(*check).is_outage();
+        is_settled && !checks.iter().any(is_outdated) && checks.iter().any(is_down)
+    }
+
+    /// Advances a hold that waits for a job's next run, which must be reported by `deadline`.
     fn await_run(
         &mut self,
         cx: &Context<'_>,
@@ -215,30 +253,22 @@ impl Holds {
         let row = cx.row(slot);
         let wall = cx.wall();
         let status = sources.verdicts.newest_of(row, cx.cluster);
-        if runs.last <= hold.end {
-            let waits = crate::heartbeats::is_waiting(wall, hold.end, deadline);
-            self.set_active(slot, waits);
-            let is_shown = status.state == State::Unknown && !status.is_outage();
+
+        let has_run_since_end = runs.last > hold.end;
+        if !has_run_since_end {
+            let is_waiting = crate::heartbeats::is_waiting(wall, hold.end, deadline);
+            self.set_active(slot, is_waiting);
             if status.state == State::Up && runs.due > hold.end && status.resumed.is_none() {
                 // The job had reported before the end, and its status has caught up.
                 self.end_hold(slot);
-            } else if waits
-                && cx.owns(slot)
-                && (status
-                    .resumed
-                    .is_none_or(|at| hold.is_renewal && at < hold.end)
-                    || hold.is_excused && !is_shown)
-            {
-                let effect = match hold.is_excused {
-                    true => Effect::Excuse(slot, hold.end),
-                    false => Effect::Resume(slot, Some(hold.end)),
-                };
-                self.effects.push_back(effect);
+            } else if is_waiting && cx.owns(slot) {
+                self.announce_wait(slot, hold, &status);
             }
         } else if row.state() == State::Up && !runs.has_failed {
+            // The job has succeeded. Its hold ends once the owner has cleared `resumed`.
             match status.resumed {
                 Some(_) if cx.owns(slot) => self.effects.push_back(Effect::Resume(slot, None)),
-                Some(_) => self.set_active(slot, false),
+                Some(_) => self.release(slot),
                 None => self.end_hold(slot),
             }
         } else {
@@ -247,6 +277,22 @@ impl Holds {
                 && row.since() < runs.last
                 && wall < after(runs.last, rise_time(&row.open()));
             self.set_active(slot, is_rising);
+        }
+    }
+
+    /// Writes the wait for a run to the status of a job that this node owns, unless the status has
+    /// it.
+    fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
+        let lacks_end = status
+            .resumed
+            .is_none_or(|at| hold.is_renewal && at < hold.end);
+        let shows_excuse = status.state == State::Unknown && !status.is_outage();
+        if hold.is_excused {
+            if lacks_end || !shows_excuse {
+                self.effects.push_back(Effect::Excuse(slot, hold.end));
+            }
+        } else if lacks_end {
+            self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
         }
     }
 }
