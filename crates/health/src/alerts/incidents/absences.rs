@@ -29,6 +29,35 @@ struct Absence {
     is_reported: bool,
 }
 
+impl Absence {
+    /// Whether the absence keeps its start and its grace period if its reason is now `why`.
+    ///
+    /// A reason that changes before the absence is reported restarts the grace period. For example,
+    /// the reason changes when a dead node returns but is late with its checks.
+    fn continues_as(&self, why: &Why) -> bool {
+        self.why == *why || (self.is_reported && why.text.is_some())
+    }
+
+    fn subject(&self, name: &Arc<str>) -> Subject {
+        let lost_zone = self
+            .why
+            .zone
+            .iter()
+            .map(|zone| node_id(&zone_as_node(zone)));
+        let description = self.why.text.as_deref().unwrap_or("");
+        let subject = Subject {
+            depends_on: lost_zone.collect(),
+            rises_in: RESTART,
+            ..Subject::lost_node(name, self.since, description)
+        };
+        if self.is_reported {
+            subject
+        } else {
+            subject.pending()
+        }
+    }
+}
+
 /// The nodes and zones that are absent, by name.
 #[derive(Debug, Default)]
 pub(crate) struct Absences(BTreeMap<Arc<str>, Absence>);
@@ -41,26 +70,31 @@ impl Absences {
     /// Whether a node or zone that was known to be absent, not just suspected, is no longer in `absent`.
     pub(crate) fn has_returned(&self, absent: &BTreeMap<Arc<str>, Why>) -> bool {
         let mut before = self.0.iter();
-        before.any(|(name, it)| it.why.text.is_some() && !absent.contains_key(name))
+        before.any(|(name, absence)| absence.why.text.is_some() && !absent.contains_key(name))
     }
 
     /// The alert id ([`node_id`]) and the start time of each confirmed absence.
     pub(crate) fn starts(&self) -> impl Iterator<Item = (Arc<str>, Wall)> {
-        let certain = self.0.iter().filter(|(_, it)| it.why.text.is_some());
-        certain.map(|(name, it)| (node_id(name), it.since))
+        let certain = self
+            .0
+            .iter()
+            .filter(|(_, absence)| absence.why.text.is_some());
+        certain.map(|(name, absence)| (node_id(name), absence.since))
     }
 
     /// The name, start and description of each absence that may be notified.
     pub(crate) fn reported(&self) -> impl Iterator<Item = (&Arc<str>, Wall, &Arc<str>)> {
-        let reported = self.0.iter().filter(|(_, it)| it.is_reported);
-        reported.filter_map(|(name, it)| Some((name, it.since, it.why.text.as_ref()?)))
+        let reported = self.0.iter().filter(|(_, absence)| absence.is_reported);
+        reported
+            .filter_map(|(name, absence)| Some((name, absence.since, absence.why.text.as_ref()?)))
     }
 
     /// Sets the nodes and zones that are absent now, and returns a [`Subject`] for each new or changed
     /// absence. `inherited` looks up the start time of an absence that began before this node restarted.
     pub(crate) fn update(
         &mut self,
-        (now, wall): (Time, Wall),
+        now: Time,
+        wall: Wall,
         absent: BTreeMap<Arc<str>, Why>,
         inherited: impl Fn(&str) -> Option<Wall>,
     ) -> Vec<(Arc<str>, Subject)> {
@@ -68,42 +102,35 @@ impl Absences {
         let mut changed = Vec::new();
         for (name, why) in absent {
             let known = before.remove(&name);
-            // If the reason for an absence changes before the absence is reported, restart the grace period.
-            // For example, the reason changes when a dead node returns but is late with its checks.
-            let is_same = |it: &&Absence| it.why == why || it.is_reported && why.text.is_some();
-            let (since, due) = match known.as_ref().filter(is_same) {
-                Some(known) => (known.since, known.due),
-                None => {
-                    let since = inherited(&node_id(&name)).map_or(wall, |it| it.min(wall));
-                    let elapsed = Duration::from_millis(wall.0.abs_diff(since.0));
-                    (since, now + RESTART.saturating_sub(elapsed).max(STARTUP))
+            let (since, due) = match &known {
+                Some(known) if known.continues_as(&why) => (known.since, known.due),
+                _ => {
+                    let since = inherited(&node_id(&name)).map_or(wall, |start| start.min(wall));
+                    (since, now + grace_left(since, wall))
                 }
             };
-            let is_reported = why.text.is_some() && due <= now;
-            if known.is_none_or(|it| it.is_reported != is_reported || it.why.zone != why.zone) {
-                let zone = why.zone.iter().map(|zone| node_id(&zone_as_node(zone)));
-                let subject = Subject {
-                    depends_on: zone.collect(),
-                    rises_in: RESTART,
-                    ..Subject::lost_node(&name, since, why.text.as_deref().unwrap_or(""))
-                };
-                let subject = if is_reported {
-                    subject
-                } else {
-                    subject.pending()
-                };
-                changed.push((node_id(&name), subject));
+            let absence = Absence {
+                since,
+                due,
+                is_reported: why.text.is_some() && due <= now,
+                why,
+            };
+
+            let has_changed = known.is_none_or(|known| {
+                known.is_reported != absence.is_reported || known.why.zone != absence.why.zone
+            });
+            if has_changed {
+                changed.push((node_id(&name), absence.subject(&name)));
             }
-            self.0.insert(
-                name,
-                Absence {
-                    since,
-                    due,
-                    why,
-                    is_reported,
-                },
-            );
+            self.0.insert(name, absence);
         }
         changed
     }
+}
+
+/// What is left at `wall` of the grace period of an absence that began at `since`. At least
+/// [`STARTUP`] is left, so that a restarted node can find its peers first.
+fn grace_left(since: Wall, wall: Wall) -> Duration {
+    let elapsed = Duration::from_millis(wall.0.abs_diff(since.0));
+    RESTART.saturating_sub(elapsed).max(STARTUP)
 }

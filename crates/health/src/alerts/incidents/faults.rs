@@ -21,30 +21,32 @@ impl Incidents {
         uplink: &Uplink,
         pauses: &Pauses,
     ) {
-        let now = cx.now;
-        let wall = cx.wall();
         if uplink.is_lost() {
-            self.faults.disconnected(now);
+            self.faults.disconnected(cx.now);
         }
-        if self.is_watching && self.long_pauses.refresh(pauses, wall) {
-            let paused = cx
-                .targets
-                .rows()
-                .iter()
-                .filter(|(_, row)| row.is_suspended());
+
+        if self.is_watching && self.long_pauses.refresh(pauses, cx.wall()) {
+            let rows = cx.targets.rows().iter();
+            let paused = rows.filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
         }
+
         // Write no faults until the store has synced with peers. A peer may hold a fault entry that this node
         // wrote before a restart, but that never reached this node's disk.
-        if !cx.members().is_ready() {
-            return;
+        if cx.members().is_ready() {
+            self.write_faults(cx);
         }
-        let cluster = &*cx.cluster;
+    }
+
+    /// Stores this node's faults if they have changed, and deletes the entries of former members.
+    fn write_faults(&mut self, cx: &mut Context<'_>) {
         let me = Arc::clone(&cx.members().name);
-        let is_member = |name: &str| *name == *me || cluster.members().knows(name);
-        let mut orphans = self.faults.orphans(now, is_member);
-        orphans.retain(|_| cluster.is_first());
-        if let Some(entry) = self.faults.update(&me, now, wall) {
+        let is_member = |name: &str| *name == *me || cx.members().knows(name);
+        let mut orphans = self.faults.orphans(cx.now, is_member);
+        // Every node tracks the orphaned entries, but only the first one deletes them.
+        orphans.retain(|_| cx.cluster.is_first());
+
+        if let Some(entry) = self.faults.update(&me, cx.now, cx.wall()) {
             self.write_entry(cx, Key::Faults(me), Some(entry));
         }
         for name in orphans {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::{Duration, NodeId};
+use base::{Duration, NodeId, Wall};
 
 use super::Incidents;
 use super::absences::Why;
@@ -40,71 +40,99 @@ impl Incidents {
         if !cx.members().is_ready() {
             return;
         }
-        let now = cx.now;
-        let wall = cx.wall();
-        let is_back = |name: &&Arc<str>| cx.members().living(name).is_some();
-        let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
-        for name in returned {
-            self.write_entry(cx, Key::Dropped(name), None);
-        }
+        self.delete_returned_from_dropped(cx);
         self.pass_over_unsteady(cx, verdicts.uplink());
+
         let absent = self.absent(cx, verdicts, attendance);
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
         }
-        for (id, subject) in self
-            .absences
-            .update((now, wall), absent, |id| self.gaps.inherited(id))
-        {
+
+        let inherited = |id: &str| self.gaps.inherited(id);
+        let changed = self.absences.update(cx.now, cx.wall(), absent, inherited);
+        for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
+
         for id in self.core.nodes_with_incidents() {
-            let name: Arc<str> = id[1..].into();
-            if self.absences.contains(&name) {
-                continue;
+            if let Some(subject) = self.subject_after_absence(cx, verdicts, attendance, &id) {
+                self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
             }
-            let is_back = match alerts::node_as_zone(&name) {
-                Some(zone) => attendance.live_zones.contains(zone),
-                None => cx.members().living(&name).is_some(),
-            };
-            let is_recent = |at| now.since(at) < RESTART;
-            let has_just_started = is_recent(cx.members().began());
-            let is_judged =
-                |id| cx.freshness.watermarks.holds_any(id) && verdicts.is_lateness_current(now);
-            let lacks_watermark = |id| id != cx.members().me && !is_judged(id);
-            let subject = match is_back {
-                true if cx.continuity.stalled().is_some_and(is_recent) => continue,
-                // The member is back but has sent no watermark, so its checks may be overdue. Keep the
-                // incident open until a watermark has arrived and has been reviewed.
-                true if has_just_started
-                    && cx.members().living(&name).is_some_and(lacks_watermark) =>
-                {
-                    continue;
-                }
-                true => Subject::returned_node(&name, wall),
-                // The node with the incident is not a known member. But this node has just started, and may
-                // not know all members yet, so keep the incident open.
-                false if has_just_started => continue,
-                false if is_remembered(cx, &name) => continue,
-                false => Subject::forgotten(&id, wall),
-            };
-            self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
+    }
+
+    /// Deletes the records of dropped members that are alive again.
+    fn delete_returned_from_dropped(&mut self, cx: &mut Context<'_>) {
+        let is_back = |name: &&Arc<str>| cx.members().living(name).is_some();
+        let returned = Vec::from_iter(self.dropped.iter().filter(is_back).cloned());
+        for name in returned {
+            self.write_entry(cx, Key::Dropped(name), None);
+        }
+    }
+
+    /// The subject that ends the incident of the node or zone `id`, or `None` if the incident stays
+    /// open.
+    fn subject_after_absence(
+        &self,
+        cx: &Context<'_>,
+        verdicts: &Verdicts,
+        attendance: &Attendance,
+        id: &Arc<str>,
+    ) -> Option<Subject> {
+        // An alert id is a one-character prefix followed by the name of the node.
+        let name: Arc<str> = id[1..].into();
+        if self.absences.contains(&name) {
+            return None;
+        }
+
+        let is_recent = |at| cx.now.since(at) < RESTART;
+        let has_just_started = is_recent(cx.members().began());
+        let member = cx.members().living(&name);
+        let is_back = match alerts::node_as_zone(&name) {
+            Some(zone) => attendance.live_zones.contains(zone),
+            None => member.is_some(),
+        };
+        if !is_back {
+            // The node with the incident is not a known member. But if this node has just started,
+            // it may not know all members yet.
+            let may_be_member = has_just_started || is_remembered(cx, &name);
+            return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
+        }
+
+        // After a stall, this node's knowledge of the members is outdated.
+        if cx.continuity.stalled().is_some_and(is_recent) {
+            return None;
+        }
+        // A member that is back but has sent no watermark may have overdue checks. Keep the
+        // incident open until a watermark has arrived and has been reviewed.
+        if has_just_started && member.is_some_and(|node| lacks_watermark(cx, verdicts, node)) {
+            return None;
+        }
+        Some(Subject::returned_node(&name, cx.wall()))
     }
 
     /// While this node's uplink loses packets, excludes recently suspected members from sending alerts. Such
     /// a member may look alive while its report that it cannot reach a sink gets lost. Without the exclusion,
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
-        let unsteady = cx.continuity.unsteady().map(|it| &it.name);
-        let mut last_packets = (unsteady.clone()).filter_map(|it| cx.members().last_packet_at(it));
-        self.core.has_lossy_peer = last_packets.any(|at| cx.now.since(at) < RESTART);
-        let names = Vec::from_iter(unsteady.filter(|_| uplink.loses_packets(cx.now)).cloned());
-        self.are_members_old |= names != self.passed_over;
-        self.passed_over = names;
+        let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
+        self.core.has_lossy_peer = unsteady
+            .clone()
+            .filter_map(|name| cx.members().last_packet_at(name))
+            .any(|at| cx.now.since(at) < RESTART);
+
+        let passed_over = if uplink.loses_packets(cx.now) {
+            unsteady.cloned().collect()
+        } else {
+            Vec::new()
+        };
+        self.are_members_old |= passed_over != self.passed_over;
+        self.passed_over = passed_over;
     }
 
+    /// The nodes and zones that are absent now. If several reasons apply to a node, the one added
+    /// last wins.
     fn absent(
         &self,
         cx: &Context<'_>,
@@ -112,7 +140,7 @@ impl Incidents {
         attendance: &Attendance,
     ) -> BTreeMap<Arc<str>, Why> {
         let cluster = &*cx.cluster;
-        let zones = &attendance.lost_zones;
+        let lost_zones = &attendance.lost_zones;
         let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
@@ -120,6 +148,7 @@ impl Incidents {
             let zone = zone.cloned();
             absent.insert(Arc::clone(name), Why { text, zone });
         };
+
         // A live node with overdue checks or no reachable target counts as absent only if a second node is
         // alive. A lone node raises alerts about the gaps in its targets' checks instead.
         let is_live_peer = |name: &Arc<str>| {
@@ -132,15 +161,21 @@ impl Incidents {
             let why = "the node cannot reach any target; other nodes have taken over its checks";
             add(name, why, None);
         }
+
         for name in &self.dropped {
             add(name, SILENT, None);
         }
         for (name, zone) in cluster.members().missing() {
-            add(name, SILENT, zone.filter(|zone| zones.contains_key(*zone)));
+            add(
+                name,
+                SILENT,
+                zone.filter(|zone| lost_zones.contains_key(*zone)),
+            );
         }
-        for (zone, why) in zones {
+        for (zone, why) in lost_zones {
             add(&alerts::zone_as_node(zone), why, None);
         }
+
         let has_gaps = || verdicts.yields().lack_uplink() || !cx.targets.masked().is_empty();
         if verdicts.uplink().is_disconnected() && has_gaps() {
             // The peers only seem absent, because this node is disconnected. An absence without a text raises
@@ -171,7 +206,7 @@ impl Incidents {
 
     /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
     pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
-        let is_announced = |sink: &str| self.able.values().any(|it| it.knows(sink));
+        let is_announced = |sink: &str| self.able.values().any(|able| able.knows(sink));
         for key in self.core.expire_sinks(cx.now, kept, is_announced) {
             self.write_entry(cx, key, None);
         }
@@ -214,17 +249,30 @@ impl Incidents {
         if !cluster.members().is_ready() {
             return;
         }
+
         let incarnation = cluster.members().membership.me().incarnation.0;
         let able = Able::new(incarnation, self.core.sinks());
-        let published = self.able.get(&me);
-        if published.map_or(self.is_watching, |published| !published.is_current(&able)) {
+        let is_outdated = match self.able.get(&me) {
+            Some(published) => !published.is_current(&able),
+            // A node without sinks publishes nothing, unless it has an entry to correct.
+            None => self.is_watching,
+        };
+        if is_outdated {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
+
         let is_isolated = uplink.is_contradicted();
         if is_isolated != self.isolated.contains(&me) {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));
         }
     }
+}
+
+/// Whether `node` is a peer of which this node has no reviewed watermark.
+fn lacks_watermark(cx: &Context<'_>, verdicts: &Verdicts, node: NodeId) -> bool {
+    let is_reviewed =
+        cx.freshness.watermarks.holds_any(node) && verdicts.is_lateness_current(cx.now);
+    node != cx.members().me && !is_reviewed
 }
 
 /// Whether a peer remembers a member that this node does not know.
@@ -238,13 +286,24 @@ fn remembered_by(cx: &Context<'_>, name: &str) -> Vec<(Arc<str>, NodeId)> {
     if cx.members().knows(name) {
         return Vec::new();
     }
-    let peers = cx.members().membership.members();
-    let peers = peers.filter(|it| it.name != cx.members().name);
-    Vec::from_iter(peers.filter_map(|peer| {
-        let key = Key::Gaps(Arc::clone(&peer.name)).to_bytes();
-        let mut gaps = Gaps::default();
-        gaps.restore(cx.now, cx.cluster.store.get(&key)?);
-        let id = gaps.inherited(&unseen_member(name))?.0.cast_unsigned();
-        Some((Arc::clone(&peer.name), NodeId(id)))
-    }))
+
+    let members = cx.members().membership.members();
+    members
+        .filter(|member| member.name != cx.members().name)
+        .filter_map(|peer| {
+            let id = remembered_id(cx, &peer.name, name)?;
+            Some((Arc::clone(&peer.name), id))
+        })
+        .collect()
+}
+
+/// The id that `peer` has stored, next to its gaps, for the unseen member `name`.
+fn remembered_id(cx: &Context<'_>, peer: &Arc<str>, name: &str) -> Option<NodeId> {
+    let key = Key::Gaps(Arc::clone(peer)).to_bytes();
+    let mut gaps = Gaps::default();
+    gaps.restore(cx.now, cx.cluster.store.get(&key)?);
+
+    // The id is stored in place of a time.
+    let Wall(id) = gaps.inherited(&unseen_member(name))?;
+    Some(NodeId(id.cast_unsigned()))
 }
