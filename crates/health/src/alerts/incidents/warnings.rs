@@ -41,34 +41,46 @@ struct Threshold {
     latency: Option<Duration>,
     cert_valid_for: Option<Duration>,
     domain_valid_for: Option<Duration>,
-    /// Whether the latest checks were slow, and how many in a row. Kept only in memory, because losing the
-    /// count in a restart merely delays a warning.
-    streak: (bool, u8),
+    /// Kept only in memory, because losing the count in a restart merely delays a warning.
+    streak: Streak,
+}
+
+/// Whether the latest checks were slow, and how many in a row.
+#[derive(Clone, Copy, Debug, Default)]
+struct Streak {
+    is_slow: bool,
+    length: u8,
 }
 
 impl Thresholds {
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
-        let alerting = definition.and_then(|definition| definition.alerting.as_deref());
-        if let Some(new) = alerting
-            && (new.latency.or(new.cert_valid_for).or(new.domain_valid_for)).is_some()
-        {
-            let same = old.filter(|old| old.latency == new.latency);
-            let threshold = Threshold {
-                latency: new.latency,
-                cert_valid_for: new.cert_valid_for,
-                domain_valid_for: new.domain_valid_for,
-                streak: same.map_or((false, 0), |old| old.streak),
-            };
-            self.0.insert(slot, threshold);
+        let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
+            return;
+        };
+        if new.latency.is_none() && new.cert_valid_for.is_none() && new.domain_valid_for.is_none() {
+            return;
         }
+
+        // Checks that were counted against another limit say nothing about this one.
+        let streak = match old {
+            Some(old) if old.latency == new.latency => old.streak,
+            _ => Streak::default(),
+        };
+        let threshold = Threshold {
+            latency: new.latency,
+            cert_valid_for: new.cert_valid_for,
+            domain_valid_for: new.domain_valid_for,
+            streak,
+        };
+        self.0.insert(slot, threshold);
     }
 
     /// How long before the expiry of `asset` the checked target's warning begins. Zero if it is off.
     fn warning_period(&self, probed: &Probed, asset: Asset) -> Duration {
-        let configured = self.0.get(&probed.slot).and_then(|it| match asset {
-            Asset::Certificate => it.cert_valid_for,
-            Asset::Domain => it.domain_valid_for,
+        let configured = self.0.get(&probed.slot).and_then(|threshold| match asset {
+            Asset::Certificate => threshold.cert_valid_for,
+            Asset::Domain => threshold.domain_valid_for,
         });
         configured.unwrap_or_else(|| asset.default_warning_period(probed.cert_lifetime))
     }
@@ -77,26 +89,32 @@ impl Thresholds {
 /// Whether a check leaves the domain's term that `ends` in place. A `domain` check passes without a date
 /// while the registrar has not confirmed a renewal.
 fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
-    let is_same_term = |seen: Expiry| {
-        Duration::from_millis(seen.at.0.abs_diff(ends.at.0)) <= DOMAIN_DATES_DIFFER_MAX
-    };
-    ends.of == Asset::Domain
-        && ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag())
-        && (probed.expiry).map_or(probed.result == CheckResult::Passed, is_same_term)
+    if ends.of != Asset::Domain || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag()) {
+        return false;
+    }
+    match probed.expiry {
+        Some(seen) => {
+            let difference = Duration::from_millis(seen.at.0.abs_diff(ends.at.0));
+            difference <= DOMAIN_DATES_DIFFER_MAX
+        }
+        None => probed.result == CheckResult::Passed,
+    }
 }
 
 /// A field that is stored after a target's warnings.
 fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<'a>> {
     let key = Key::Warnings(cx.row(slot).shared_name()).to_bytes();
-    let mut r = Reader::new(cx.cluster.store.get(&key)?);
-    let mut fields = std::iter::from_fn(|| r.field().ok()?);
-    Some(fields.find(|it| it.0 == tag)?.1)
+    let mut reader = Reader::new(cx.cluster.store.get(&key)?);
+    let mut fields = std::iter::from_fn(|| reader.field().ok()?);
+    let (_, field) = fields.find(|(found, _)| *found == tag)?;
+    Some(field)
 }
 
 fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
     stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
 }
 
+/// Selects the warning of one topic from a target's `stored` warnings.
 fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
@@ -125,9 +143,11 @@ fn named(cx: &Context<'_>, probed: &Probed, warning: Warning, stored: Option<&Wa
 
     let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
     let is_first_check = !cx.active[probed.slot.index()].had_result;
-    let name = match is_seen && probed.expiry.is_some() && (known.is_none() || is_first_check) {
-        true => probed.asset_name.as_ref(),
-        false => known,
+    let may_rename = known.is_none() || is_first_check;
+    let name = if is_seen && probed.expiry.is_some() && may_rename {
+        probed.asset_name.as_ref()
+    } else {
+        known
     };
     Warning::Expiry(expiry, steps, name.cloned())
 }
@@ -142,22 +162,19 @@ impl Incidents {
     /// Updates a target's warnings from the outcome of its owner's check.
     pub(crate) fn update_warnings(&mut self, cx: &mut Context<'_>, probed: &Probed) {
         let slot = probed.slot;
-        let threshold = self.thresholds.0.get(&slot);
-        let container = probed.container.as_deref();
-        let may_warn = threshold.is_some() || probed.expiry.is_some() || container.is_some();
-        let is_quiet = self.warnings.is_empty() && self.recurrences.is_empty();
         let active = &cx.active[slot.index()];
-        if active.role != Role::Owner || !may_warn && is_quiet {
+        if active.role != Role::Owner || !self.may_change_warnings(probed) {
             return;
         }
-        if !active.had_result {
+        let is_first_check = !active.had_result;
+        if is_first_check {
             // Another owner or another probe has made the checks since these were counted.
             self.recurrences.forget(slot);
         }
 
-        let stored = self.warnings.get(cx.row(slot).name()).cloned();
-        let stored = stored.as_deref().unwrap_or_default();
-        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && !active.had_result;
+        let shared = self.warnings.get(cx.row(slot).name()).cloned();
+        let stored = shared.as_deref().unwrap_or_default();
+        let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
         let known = if forgets { &[] } else { stored };
         let expiry = self.next_expiry(cx, probed, &standing(cx, slot, Topic::Expiry, known));
         let slow = self.next_latency(cx, probed, &standing(cx, slot, Topic::Latency, known));
@@ -166,22 +183,25 @@ impl Incidents {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
         };
+        let container = probed.container.as_deref();
         let mut warnings = Vec::from_iter(expiry.warning.into_iter().chain(slow.warning));
         warnings.extend(containers::warnings(container, stored, cx.wall()));
+
         let is_stuck = Defect::WarningsNeverEnd.is_in(cx.defect) && warnings.is_empty();
         if warnings != stored && !is_stuck {
-            let recurring = [
-                expiry.is_recurring.then_some(Topic::Expiry),
-                slow.is_recurring.then_some(Topic::Latency),
-            ];
-            self.write_warnings(
-                cx,
-                slot,
-                &warnings,
-                valid_for,
-                recurring.into_iter().flatten(),
-            );
+            let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
+            let recurring_latency = slow.is_recurring.then_some(Topic::Latency);
+            let recurring = recurring_expiry.into_iter().chain(recurring_latency);
+            self.write_warnings(cx, slot, &warnings, valid_for, recurring);
         }
+    }
+
+    /// Whether a check may begin a warning, or there is any warning that it could end or count
+    /// towards.
+    fn may_change_warnings(&self, probed: &Probed) -> bool {
+        let has_threshold = self.thresholds.0.contains_key(&probed.slot);
+        let may_warn = has_threshold || probed.expiry.is_some() || probed.container.is_some();
+        may_warn || !self.warnings.is_empty() || !self.recurrences.is_empty()
     }
 
     pub(crate) fn store_warnings(
@@ -193,6 +213,8 @@ impl Incidents {
         self.write_warnings(cx, slot, warnings, Duration::ZERO, []);
     }
 
+    /// Stores a target's warnings with the warning period and the topics that are recurring.
+    /// Deletes the entry if there are no warnings.
     fn write_warnings(
         &mut self,
         cx: &mut Context<'_>,
@@ -201,32 +223,41 @@ impl Incidents {
         valid_for: Duration,
         recurring: impl IntoIterator<Item = Topic>,
     ) {
-        let mut w = Writer::new();
-        w.raw(&Warning::encode_all(warnings));
-        w.field_number(THRESHOLD_TAG, micros(valid_for));
+        let mut writer = Writer::new();
+        writer.raw(&Warning::encode_all(warnings));
+        writer.field_number(THRESHOLD_TAG, micros(valid_for));
         for topic in recurring {
-            w.field_bytes(recurring_tag(topic), &[]);
+            writer.field_bytes(recurring_tag(topic), &[]);
         }
-        let value = (!warnings.is_empty()).then(|| w.finish());
+
+        let value = (!warnings.is_empty()).then(|| writer.finish());
         self.write_entry(cx, Key::Warnings(cx.row(slot).shared_name()), value);
     }
 
+    /// The target's expiry warning after this check.
     fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
-        let warning = self.expiry_warning(cx, probed, stored.warning.clone());
-        let is_renewed = |ends: Expiry| {
-            let is_later = |seen: Expiry| seen.of == ends.of && seen.at > ends.at;
-            probed.result == CheckResult::Passed
-                && probed.expiry.is_none_or(is_later)
-                && !is_unrenewed_domain(cx, probed, ends)
-                && !self.thresholds.warning_period(probed, ends.of).is_zero()
+        let warning = self
+            .expiry_warning(cx, probed, stored.warning.clone())
+            .map(|warning| named(cx, probed, warning, stored.warning.as_ref()));
+        let is_clean = match stored.warning {
+            Some(Warning::Expiry(ends, ..)) => self.is_renewed(cx, probed, ends),
+            _ => false,
         };
-        let found = Assessment {
-            warning: warning.map(|warning| named(cx, probed, warning, stored.warning.as_ref())),
-            is_clean: matches!(stored.warning, Some(Warning::Expiry(ends, ..)) if is_renewed(ends)),
-        };
+        let found = Assessment { warning, is_clean };
         self.recurrences.count(probed, Topic::Expiry, stored, found)
     }
 
+    /// Whether a check shows that the term that `ends` has been renewed, while its warning is still
+    /// turned on.
+    fn is_renewed(&self, cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
+        let is_later = |seen: Expiry| seen.of == ends.of && seen.at > ends.at;
+        probed.result == CheckResult::Passed
+            && probed.expiry.is_none_or(is_later)
+            && !is_unrenewed_domain(cx, probed, ends)
+            && !self.thresholds.warning_period(probed, ends.of).is_zero()
+    }
+
+    /// The target's latency warning after this check.
     fn next_latency(
         &mut self,
         cx: &mut Context<'_>,
@@ -235,8 +266,10 @@ impl Incidents {
     ) -> Standing {
         let threshold = self.thresholds.0.get(&probed.slot);
         let limit = threshold.and_then(|threshold| threshold.latency);
+        // This node's own delay does not count against the target.
         let took = probed.latency.map(|took| took.saturating_sub(probed.late));
         let is_fast = took.zip(limit).is_some_and(|(took, limit)| took <= limit);
+
         let found = Assessment {
             warning: self.latency_warning(cx, probed, stored.warning.clone()),
             is_clean: probed.result == CheckResult::Passed && is_fast,
@@ -245,6 +278,7 @@ impl Incidents {
             .count(probed, Topic::Latency, stored, found)
     }
 
+    /// The expiry warning that a check calls for, regardless of recurrence.
     fn expiry_warning(
         &self,
         cx: &Context<'_>,
@@ -259,38 +293,39 @@ impl Incidents {
         if has_expired && cx.row(probed.slot).state() == State::Up {
             return stored;
         }
-        let mut seen = probed.expiry;
-        let now = cx.wall();
-        if let Some(Warning::Expiry(ends, ..)) = stored
-            && is_unrenewed_domain(cx, probed, ends)
-        {
-            seen = Some(ends);
-        }
-        let valid_for = |it: Expiry| self.thresholds.warning_period(probed, it.of);
-        let found = seen.and_then(|it| Warning::of_expiry(it, now, valid_for(it)));
-        let Some(Warning::Expiry(ends, steps, _)) = stored else {
+
+        let seen = match stored {
+            Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
+            _ => probed.expiry,
+        };
+        let valid_for = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
+        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), valid_for(seen)));
+
+        let Some(Warning::Expiry(ends, stored_steps, _)) = stored else {
             return found;
         };
-        if valid_for(ends).is_zero() {
+        let is_replaced = if valid_for(ends).is_zero() {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
-            return found;
-        }
-        let is_replaced = match found {
+            true
+        } else if seen != Some(ends) {
             // The check saw a different expiry, or none. Replace the warning if the check passed, or if the
             // new expiry is sooner. A failed check proves no renewal, because it may not have reached the
             // old certificate.
-            _ if seen != Some(ends) => {
-                probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
-            }
-            Some(Warning::Expiry(_, now, _)) => now > steps,
+            probed.result == CheckResult::Passed || seen.is_some_and(|seen| seen.at < ends.at)
+        } else if let Some(Warning::Expiry(_, found_steps, _)) = found {
+            // The same expiry is replaced only when its warning has reached a further step.
+            found_steps > stored_steps
+        } else {
             // The expiry is unchanged, but no longer causes a warning. End the warning only if the
             // warning period has changed. With an unchanged setting, the only cause is that this node's
             // clock is behind the clock of the node that raised the warning.
-            _ => stored_threshold(cx, probed.slot) != Some(micros(valid_for(ends))),
+            stored_threshold(cx, probed.slot) != Some(micros(valid_for(ends)))
         };
         if is_replaced { found } else { stored }
     }
 
+    /// Counts a check towards the streak, and returns the latency warning, regardless of
+    /// recurrence.
     fn latency_warning(
         &mut self,
         cx: &mut Context<'_>,
@@ -298,16 +333,22 @@ impl Incidents {
         stored: Option<Warning>,
     ) -> Option<Warning> {
         let passed = probed.result == CheckResult::Passed;
-        let threshold = self.thresholds.0.get_mut(&probed.slot);
-        let Some((limit, streak)) = threshold.and_then(|t| Some((t.latency?, &mut t.streak)))
+        let Some(Threshold {
+            latency: Some(limit),
+            streak,
+            ..
+        }) = self.thresholds.0.get_mut(&probed.slot)
         else {
-            return stored.filter(|_| !passed);
+            // The target has no limit, so a passed check ends any warning that is left over.
+            return if passed { None } else { stored };
         };
+        let limit = *limit;
+
         let Some(took) = probed.latency.filter(|_| passed) else {
             // The check failed or has no latency. Reset a run of fast checks, so that only consecutive fast
             // checks end a warning. A run of slow checks continues.
-            if !streak.0 {
-                streak.1 = 0;
+            if !streak.is_slow {
+                streak.length = 0;
             }
             return stored;
         };
@@ -316,12 +357,18 @@ impl Incidents {
             // Ignore this check, which was slow only because of this node's own delay.
             return stored;
         }
-        let before = if streak.0 == is_slow { streak.1 } else { 0 };
-        *streak = (is_slow, before.saturating_add(1));
-        if is_slow == stored.is_some() {
-            streak.1 = 0;
-        }
-        if streak.1 < IN_A_ROW {
+
+        // A streak counts only the checks that contradict the stored warning, or the lack of one.
+        let length = if is_slow == stored.is_some() {
+            0
+        } else if is_slow == streak.is_slow {
+            streak.length.saturating_add(1)
+        } else {
+            1
+        };
+        *streak = Streak { is_slow, length };
+
+        if length < IN_A_ROW {
             return stored;
         }
         is_slow.then(|| Warning::Slow(cx.wall(), took, limit))
