@@ -236,31 +236,42 @@ impl Incidents {
     /// Applies the alerting config, at boot and whenever it changes.
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
         self.handle(cx, alerts::Input::Plan(plan));
+
         let was_watching = self.is_watching;
         self.is_watching = self.core.has_sinks();
         if self.is_watching && !was_watching {
-            // The first sink was added. Changes were not tracked until now, so examine every target that may
-            // need an alert. That includes an up target that changed recently, as it may be flapping.
-            let wall = cx.wall();
-            let affected = cx.targets.rows().iter().filter(|(slot, row)| {
-                row.state() != State::Up
-                    || cx.owned(*slot).is_fallback
-                    || verdicts.yields().cause(*slot).is_some()
-                    || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall
-            });
-            self.touched.extend(affected.map(|(slot, _)| slot));
-            let warned = self.warnings.keys();
-            let ids: Vec<Arc<str>> = warned.chain(self.core.ids()).cloned().collect();
-            for id in ids {
-                match cx.known(&id) {
-                    Some(entry) => self.touched.push(entry.slot),
-                    None if alerts::node_of_fault(&id).is_some() || alerts::is_node(&id) => {}
-                    None => self.gone.push(id),
-                }
-            }
+            self.begin_watching(cx, verdicts);
         }
+
         if cx.members().is_ready() {
             self.handle(cx, alerts::Input::Complete);
+        }
+    }
+
+    /// Touches every target that may need an alert, because changes were not tracked until the
+    /// first sink was added.
+    fn begin_watching(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
+        let wall = cx.wall();
+        for (slot, row) in cx.targets.rows().iter() {
+            let may_be_flapping =
+                || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
+            if row.state() != State::Up
+                || cx.owned(slot).is_fallback
+                || verdicts.yields().cause(slot).is_some()
+                || may_be_flapping()
+            {
+                self.touched.push(slot);
+            }
+        }
+
+        // Stored warnings and the state machine may also name targets that have been removed
+        // meanwhile.
+        for id in self.warnings.keys().chain(self.core.ids()) {
+            if let Some(target) = cx.known(id) {
+                self.touched.push(target.slot);
+            } else if alerts::node_of_fault(id).is_none() && !alerts::is_node(id) {
+                self.gone.push(Arc::clone(id));
+            }
         }
     }
 
@@ -293,13 +304,15 @@ impl Incidents {
     ) {
         self.update_subjects(cx, verdicts, pauses);
         self.is_reviewing_all &= !self.touched.is_empty();
+
         // Run the alerts state machine only once it has received every changed target. It would mistake a
         // missing target for a recovery.
         let is_behind = !self.touched.is_empty() || self.holds.is_busy();
         self.backlog_at = is_behind.then(|| cx.now + alerts::SLICE_EVERY);
-        if self.backlog_at.is_some() {
+        if is_behind {
             return;
         }
+
         let wall = cx.wall();
         self.core.await_targets(cx.cluster.revision.is_pending);
         self.core.needs_zones = cx.targets.has_zones();
@@ -359,58 +372,88 @@ impl Incidents {
         let cluster = &*cx.cluster;
         let is_here =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
-        let all = cluster.members().membership.members();
-        let incarnations: BTreeMap<&str, u64> = all
+        let incarnations: BTreeMap<&str, u64> = cluster
+            .members()
+            .membership
+            .members()
             .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
-        let members = cluster.ownership.members().filter_map(|member| {
-            let able = self.able.get(&member.name)?;
-            // Ignore a sink list that the member published before its restart. Those sinks may be gone.
-            let is_now = able.is_of(*incarnations.get(&*member.name)?);
-            is_now.then(|| (member.clone(), able.clone()))
-        });
-        let members = members.collect();
-        self.handle(cx, alerts::Input::Members(members));
+
+        let senders = cluster
+            .ownership
+            .members()
+            .filter_map(|member| {
+                let sinks = self.able.get(&member.name)?;
+                let incarnation = *incarnations.get(&*member.name)?;
+                // Ignore a sink list that the member published before its restart. Those sinks may
+                // be gone.
+                sinks
+                    .is_of(incarnation)
+                    .then(|| (member.clone(), sinks.clone()))
+            })
+            .collect();
+        self.handle(cx, alerts::Input::Members(senders));
     }
 
+    /// Stores a record of the alerts state machine. `write` is the number under which it is
+    /// confirmed.
     fn write_record(
         &mut self,
         cx: &mut Context<'_>,
         write: u64,
         key: &Key,
-        value: Option<Vec<u8>>,
+        mut value: Option<Vec<u8>>,
     ) {
-        let is_delivery = matches!(key, Key::Delivery(..));
-        let key = key.to_bytes();
-        // The store may hold delivery records from peers that the alerts state machine has not seen, because
-        // they are not on disk yet. Merge those records into this write. If they were overwritten, the
-        // recovery messages for their alerts would never be sent.
+        let key_bytes = key.to_bytes();
+        if matches!(key, Key::Delivery(..)) {
+            value = self.with_unseen_deliveries(cx, &key_bytes, value);
+        }
+
+        let version = cx.cluster.write(cx.now, key_bytes.clone(), value);
+        self.pending_writes.insert(key_bytes, version);
+        self.unconfirmed.insert(version, write);
+    }
+
+    /// Merges into `value` the delivery records from peers that the alerts state machine has not
+    /// seen, because they are not on disk yet. If they were overwritten, the recovery messages for
+    /// their alerts would never be sent.
+    fn with_unseen_deliveries(
+        &mut self,
+        cx: &Context<'_>,
+        key: &Vec<u8>,
+        value: Option<Vec<u8>>,
+    ) -> Option<Vec<u8>> {
         let store = &cx.cluster.store;
-        let held = store.entries(&key);
-        let of_peers = held
+        let entries = store.entries(key);
+        let of_peers = entries
             .iter()
-            .filter(|held| Some(held.version.origin) != store.origin());
+            .filter(|entry| Some(entry.version.origin) != store.origin());
+
         // Until a write is on disk, the store still lists the entries that it replaces. Merging those into the
         // next write would bring back the records that the first one has deleted.
-        if is_delivery && !self.pending_writes.contains(&key) {
-            let versions = of_peers.clone().map(|held| held.version);
-            let seen = Vec::from_iter(versions.filter(|version| store.claims(*version)));
+        if !self.pending_writes.contains(key) {
+            let seen: Vec<Version> = of_peers
+                .clone()
+                .map(|entry| entry.version)
+                .filter(|version| store.claims(*version))
+                .collect();
             if !seen.is_empty() {
                 self.replaced.insert(key.clone(), seen);
             }
         }
 
-        let replaced = self.replaced.get(&key).map_or(&[][..], Vec::as_slice);
-        let unseen = of_peers.filter(|held| !replaced.contains(&held.version));
-        let unseen = unseen.filter_map(|held| held.value);
-        let value = match is_delivery && unseen.clone().next().is_some() {
-            true => Some(DeliveryRecord::merge(unseen.chain(value.as_deref()))),
-            false => value,
-        };
-        let version = cx.cluster.write(cx.now, key.clone(), value);
-        self.pending_writes.insert(key, version);
-        self.unconfirmed.insert(version, write);
+        let replaced = self.replaced.get(key).map_or(&[][..], Vec::as_slice);
+        let unseen: Vec<&[u8]> = of_peers
+            .filter(|entry| !replaced.contains(&entry.version))
+            .filter_map(|entry| entry.value)
+            .collect();
+        if unseen.is_empty() {
+            return value;
+        }
+        Some(DeliveryRecord::merge(
+            unseen.into_iter().chain(value.as_deref()),
+        ))
     }
 
     /// Handles the confirmation that a write is on two disks, or on a standalone node's disk.
@@ -429,51 +472,33 @@ impl Incidents {
         }
         self.replaced.remove(&bytes);
 
-        let live = held.iter().filter_map(|held| held.value);
-        let live = live.map(<[u8]>::to_vec).collect();
+        let live = held
+            .iter()
+            .filter_map(|entry| entry.value)
+            .map(<[u8]>::to_vec)
+            .collect();
         self.apply_entry(cx, key, live);
     }
 
+    /// Applies a store entry to this component and to the alerts state machine. `live` has the
+    /// entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, live: Vec<Vec<u8>>) {
-        if let Key::Delivery(_, subject) = &key
-            && !live.is_empty()
-        {
+        let notified = match &key {
+            Key::Delivery(_, subject) if !live.is_empty() => Some(Arc::clone(subject)),
+            _ => None,
+        };
+        if let Some(subject) = &notified {
             self.effects
                 .push_back(Effect::Notified(Arc::clone(subject)));
         }
+
         match &key {
-            Key::Warnings(target) => {
-                let read = Warning::merge(&live);
-                let now = read.clone().unwrap_or_default();
-                match read {
-                    Some(warnings) => self.warnings.insert(Arc::clone(target), warnings),
-                    None => self.warnings.remove(target),
-                };
-                self.touch_named(cx, target);
-                self.effects
-                    .push_back(Effect::Warned(Arc::clone(target), now));
-            }
+            Key::Warnings(target) => self.apply_warnings(cx, target, &live),
             Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
             Key::Dropped(node) => mirror(&mut self.dropped, node, &live),
-            Key::Able(node) => {
-                let read = live.last().and_then(|bytes| Able::decode(bytes).ok());
-                match read {
-                    Some(able) => self.able.insert(Arc::clone(node), able),
-                    None => self.able.remove(node),
-                };
-                self.members_are_old();
-            }
+            Key::Able(node) => self.apply_sinks(node, &live),
             Key::Faults(node) => self.apply_faults(cx, node, &live),
-            Key::Gaps(node) if cx.is_booting && *node == cx.members().name => {
-                self.gaps
-                    .restore(cx.now, live.last().map_or(&[], Vec::as_slice));
-            }
-            Key::Gaps(node) if !cx.is_booting && *node != cx.members().name => {
-                let mut gaps = Gaps::default();
-                gaps.restore(cx.now, live.last().map_or(&[], Vec::as_slice));
-                let key = zone_loss(&cx.members().membership.me().meta.zone);
-                self.zone_lost_at = gaps.inherited(&key).or(self.zone_lost_at);
-            }
+            Key::Gaps(node) => self.apply_gaps(cx, node, &live),
             // A mass recovery deletes thousands of records at once, which concerns only `relocated`.
             Key::Delivery(..) if live.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
@@ -486,17 +511,55 @@ impl Incidents {
             | Key::Container(_)
             | Key::Failure(..)
             | Key::OpenGroup(..)
-            | Key::Silence(_)
-            | Key::Gaps(_) => {}
+            | Key::Silence(_) => {}
         }
-
-        let notified = match &key {
-            Key::Delivery(_, subject) if !live.is_empty() => Some(Arc::clone(subject)),
-            _ => None,
-        };
         self.handle(cx, alerts::Input::Stored(key, live));
-        if let Some(name) = notified.filter(|name| self.core.next_recheck(name, None).is_some()) {
-            self.holds.expect_recheck(name);
+
+        // Only now does the state machine know whether the delivery record announces a recheck.
+        if let Some(subject) = notified
+            && self.core.next_recheck(&subject, None).is_some()
+        {
+            self.holds.expect_recheck(subject);
+        }
+    }
+
+    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, live: &[Vec<u8>]) {
+        let merged = Warning::merge(live);
+        match &merged {
+            Some(warnings) => self
+                .warnings
+                .insert(Arc::clone(target), Arc::clone(warnings)),
+            None => self.warnings.remove(target),
+        };
+
+        self.touch_named(cx, target);
+        let warnings = merged.unwrap_or_default();
+        self.effects
+            .push_back(Effect::Warned(Arc::clone(target), warnings));
+    }
+
+    /// Applies a node's announcement of the sinks that it can send to.
+    fn apply_sinks(&mut self, node: &Arc<str>, live: &[Vec<u8>]) {
+        let announced = live.last().and_then(|bytes| Able::decode(bytes).ok());
+        match announced {
+            Some(able) => self.able.insert(Arc::clone(node), able),
+            None => self.able.remove(node),
+        };
+        self.members_are_old();
+    }
+
+    /// Applies the start times that a node has stored. This node's own entry restores its gaps at
+    /// boot. Later, a peer's entry may tell when this node's zone was lost.
+    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, live: &[Vec<u8>]) {
+        let value = live.last().map_or(&[][..], Vec::as_slice);
+        let is_own = *node == cx.members().name;
+        if is_own && cx.is_booting {
+            self.gaps.restore(cx.now, value);
+        } else if !is_own && !cx.is_booting {
+            let mut of_peer = Gaps::default();
+            of_peer.restore(cx.now, value);
+            let key = zone_loss(&cx.members().membership.me().meta.zone);
+            self.zone_lost_at = of_peer.inherited(&key).or(self.zone_lost_at);
         }
     }
 
