@@ -377,9 +377,10 @@ pub(crate) fn query(pairs: &[(&str, &str)]) -> String {
 fn read_problem(status: u16, problem: &Problem) -> RequestError {
     let errors = problem.errors.iter().map(error_line);
     // The title is only the text of the status, which does not name the problem.
-    let detail = plain(match problem.detail.is_empty() {
-        true => &problem.title,
-        false => &problem.detail,
+    let detail = plain(if problem.detail.is_empty() {
+        &problem.title
+    } else {
+        &problem.detail
     });
     RequestError::Problem {
         status,

@@ -113,9 +113,10 @@ pub(crate) fn scalar(value: &Value) -> String {
 
 /// `text` after `prefix`, or "" if `text` is empty.
 pub(crate) fn prefixed(prefix: &str, text: &str) -> String {
-    match text.is_empty() {
-        true => String::new(),
-        false => format!("{prefix}{text}"),
+    if text.is_empty() {
+        String::new()
+    } else {
+        format!("{prefix}{text}")
     }
 }
 

@@ -164,8 +164,9 @@ fn read(path: &Path, user: u32) -> io::Result<String> {
     }
     let text = io::read_to_string(file.take(TOKEN_MAX))?;
     let token = text.trim();
-    match !token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic()) {
-        true => Ok(token.to_owned()),
-        false => Err(io::Error::other("not a valid token")),
+    if !token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic()) {
+        Ok(token.to_owned())
+    } else {
+        Err(io::Error::other("not a valid token"))
     }
 }

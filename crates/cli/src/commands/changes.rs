@@ -51,9 +51,10 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
     }
     let log: ChangeLog = node.get(&path)?;
     let entries = Vec::from_iter(log.items.iter().map(|it| lines(it).join("\n")));
-    match entries.is_empty() {
-        true => out::eprint_line("no changes; the log keeps only the latest ones"),
-        false => out::print_line(entries.join("\n\n")),
+    if entries.is_empty() {
+        out::eprint_line("no changes; the log keeps only the latest ones");
+    } else {
+        out::print_line(entries.join("\n\n"));
     }
     if log.next.is_some() {
         out::eprint_line("there are older changes; raise --limit to see them");

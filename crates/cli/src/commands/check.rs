@@ -64,9 +64,10 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
     let results = probe_all(&targets, &daemons)?;
     if check.json {
         let mut items: Vec<Value> = results.iter().map(Checked::document).collect();
-        match is_url {
-            true => out::json(&items.pop()),
-            false => out::json(&json!({ "items": items })),
+        if is_url {
+            out::json(&items.pop());
+        } else {
+            out::json(&json!({ "items": items }));
         }
     } else {
         for result in &results {
@@ -119,9 +120,10 @@ fn from_config(
         found.cloned().ok_or_else(|| {
             let known = config.targets.iter().map(|target| target.title());
             let near = nearest(name, known);
-            let hint = match near.is_empty() {
-                true => String::new(),
-                false => format!("; did you mean {}?", near.join(" or ")),
+            let hint = if near.is_empty() {
+                String::new()
+            } else {
+                format!("; did you mean {}?", near.join(" or "))
             };
             Failure::Input(plain(&format!("no target '{name}' in {shown}{hint}")))
         })
@@ -219,9 +221,10 @@ impl Checked {
         let why = why.map_or_else(String::new, |why| format!(": {why}"));
         let detail = outcome.detail.as_deref();
         let detail = detail.map_or_else(String::new, |detail| format!(" ({detail})"));
-        let took = match self.is_timed {
-            true => format!(" in {}", millis(in_millis(phases.total()))),
-            false => String::new(),
+        let took = if self.is_timed {
+            format!(" in {}", millis(in_millis(phases.total())))
+        } else {
+            String::new()
         };
         let mut lines = vec![plain(&format!(
             "{} {result}{why}{detail}{took}",
@@ -229,9 +232,10 @@ impl Checked {
         ))];
         for phase in Phase::ALL.into_iter().filter(|_| self.is_timed) {
             let time = phases.get(phase);
-            let time = match time.is_zero() {
-                true => "-".to_owned(),
-                false => millis(in_millis(time)),
+            let time = if time.is_zero() {
+                "-".to_owned()
+            } else {
+                millis(in_millis(time))
             };
             lines.push(format!("  {} {time:>9}", pad(phase.name(), 11)));
         }

@@ -72,9 +72,10 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
         if trials.iter().any(probe::Trial::is_new_failure) {
             status = CHECK_FAILS;
         }
-        match options.json {
-            true => document["probes"] = json!({ "from": &*config::host_name(), "items": trials }),
-            false => probe::print(&trials),
+        if options.json {
+            document["probes"] = json!({ "from": &*config::host_name(), "items": trials });
+        } else {
+            probe::print(&trials);
         }
     }
     if options.json {
@@ -150,9 +151,10 @@ pub(crate) fn change_lines(change: &Change) -> Vec<String> {
         let name = plain(&key.key);
         let old = value(&key.old);
         let new = value(&key.new);
-        match key.old == key.new {
-            true => format!("    {name}: {old} (hidden value changed)"),
-            false => format!("    {name}: {old} -> {new}"),
+        if key.old == key.new {
+            format!("    {name}: {old} (hidden value changed)")
+        } else {
+            format!("    {name}: {old} -> {new}")
         }
     });
     let head = format!("{sign} {subject}{collision}");

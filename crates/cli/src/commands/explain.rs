@@ -118,9 +118,10 @@ fn zone_table(zones: &[Zone]) -> Vec<String> {
     };
     let cells: Vec<[String; 6]> = zones.iter().map(cells).collect();
     let headings = ["ZONE", "STATE", "FOR", "LATENCY", "NODE", "ERROR"];
-    match cells.is_empty() {
-        true => Vec::new(),
-        false => rows(headings, &cells, usize::MAX),
+    if cells.is_empty() {
+        Vec::new()
+    } else {
+        rows(headings, &cells, usize::MAX)
     }
 }
 
@@ -179,9 +180,10 @@ fn headline(name: &str, status: &Status, inconclusive: Option<&str>) -> Vec<Stri
 /// Progress towards each state that the target is not in.
 fn counters(counters: &Counters, state: &str) -> Vec<String> {
     let Counters { fall, of, rise, .. } = counters;
-    let window = match of > fall {
-        true => format!("within the last {of} checks"),
-        false => "in a row".to_owned(),
+    let window = if of > fall {
+        format!("within the last {of} checks")
+    } else {
+        "in a row".to_owned()
     };
     let failures = counters.failures.filter(|_| state != "down");
     let failures =
@@ -218,9 +220,10 @@ fn next(checks: &Checks, is_overall: bool) -> Vec<String> {
 
 /// "850 ms", "3m20s".
 fn wait(time: Duration) -> String {
-    match time >= Duration::from_secs(10) {
-        true => span(time),
-        false => millis(time.as_secs_f64() * 1_000.0),
+    if time >= Duration::from_secs(10) {
+        span(time)
+    } else {
+        millis(time.as_secs_f64() * 1_000.0)
     }
 }
 
@@ -297,9 +300,12 @@ fn transition(it: &Transition) -> String {
 
 /// Formats a JSON value as `path: value` lines.
 fn flatten(path: &str, value: &Value, lines: &mut Vec<String>) {
-    let under = |key: &str| match path.is_empty() {
-        true => key.to_owned(),
-        false => format!("{path}.{key}"),
+    let under = |key: &str| {
+        if path.is_empty() {
+            key.to_owned()
+        } else {
+            format!("{path}.{key}")
+        }
     };
     match value {
         Value::Null => {}

@@ -113,9 +113,10 @@ fn print(source: Source, options: &Import) -> Result<(), Failure> {
     if source != Source::Blackbox {
         out::eprint_line(format!("checks: {}", imported.counts));
     }
-    match imported.errors.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Config(imported.errors)),
+    if imported.errors.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Config(imported.errors))
     }
 }
 

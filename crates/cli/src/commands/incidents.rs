@@ -105,16 +105,16 @@ pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Fail
         out::json(&document);
         return Ok(());
     }
-    let lines = match arguments.full || arguments.target.is_some() {
-        _ if found.items.is_empty() => vec!["no incidents".to_owned()],
-        true => Vec::from_iter(found.items.iter().map(details)).join(&String::new()),
-        false => {
-            let cells = Vec::from_iter(found.items.iter().map(row));
-            let headings = [
-                "BEGAN", "TARGET", "KIND", "LASTED", "ENDING", "NOTIFIED", "ERROR",
-            ];
-            rows(headings, &cells, out::columns())
-        }
+    let lines = if found.items.is_empty() {
+        vec!["no incidents".to_owned()]
+    } else if arguments.full || arguments.target.is_some() {
+        Vec::from_iter(found.items.iter().map(details)).join(&String::new())
+    } else {
+        let cells = Vec::from_iter(found.items.iter().map(row));
+        let headings = [
+            "BEGAN", "TARGET", "KIND", "LASTED", "ENDING", "NOTIFIED", "ERROR",
+        ];
+        rows(headings, &cells, out::columns())
     };
     lines.iter().map(|it| plain(it)).for_each(out::print_line);
     if found.next.is_some() {
@@ -140,9 +140,10 @@ fn row(it: &Incident) -> [String; 7] {
         it.kind.clone(),
         lasted(it),
         it.ending.as_deref().unwrap_or("ongoing").to_owned(),
-        match sinks.is_empty() {
-            true => "-".to_owned(),
-            false => Vec::from_iter(sinks).join(","),
+        if sinks.is_empty() {
+            "-".to_owned()
+        } else {
+            Vec::from_iter(sinks).join(",")
         },
         it.error.lines().next().unwrap_or_default().to_owned(),
     ]
@@ -217,9 +218,10 @@ fn details(it: &Incident) -> Vec<String> {
 fn observation(zone: &str, seen: &IncidentObservation) -> Vec<String> {
     let error = format!("{zone}{}", seen.error);
     let mut lines = Vec::from_iter(error.lines().map(str::to_owned));
-    match seen.votes.is_empty() {
-        true => lines.extend(seen.node.iter().map(|node| format!("seen by {node}"))),
-        false => lines.extend(seen.votes.iter().map(vote)),
+    if seen.votes.is_empty() {
+        lines.extend(seen.node.iter().map(|node| format!("seen by {node}")));
+    } else {
+        lines.extend(seen.votes.iter().map(vote));
     }
     lines
 }

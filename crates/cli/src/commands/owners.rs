@@ -206,9 +206,10 @@ impl<'a> Output<'a> {
             zone: owners.each.as_deref().map(str::trim),
             form,
             width: longest.unwrap_or(24).clamp(6, 40),
-            columns: match io::stdout().is_terminal() {
-                true => out::columns(),
-                false => usize::MAX,
+            columns: if io::stdout().is_terminal() {
+                out::columns()
+            } else {
+                usize::MAX
             },
             count: 0,
             owned: BTreeMap::new(),

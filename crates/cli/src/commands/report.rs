@@ -297,9 +297,10 @@ fn print_figures(
 
 fn incident(it: &ReportIncident) -> [String; 5] {
     let ended = it.ended_at.as_ref().map(api::Report::local);
-    let note = match it.in_maintenance {
-        true => "(in maintenance) ",
-        false => "",
+    let note = if it.in_maintenance {
+        "(in maintenance) "
+    } else {
+        ""
     };
     let cells = [
         it.target().to_owned(),

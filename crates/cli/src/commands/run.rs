@@ -112,12 +112,13 @@ fn failure(error: RunError) -> Failure {
 
 /// Validates a config file and prints its errors and warnings.
 pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result<(), Failure> {
-    let loaded = match no_secrets {
-        true => config::load_without_secrets(path),
-        false => config::load(path).map(|config| PartialConfig {
+    let loaded = if no_secrets {
+        config::load_without_secrets(path)
+    } else {
+        config::load(path).map(|config| PartialConfig {
             config,
             unchecked: Vec::new(),
-        }),
+        })
     };
     let loaded = loaded.map_err(Failure::Config)?;
     let config = &loaded.config;
@@ -163,10 +164,11 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
     for unchecked in &loaded.unchecked {
         out::print_line(unchecked.to_string());
     }
-    match is_strict && count > 0 {
-        true => Err(Failure::Input(
+    if is_strict && count > 0 {
+        Err(Failure::Input(
             "the config has warnings, which --strict rejects".to_owned(),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }

@@ -201,9 +201,10 @@ fn is_unconfirmed(target: &Target) -> bool {
 
 /// Sort key: worst state first, states from newer versions last.
 fn rank(target: &Target) -> usize {
-    let state = match is_outage(target) {
-        true => Some(State::Down),
-        false => state(target),
+    let state = if is_outage(target) {
+        Some(State::Down)
+    } else {
+        state(target)
     };
     let known = State::ALL.iter().position(|known| Some(*known) == state);
     known.unwrap_or(State::ALL.len())

@@ -106,8 +106,9 @@ pub(crate) fn delete(node: &Client, names: &[String]) -> Result<(), Failure> {
             Err(other) => return Err(other.into()),
         }
     }
-    match refusals.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::Other(refusals.join("\nroundsman: "))),
+    if refusals.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::Other(refusals.join("\nroundsman: ")))
     }
 }

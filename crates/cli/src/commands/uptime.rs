@@ -41,9 +41,10 @@ pub(crate) struct Uptime {
 }
 
 pub(crate) fn uptime(node: &Client, arguments: &Uptime) -> Result<(), Failure> {
-    let items = match arguments.targets.is_empty() {
-        true => all(node, arguments)?,
-        false => named(node, arguments)?,
+    let items = if arguments.targets.is_empty() {
+        all(node, arguments)?
+    } else {
+        named(node, arguments)?
     };
     if arguments.json {
         out::json(&json!({ "items": items }));

@@ -145,9 +145,10 @@ impl Monitor {
     fn warns(&mut self, now: Time, joining: &Joining) -> bool {
         let is_lasting = self.since.values().any(|began| now.since(*began) >= GRACE);
         let has_passed = |span| self.logged_at.is_none_or(|at| now.since(at) >= span);
-        let is_due = match self.logged.as_ref() == Some(joining) {
-            true => joining.is_alone && has_passed(REPEAT_EVERY),
-            false => has_passed(LOG_EVERY),
+        let is_due = if self.logged.as_ref() == Some(joining) {
+            joining.is_alone && has_passed(REPEAT_EVERY)
+        } else {
+            has_passed(LOG_EVERY)
         };
         if is_lasting && is_due {
             (self.logged, self.logged_at) = (Some(joining.clone()), Some(now));
@@ -163,17 +164,18 @@ impl Monitor {
                 .map(|it| format!("[{it}]"))
                 .collect();
             let failures = failures.join(" ");
-            match joining.is_alone {
-                true => tracing::warn!(
+            if joining.is_alone {
+                tracing::warn!(
                     target: "roundsman_agent::run::join_failures", event = "join_failed",
                     failures,
                     "cannot join any node in cluster.join; this node runs alone and keeps trying"
-                ),
-                false => tracing::warn!(
+                );
+            } else {
+                tracing::warn!(
                     target: "roundsman_agent::run::join_failures", event = "join_incomplete",
                     failures,
                     "cannot join some nodes in cluster.join; if they run, the cluster is split"
-                ),
+                );
             }
         } else if *joining == Joining::default() && self.logged.take().is_some() {
             tracing::info!(

@@ -50,9 +50,10 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
             is_ready |= liveness == Liveness::Running;
             last_status = status;
         }
-        let pause = match is_ready {
-            true => supervisor.pause(),
-            false => WHILE_LOADING,
+        let pause = if is_ready {
+            supervisor.pause()
+        } else {
+            WHILE_LOADING
         };
         tokio::time::sleep(pause).await;
     }

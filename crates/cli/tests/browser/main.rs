@@ -24,9 +24,10 @@ fn target_server() -> (SocketAddr, Arc<AtomicBool>) {
     let is_up = Arc::new(AtomicBool::new(true));
     let state = Arc::clone(&is_up);
     let server = Server::start(move |request| {
-        match state.load(Relaxed) || !request.line.starts_with("GET /shop") {
-            true => empty(200),
-            false => String::new(),
+        if state.load(Relaxed) || !request.line.starts_with("GET /shop") {
+            empty(200)
+        } else {
+            String::new()
         }
     });
     (server.address, is_up)

@@ -266,9 +266,10 @@ fn documented_command_blocks_succeed() {
             let still = "for started in $(jobs -p); do kill -0 $started; done\n";
             sandbox.write(&file, &format!("{}{still}", block.text));
             let _ = writeln!(script, "echo {file} >&2");
-            let _ = match block.text.lines().any(runs_in_foreground) {
-                true => writeln!(script, "bash -eu {file} &\n{WAIT_FOR_NODE}"),
-                false => writeln!(script, "bash -eu {file}"),
+            let _ = if block.text.lines().any(runs_in_foreground) {
+                writeln!(script, "bash -eu {file} &\n{WAIT_FOR_NODE}")
+            } else {
+                writeln!(script, "bash -eu {file}")
             };
         }
         assert_success(&sandbox.run(&script));
@@ -337,9 +338,12 @@ fn inline_commands_have_valid_arguments() {
         let (words, _) = command.split_once(" > ").unwrap_or((&command, ""));
         let words: Vec<String> = words
             .split(' ')
-            .map(|word| match is_open(&word) || word == "N" {
-                true => format!("${{{word}:-x}}"),
-                false => word.to_owned(),
+            .map(|word| {
+                if is_open(&word) || word == "N" {
+                    format!("${{{word}:-x}}")
+                } else {
+                    word.to_owned()
+                }
             })
             .collect();
         let words = words.join(" ");

@@ -136,9 +136,10 @@ impl Cluster {
                     .position(|it| member["name"] == it.name);
                 let (link, peer) = (&member["link"], peer.expect("a known node"));
                 let rtt = Duration::from_secs_f64(link["rtt_ms"].as_f64().unwrap_or(0.0) / 1e3);
-                match NODES[peer] == NODES[nth] {
-                    true => peer != nth && link["transport"] != "udp",
-                    false => link["transport"] != "tcp" || rtt < ROUND_TRIP,
+                if NODES[peer] == NODES[nth] {
+                    peer != nth && link["transport"] != "udp"
+                } else {
+                    link["transport"] != "tcp" || rtt < ROUND_TRIP
                 }
             };
             members.iter().find(is_wrong).map(Value::to_string)

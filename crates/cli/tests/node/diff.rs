@@ -13,9 +13,10 @@ use crate::support::node::Node;
 fn diff(node: &Node, config: &str, flags: &[&str]) -> (i32, String) {
     let own = node.read_config();
     let api = own.lines().next().expect("the api section");
-    let name = match config.contains("node:") {
-        true => "",
-        false => "node: { name: test }",
+    let name = if config.contains("node:") {
+        ""
+    } else {
+        "node: { name: test }"
     };
     let path = node.write("new.yaml", format!("{api}\n{name}\n{config}"));
     let exit = node.cli(&[&["diff", &path], flags].concat());

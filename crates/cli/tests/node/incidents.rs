@@ -399,16 +399,17 @@ fn a_lost_zone_is_listed_with_its_node_and_its_gap_but_counts_in_no_report() {
 
 #[test]
 fn the_incidents_of_a_node_that_knows_no_kinds_are_outages() {
-    let old = Server::start(|request| match request.line.contains("kind=") {
-        true => {
+    let old = Server::start(|request| {
+        if request.line.contains("kind=") {
             let problem = json!({ "title": "Bad Request", "status": 400, "detail": "unknown parameter 'kind'; did you mean 'limit'?" });
             response(400, "application/problem+json", &problem)
+        } else {
+            response(
+                200,
+                "application/json",
+                json!({ "items": [{ "target": "shop" }] }),
+            )
         }
-        false => response(
-            200,
-            "application/json",
-            json!({ "items": [{ "target": "shop" }] }),
-        ),
     });
     let api = format!("http://{}", old.address);
     let outages = roundsman(&["incidents", "--api", &api, "--kind", "outage", "--full"]);

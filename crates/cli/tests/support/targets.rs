@@ -158,9 +158,12 @@ impl Targets {
 pub(crate) fn shop(cause: &'static str) -> (Server, Arc<AtomicBool>) {
     let is_up = Arc::new(AtomicBool::new(true));
     let state = Arc::clone(&is_up);
-    let server = Server::start(move |_| match state.load(Relaxed) {
-        true => response(200, "text/plain", "ok"),
-        false => response(503, "text/plain", cause),
+    let server = Server::start(move |_| {
+        if state.load(Relaxed) {
+            response(200, "text/plain", "ok")
+        } else {
+            response(503, "text/plain", cause)
+        }
     });
     (server, is_up)
 }

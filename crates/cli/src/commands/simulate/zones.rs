@@ -204,9 +204,12 @@ pub(super) fn lines(
     if forecast.violations.is_empty() {
         texts.push("All invariants held.".to_owned());
     }
-    let wrapped = |text: String| match text.is_empty() {
-        true => vec![text],
-        false => wrap(&text, columns),
+    let wrapped = |text: String| {
+        if text.is_empty() {
+            vec![text]
+        } else {
+            wrap(&text, columns)
+        }
     };
     texts.into_iter().flat_map(wrapped).collect()
 }
