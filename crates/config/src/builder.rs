@@ -62,9 +62,10 @@ pub(crate) fn parse_with<'a>(
     builder.config.targets_written = has_targets.then_some(builder.written);
     builder.config.defaults = builder.defaults;
     builder.config.without_effect = builder.decoder.warnings;
-    match builder.errors.is_empty() {
-        true => Ok(builder.config),
-        false => Err(builder.errors),
+    if builder.errors.is_empty() {
+        Ok(builder.config)
+    } else {
+        Err(builder.errors)
     }
 }
 
@@ -262,13 +263,14 @@ impl<'a> Builder<'a> {
         if let Some(&(_, file, first)) =
             seen.find(|(seen, file, _)| *seen == name && is_here(*file))
         {
-            let message = match file == self.file {
-                true => duplicate_key(name, first),
-                false => format!(
+            let message = if file == self.file {
+                duplicate_key(name, first)
+            } else {
+                format!(
                     "'{name}' is already defined in {}; remove one",
                     self.files[file].0
                 )
-                .into(),
+                .into()
             };
             errors.push(key.at, message);
             return reader.node(errors).map(drop);

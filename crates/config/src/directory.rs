@@ -22,9 +22,10 @@ const EMPTY_FILE_ERROR: &str = "the file is empty; to remove all targets, set `t
 /// # Errors
 /// One for each file that is unreadable or, if there is none, for each that is empty.
 pub fn read(path: &Path) -> Result<Vec<(String, String)>, Vec<ConfigError>> {
-    let files = match path.is_dir() {
-        true => read_directory(path)?,
-        false => vec![read_named(path)?],
+    let files = if path.is_dir() {
+        read_directory(path)?
+    } else {
+        vec![read_named(path)?]
     };
     reject_empty(&files)?;
     Ok(files)
@@ -45,9 +46,10 @@ pub fn reject_empty(files: &[(String, String)]) -> Result<(), Vec<ConfigError>> 
         .filter(|(_, text)| has_no_section || is_blank(text));
     let error = |file: &str| ConfigError::new(file, Position::START, EMPTY_FILE_ERROR);
     let errors: Vec<ConfigError> = empty.map(|(file, _)| error(file)).collect();
-    match errors.is_empty() {
-        true => Ok(()),
-        false => Err(errors),
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors)
     }
 }
 

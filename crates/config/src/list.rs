@@ -136,9 +136,10 @@ pub fn read(text: &str, limit: usize, lookup: Lookup<'_>) -> Result<List, LineEr
         errors.push((1, message.to_owned()));
     }
     errors.sort_by_key(|(line, _)| *line);
-    match errors.is_empty() {
-        true => Ok(list),
-        false => Err(errors),
+    if errors.is_empty() {
+        Ok(list)
+    } else {
+        Err(errors)
     }
 }
 
@@ -153,9 +154,10 @@ fn add(row: &Row, names: &mut Names<'_>, list: &mut List) -> Result<(), String> 
         list.notes.push(Warning::of(&note));
     }
     target.name = name;
-    match is_new {
-        true => list.targets.push(target),
-        false => list.existing.push(target.name),
+    if is_new {
+        list.targets.push(target);
+    } else {
+        list.existing.push(target.name);
     }
     Ok(())
 }

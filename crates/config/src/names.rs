@@ -48,14 +48,15 @@ impl Names {
             let Some(first) = self.places.get(owner) else {
                 continue;
             };
-            let of_file = match first.file == place.file {
-                true => String::new(),
-                false => format!(" of {}", files[usize::from(first.file)].0),
+            let of_file = if first.file == place.file {
+                String::new()
+            } else {
+                format!(" of {}", files[usize::from(first.file)].0)
             };
-            let remedy = match first.has_title && owner == text || place.has_title && *text == name
-            {
-                true => "a renamed target keeps its first name, so no other target can have it",
-                false => "rename one",
+            let remedy = if first.has_title && owner == text || place.has_title && *text == name {
+                "a renamed target keeps its first name, so no other target can have it"
+            } else {
+                "rename one"
             };
             let text = quote(text);
             let line = first.line;

@@ -96,9 +96,10 @@ fn issuer(text: &str) -> Result<String, String> {
              https://id.example.org; http:// is allowed only on loopback";
         return Err(message.to_owned());
     }
-    match text.contains("/.well-known/openid-configuration") {
-        true => Err("remove '/.well-known/openid-configuration' from 'issuer'".to_owned()),
-        false => Ok(text.to_owned()),
+    if text.contains("/.well-known/openid-configuration") {
+        Err("remove '/.well-known/openid-configuration' from 'issuer'".to_owned())
+    } else {
+        Ok(text.to_owned())
     }
 }
 

@@ -310,9 +310,10 @@ impl SharedSections {
         };
         let errors = decoder.errors.into_sorted("").into_iter();
         let errors: Vec<String> = errors.map(|error| error.message).collect();
-        match errors.is_empty() {
-            true => resolved.ok_or_else(|| TOO_NEW.to_owned()),
-            false => Err(errors.join("; ")),
+        if errors.is_empty() {
+            resolved.ok_or_else(|| TOO_NEW.to_owned())
+        } else {
+            Err(errors.join("; "))
         }
     }
 

@@ -63,9 +63,10 @@ impl DeferredTargets {
 ///
 /// The section ends at the first line that does not start with a space, a dash or a comment.
 fn split(text: &str) -> Option<(String, &str)> {
-    let from = match text.starts_with("targets:") {
-        true => 0,
-        false => text.find("\ntargets:")? + 1,
+    let from = if text.starts_with("targets:") {
+        0
+    } else {
+        text.find("\ntargets:")? + 1
     };
     let mut to = from;
     for line in text[from..].split_inclusive('\n') {

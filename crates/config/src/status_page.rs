@@ -275,9 +275,10 @@ pub(crate) fn read(
     is_in_file: bool,
 ) -> Option<StatusPage> {
     let is_named = section == STATUS_PAGES;
-    let place = match is_named {
-        true => "an entry of 'status_pages'",
-        false => "'status_page'",
+    let place = if is_named {
+        "an entry of 'status_pages'"
+    } else {
+        "'status_page'"
     };
     let mut fields = decoder.fields(place, node)?;
     let mut page = StatusPage::default();
@@ -324,9 +325,12 @@ pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut
         };
         let name = page.id();
         let mut known = config.status_pages.iter();
-        let error = known.find_map(|other| match other.id() == name {
-            true => Some(format!("duplicate status page '{name}'; rename one")),
-            false => page.collision(other),
+        let error = known.find_map(|other| {
+            if other.id() == name {
+                Some(format!("duplicate status page '{name}'; rename one"))
+            } else {
+                page.collision(other)
+            }
         });
         if let Some(error) = error {
             decoder.error(at, error);
@@ -341,12 +345,15 @@ fn name_and_path(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut 
     fields.require(decoder, "name");
     // The stand-in for an unknown variable is a word that may have capitals.
     let is_partial = decoder.stand_ins().is_some();
-    let known = |start: &str, text: &str| match is_partial && text.contains(PREFIX) {
-        true => format!(
-            "{start}{}",
-            text.trim_start_matches('/').to_ascii_lowercase()
-        ),
-        false => text.to_owned(),
+    let known = |start: &str, text: &str| {
+        if is_partial && text.contains(PREFIX) {
+            format!(
+                "{start}{}",
+                text.trim_start_matches('/').to_ascii_lowercase()
+            )
+        } else {
+            text.to_owned()
+        }
     };
     let name = |text: &str| check_name(&known("", text));
     page.name = fields.read(decoder, "name", |r, k, n| r.parsed(k, n, name));

@@ -146,9 +146,10 @@ impl Column {
     pub(super) fn warning(&self) -> Warning {
         let folded = fold(&self.title);
         let has = |words: &str| words.split(' ').any(|it| folded.contains(it));
-        let mut effect = match self.is_remark() {
-            true => Effect::Changed,
-            false => Effect::LostColumn,
+        let mut effect = if self.is_remark() {
+            Effect::Changed
+        } else {
+            Effect::LostColumn
         };
         let remedy = if has("pass pwd secret token apikey credential auth user login") {
             "; if a check needs a login, set 'auth' in its target"

@@ -430,11 +430,13 @@ fn with_port(address: &str, port: &str) -> Result<String, String> {
     let rest = split_scheme(address).1;
     let authority = rest.split(['/', '?', '#']).next().unwrap_or(rest);
     let (start, path) = address.split_at(address.len() - rest.len() + authority.len());
-    match net::has_port(authority) {
-        false => Ok(format!("{start}:{port}{path}")),
-        true if start.ends_with(&format!(":{port}")) => Ok(address.to_owned()),
-        true => Err(format!(
+    if !net::has_port(authority) {
+        Ok(format!("{start}:{port}{path}"))
+    } else if start.ends_with(&format!(":{port}")) {
+        Ok(address.to_owned())
+    } else {
+        Err(format!(
             "the address has another port than {port}; remove one of them"
-        )),
+        ))
     }
 }

@@ -183,10 +183,11 @@ impl Strings {
             ));
         }
         // Equal pages must compare equal after an export, which omits defaults.
-        match value == default {
-            true => self.0.remove(&text),
-            false => self.0.insert(text, value.into()),
-        };
+        if value == default {
+            self.0.remove(&text);
+        } else {
+            self.0.insert(text, value.into());
+        }
         Ok(())
     }
 }

@@ -52,9 +52,10 @@ fn server_of(text: &str) -> Option<String> {
     let server = format!("{}://{place}", url.scheme());
     // Some services put the secret in a generated host name.
     (url.has_host() && is_harmless(Mark::Url, &server)).then(|| {
-        match text.strip_suffix('/').unwrap_or(text) == server {
-            true => text.to_owned(),
-            false => format!("{server}/{HIDDEN}"),
+        if text.strip_suffix('/').unwrap_or(text) == server {
+            text.to_owned()
+        } else {
+            format!("{server}/{HIDDEN}")
         }
     })
 }
