@@ -128,9 +128,10 @@ impl Cron {
     fn is_day(&self, date: Date) -> bool {
         let of_month = self.has(2, date.day());
         let of_week = self.has(4, date.weekday().to_sunday_zero_offset());
-        let is_day = match self.either_day {
-            true => of_month || of_week,
-            false => of_month && of_week,
+        let is_day = if self.either_day {
+            of_month || of_week
+        } else {
+            of_month && of_week
         };
         is_day && self.has(3, date.month())
     }

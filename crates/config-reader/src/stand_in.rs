@@ -188,9 +188,12 @@ impl StandIns {
         let first = fill(written, env, "#", None).inspect_err(|_| choice.is_exhausted = true)?;
         let names = matching(written, names);
         choice.alternatives = names.len();
-        let nth = |index| match names.is_empty() {
-            true => expansions(key, written, env).nth(index),
-            false => names.get(index).map(|name: &&str| (*name).to_owned()),
+        let nth = |index| {
+            if names.is_empty() {
+                expansions(key, written, env).nth(index)
+            } else {
+                names.get(index).map(|name: &&str| (*name).to_owned())
+            }
         };
         Ok(nth(choice.index).unwrap_or_else(|| {
             (choice.index, choice.is_exhausted) = (0, true);

@@ -236,10 +236,10 @@ impl<'a> Reader<'a> {
                 let is_string = tag.as_ref().is_some_and(|it| it.suffix == "str");
                 let plain = style == ScalarStyle::Plain && !is_string;
                 let refused = self.is_refused(anchor, is_custom(tag.as_deref()), at, errors);
-                let text = match self.marks_binary && tag.is_some_and(|tag| tag.suffix == "binary")
-                {
-                    true => format!("{BINARY_MARK}{text}").into(),
-                    false => text,
+                let text = if self.marks_binary && tag.is_some_and(|tag| tag.suffix == "binary") {
+                    format!("{BINARY_MARK}{text}").into()
+                } else {
+                    text
                 };
                 (anchor, refuse_if(refused, Kind::Scalar { text, plain }))
             }

@@ -106,9 +106,10 @@ impl<'e> Decoder<'e> {
         written: &str,
         check: Check,
     ) -> Result<usize, Diagnostic> {
-        match self.has_unknown(at, written) {
-            true => stand_in::run(check, written, self.env).map_err(Into::into),
-            false => Ok(check.validate(&expand(written, self.env)?)?),
+        if self.has_unknown(at, written) {
+            stand_in::run(check, written, self.env).map_err(Into::into)
+        } else {
+            Ok(check.validate(&expand(written, self.env)?)?)
         }
     }
 
