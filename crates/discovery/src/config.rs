@@ -416,9 +416,10 @@ pub(crate) fn settings(
     decoder: &mut Decoder<'_>,
     node: Node<'_>,
 ) -> Option<Vec<(Key<'static>, Node<'static>)>> {
-    let settings = match config_reader::decode::is_empty(&node) {
-        true => Vec::new(),
-        false => decoder.pairs("a probe", node)?,
+    let settings = if config_reader::decode::is_empty(&node) {
+        Vec::new()
+    } else {
+        decoder.pairs("a probe", node)?
     };
     for (key, node) in &settings {
         if matches!(&*key.text, "port" | "scheme" | "path") {

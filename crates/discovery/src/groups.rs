@@ -137,9 +137,10 @@ fn group(
     let labels = labels.and_then(|node| decoder.pairs("'labels'", node));
     let mut kept = BTreeMap::new();
     for (key, node) in labels.unwrap_or_default() {
-        let value = match is_empty(&node) {
-            true => String::new(),
-            false => decoder.written(&key.text, &node)?.to_owned(),
+        let value = if is_empty(&node) {
+            String::new()
+        } else {
+            decoder.written(&key.text, &node)?.to_owned()
         };
         kept.insert(key.text.into_owned(), value);
     }

@@ -201,9 +201,10 @@ impl<'a> Builder<'a> {
         let has_node = known
             .own
             .map_or(self.reader.is_member, |own| own.name.contains('@'));
-        let suffix = match has_node {
-            true => format!("@{}", self.reader.node),
-            false => String::new(),
+        let suffix = if has_node {
+            format!("@{}", self.reader.node)
+        } else {
+            String::new()
         };
         let error = match self.add_with(container, label, known, &suffix) {
             Ok(()) => return,

@@ -94,9 +94,10 @@ impl DnsSd {
     fn target(&self, record: &Record) -> Option<ListedTarget> {
         let port = record.port.or(self.port)?;
         let host = record.host.trim_end_matches('.');
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
+        let address = if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
         };
         let target = ListedTarget {
             address,

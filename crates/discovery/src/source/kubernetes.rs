@@ -262,12 +262,13 @@ fn namespaces(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(BTreeSet<Str
 
 fn checked_namespace(name: &str) -> Result<String, String> {
     let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
-    match (1..=63).contains(&name.len()) && name.chars().all(is_allowed) {
-        true => Ok(name.to_owned()),
-        false => Err(format!(
+    if (1..=63).contains(&name.len()) && name.chars().all(is_allowed) {
+        Ok(name.to_owned())
+    } else {
+        Err(format!(
             "invalid namespace {}; use 1 to 63 lowercase letters, digits and '-'",
             quote(name)
-        )),
+        ))
     }
 }
 

@@ -132,9 +132,10 @@ impl Annotation {
                 check_count(found.len())?;
             }
         }
-        match found.is_empty() {
-            true => Err("the ingress has no rule with a host other than a wildcard".to_owned()),
-            false => Ok(found.into_values().collect()),
+        if found.is_empty() {
+            Err("the ingress has no rule with a host other than a wildcard".to_owned())
+        } else {
+            Ok(found.into_values().collect())
         }
     }
 

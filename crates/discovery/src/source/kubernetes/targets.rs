@@ -177,9 +177,10 @@ pub(super) fn service_labels(service: &Object, port: &Port) -> Meta {
         .map(|it| &*it.ip)
         .filter(|ip| !ip.is_empty())
         .collect();
-    let balancer = match assigned.is_empty() {
-        true => spec.load_balancer_ip.clone(),
-        false => assigned.join(","),
+    let balancer = if assigned.is_empty() {
+        spec.load_balancer_ip.clone()
+    } else {
+        assigned.join(",")
     };
     let balancer = (spec.r#type == "LoadBalancer").then_some(balancer);
     meta.with("service_cluster_ip", &spec.cluster_ip)
@@ -201,9 +202,10 @@ pub(super) fn has_tls(ingress: &Object, host: &str) -> bool {
 }
 
 pub(super) fn ingress_labels(ingress: &Object, rule: &Rule, path: &str) -> Meta {
-    let scheme = match has_tls(ingress, &rule.host) {
-        true => "https",
-        false => "http",
+    let scheme = if has_tls(ingress, &rule.host) {
+        "https"
+    } else {
+        "http"
     };
     Meta::of(Role::Ingress, ingress)
         .with("ingress_class_name", &ingress.spec.ingress_class_name)
@@ -227,9 +229,10 @@ fn pod(pod: &Object, add: Add<'_>) -> Result<(), String> {
         .with("namespace", &pod.metadata.namespace)
         .with_pod(pod);
     for (container, is_init) in containers(pod) {
-        let statuses = match is_init {
-            true => &pod.status.init_container_statuses,
-            false => &pod.status.container_statuses,
+        let statuses = if is_init {
+            &pod.status.init_container_statuses
+        } else {
+            &pod.status.container_statuses
         };
         let status = statuses.iter().find(|it| it.name == container.name);
         let meta = shared.clone().with_container(container, is_init);

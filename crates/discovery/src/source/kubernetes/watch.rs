@@ -199,11 +199,12 @@ impl Watcher {
             let chunk = timeout_at(deadline, body.chunk()).await;
             let chunk = chunk.map_err(|_| timed_out(limit))?;
             let Some(chunk) = chunk.map_err(Failure::Interrupted)? else {
-                return match line.is_empty() {
-                    true => Ok(()),
-                    false => Err(Failure::Interrupted(
+                return if line.is_empty() {
+                    Ok(())
+                } else {
+                    Err(Failure::Interrupted(
                         "the watch ended within an event".into(),
-                    )),
+                    ))
                 };
             };
             for part in chunk.split_inclusive(|&byte| byte == b'\n') {
@@ -240,9 +241,10 @@ impl Watcher {
             let Some(Ok(collection)) = cache.get_mut(&self.key) else {
                 return false;
             };
-            let is_changed = match is_deleted {
-                true => collection.remove(&object),
-                false => collection.insert(object),
+            let is_changed = if is_deleted {
+                collection.remove(&object)
+            } else {
+                collection.insert(object)
             };
             bytes = collection.bytes;
             is_changed
