@@ -241,9 +241,10 @@ impl Report {
     /// The sentence that introduces the reasons, if there are any.
     #[must_use]
     pub fn warning(&self) -> Option<&'static str> {
-        (!self.reasons.is_empty()).then_some(match self.total.incomplete {
-            true => "This report is incomplete.",
-            false => "Some rows are incomplete.",
+        (!self.reasons.is_empty()).then_some(if self.total.incomplete {
+            "This report is incomplete."
+        } else {
+            "Some rows are incomplete."
         })
     }
 
