@@ -19,9 +19,10 @@ pub fn hide(text: &str) -> &str {
         let name = part.strip_prefix("${").and_then(|p| p.strip_suffix('}'));
         name.is_some_and(is_identifier)
     };
-    match text.split_inclusive('}').all(is_reference) {
-        true => text,
-        false => HIDDEN,
+    if text.split_inclusive('}').all(is_reference) {
+        text
+    } else {
+        HIDDEN
     }
 }
 

@@ -26,10 +26,12 @@ impl Scope {
             }
             IpAddr::V6(v6) => v6.is_unique_local() || v6.is_unicast_link_local(),
         };
-        match is_private {
-            _ if address.is_loopback() || address.is_unspecified() => Self::Local,
-            true => Self::Private,
-            false => Self::Public,
+        if address.is_loopback() || address.is_unspecified() {
+            Self::Local
+        } else if is_private {
+            Self::Private
+        } else {
+            Self::Public
         }
     }
 }

@@ -148,9 +148,10 @@ impl Kind {
     /// The phrase for a title about several subjects, such as "are down", or "are up again" if `has_ended`.
     #[must_use]
     pub const fn predicate(self, has_ended: bool) -> &'static str {
-        match has_ended {
-            true => self.row().ends,
-            false => self.row().begins,
+        if has_ended {
+            self.row().ends
+        } else {
+            self.row().begins
         }
     }
 

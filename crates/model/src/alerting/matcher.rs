@@ -102,9 +102,12 @@ impl Matcher {
     }
 
     fn matches(&self, labels: Labels<'_>, patterns: Patterns) -> bool {
-        let fits = |value: &str| match self.is_regex {
-            true => (patterns.0)(&self.value, value),
-            false => *self.value == *value,
+        let fits = |value: &str| {
+            if self.is_regex {
+                (patterns.0)(&self.value, value)
+            } else {
+                *self.value == *value
+            }
         };
         labels.values(&self.name).any(fits) == self.is_equal
     }

@@ -64,9 +64,10 @@ impl Silence {
     /// Returns a window's name or a silence's comment. A silence without a comment returns its ID.
     #[must_use]
     pub fn title(&self) -> &Arc<str> {
-        match self.kind.is_window() || self.why.is_empty() {
-            true => &self.id,
-            false => &self.why,
+        if self.kind.is_window() || self.why.is_empty() {
+            &self.id
+        } else {
+            &self.why
         }
     }
 
