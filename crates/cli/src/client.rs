@@ -96,6 +96,7 @@ impl Client {
             let text = "this command acts on a single node; specify exactly one URL with --api";
             return Err(Failure::Input(text.to_owned()));
         }
+
         let config = Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
@@ -107,6 +108,7 @@ impl Client {
             .build();
         let connector = ().chain(TcpConnector::default()).chain(tls::Tls::default());
         let http = Agent::with_parts(config, connector, resolver::OwnResolver);
+
         let first = bases.first().cloned();
         let mut client = Self {
             http,
@@ -334,6 +336,7 @@ impl Client {
             ureq::Error::Protocol(_) => return self.not_a_node(error),
             other => other.to_string(),
         };
+
         let rejection = match error {
             ureq::Error::Io(error) => net::tls::cli::rejection(error),
             _ => None,

@@ -21,6 +21,7 @@ use crate::out;
 pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
     let is_node = matches!(arguments.command, Command::Run(_));
     let log = is_node.then(|| Log::start(io::stderr()).ok()).flatten();
+
     let default_level = if is_node {
         LevelFilter::INFO
     } else {
@@ -30,6 +31,7 @@ pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
         .log
         .clone()
         .unwrap_or_else(|| Targets::new().with_default(default_level));
+
     let writer = match log.clone() {
         Some(log) => BoxMakeWriter::new(move || -> Box<dyn Write> { Box::new(log.clone()) }),
         None => BoxMakeWriter::new(io::stderr),
@@ -43,6 +45,7 @@ pub(crate) fn start(arguments: &Arguments) -> Option<Log> {
         }
     };
     registry().with(layer).init();
+
     if let Some(log) = &log {
         out::route_stderr_to(log.clone());
         // Panic messages go through the queue too.

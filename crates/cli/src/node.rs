@@ -94,6 +94,7 @@ impl RunOptions {
         if let Some(path) = self.config.clone() {
             return ConfigSource::File(absolute(path));
         }
+
         let join = Vec::from_iter(self.join.iter().map(Address::to_string)).join(",");
         let text = |address: &Option<Address>| address.as_ref().map(Address::to_string);
         let flags = [
@@ -112,6 +113,7 @@ impl RunOptions {
             ),
             ("wire-version", self.wire.map(|it| it.to_string())),
         ];
+
         let flags = (flags.into_iter())
             .filter_map(|(flag, value)| Some(format!("--{flag} {}", shell_word(&value?))));
         let flags = flags.chain(self.docker_sd.then(|| "--docker-sd".to_owned()));
@@ -233,12 +235,14 @@ pub(crate) fn run(options: RunOptions) -> Result<(), RunError> {
 async fn serve(options: RunOptions) -> Result<(), RunError> {
     // This comes first, so that a signal during the config read is neither fatal nor delayed.
     let mut signals = Signals::listen(&options.signals)?;
+
     let (queue, messages) = sync_channel(QUEUE_CAPACITY);
     let path = options.config.clone();
     let mut inputs = ConfigFiles {
         watched: options.auto_reload.then(Inputs::default),
         secrets: SecretFiles::default(),
     };
+
     let (sender, reading) = oneshot::channel();
     let read = move || {
         let loaded = inputs.record(|| config::load_at_startup(path.as_deref()));
@@ -250,6 +254,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             other => send(other.map(|(config, _)| (config, None, inputs))),
         }
     };
+
     // Not on the blocking pool, because the allocator releases a thread's free memory when it exits.
     let thread = std::thread::Builder::new().name("config".into());
     thread
@@ -261,15 +266,19 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             .map_err(RunError::Config)?,
         () = signals.wait_for_end(&queue) => return Ok(()),
     };
+
     let config = with_options(config, &options)?;
     let limits = Limits::take(config.cluster.listen.is_some());
+
     let listener = TcpListener::bind(config.api.listen).await;
     let listener = listener.map_err(|source| RunError::Listen(config.api.listen, source))?;
     let address = listener
         .local_addr()
         .map_err(|error| RunError::Machine(error.to_string()))?;
+
     let handle = Arc::new(handle(&config, address, &queue, &options));
     let is_clustered = config.cluster.listen.is_some();
+
     // Visitors have their own share of the connections, so that they cannot lock operators out.
     let mut connections = limits.connections;
     if let Some(address) = config.api.public_listen {
@@ -281,8 +290,10 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         connections = connections.div_ceil(2);
         tokio::spawn(web::serve_public(public, Arc::clone(&handle), connections));
     }
+
     let server = web::serve(listener, Arc::clone(&handle), connections);
     let server = tokio::spawn(server);
+
     tokio::spawn(service::status_pages::roster::record_services(Arc::clone(
         &handle,
     )));
@@ -302,17 +313,20 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         runtime: tokio::runtime::Handle::current(),
     };
     let driver = start(boot, messages)?;
+
     let mut driver = std::pin::pin!(driver);
     let mut ended = tokio::select! {
         () = signals.wait_for_end(&queue) => None,
         ended = &mut driver => Some(ended),
     };
+
     handle.supervisor.stops();
     if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
         // Nothing has been checked yet, and the store file is crash-safe.
         tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped while loading");
         return Ok(());
     }
+
     if ended.is_none() && is_clustered {
         tracing::info!(
             target: "roundsman_agent::run", event = "node_leaving",
@@ -328,6 +342,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
             ended = &mut driver => Some(ended),
         };
     }
+
     handle.stopping.send_replace(true);
     if ended.is_none() {
         let stopping = async {
@@ -337,6 +352,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         let stopped = tokio::time::timeout(Duration::from_millis(1_500), stopping).await;
         ended = stopped.ok();
     }
+
     // Give responses in progress a moment to complete.
     let _ = tokio::time::timeout(Duration::from_millis(300), server).await;
     tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped");
@@ -408,20 +424,24 @@ fn with_options(mut config: Config, options: &RunOptions) -> Result<Config, RunE
     if !options.join.is_empty() {
         config.cluster.join.clone_from(&options.join);
     }
+
     if let Some(name) = &options.node {
         config::check_node_name(name).map_err(RunError::Name)?;
         config.node.name = name.as_str().into();
     }
+
     config.node.docker.extend(&options.docker);
     config.node.discovers_containers = options.docker_sd;
     if options.docker_sd && config.node.docker.is_empty() {
         return Err(RunError::MissingDaemon);
     }
+
     let mut sources = config.discover.iter().flat_map(|all| all.iter());
     let is_daemon = |name: &str| options.docker_sd && config.node.docker.get(name).is_ok();
     if let Some(source) = sources.find(|it| !it.is_per_node() && is_daemon(&it.name)) {
         return Err(RunError::SourceNameTaken(Arc::clone(&source.name)));
     }
+
     check(&config)?;
     check_complete(&config)?;
     Ok(config)
@@ -481,10 +501,12 @@ fn handle(
         address,
         incarnation: clock.wall().0,
     };
+
     let settings = Settings::of(config);
     let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
     handle.log = options.log.clone();
     handle.config_source = options.config_source();
+
     // While the node loads, the host of a page must not lead to the web UI.
     let pages = config.status_pages.iter();
     let pages = pages.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
@@ -492,6 +514,7 @@ fn handle(
     let default = config.status_page.iter().filter(|it| it.host.is_some());
     let default = default.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
     handle.reserved_pages.store(Arc::new(default.collect()));
+
     handle.joining.store(Arc::new(Joining {
         is_alone: !config.cluster.join.is_empty(),
         failures: Vec::new(),

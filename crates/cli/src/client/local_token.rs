@@ -43,6 +43,7 @@ pub(super) fn find(base: &str) -> Lookup {
     let Some(listener) = listener(&local_addresses(base).unwrap_or_default()) else {
         return Lookup::Missing;
     };
+
     let socket = PathBuf::from(format!("socket:[{}]", listener.inode));
     let mut processes = entries(Path::new("/proc")).filter(|it| is_process(it));
     let Some(process) = processes.find(|it| open_files(it).any(|file| file == socket)) else {
@@ -51,10 +52,12 @@ pub(super) fn find(base: &str) -> Lookup {
             "this command requires the API token, and cannot inspect the node's process to find it";
         return Lookup::Unreadable(why.to_owned());
     };
+
     let Some(store) = open_files(&process).find(|it| it.ends_with("store.redb")) else {
         return Lookup::Missing;
     };
     let path = store.with_file_name(service::access::generated_token::TOKEN_FILE);
+
     // The node may see other mounts than this process, as it does in a container.
     let inside = path.strip_prefix("/").unwrap_or(&path);
     let inside = process.join("root").join(inside);

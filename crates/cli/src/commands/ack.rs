@@ -100,6 +100,7 @@ fn print(response: &Acknowledged) {
         };
         out::print_line(plain(&format!("acknowledged {}: {effect}", alert.text)));
     }
+
     if response.already_acknowledged > 0 {
         out::print_line(format!(
             "already acknowledged: {}",

@@ -127,6 +127,7 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
         RestoreError::InvalidBackup(..) => Failure::Input(error.to_string()),
         other => Failure::Other(other.to_string()),
     })?;
+
     let directory = arguments.data_dir.display();
     let records = thousands(restored.records);
     out::print_line(format!("{directory}: {records} records restored"));
@@ -139,6 +140,7 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
     out::print_line(format!(
         "reports: added {chunks} missing chunks to the ledger, and kept all existing ones"
     ));
+
     for (path, former) in &restored.set_aside {
         let name = path.file_name().unwrap_or_default().display();
         out::print_line(format!(
@@ -146,6 +148,7 @@ pub(crate) fn restore(arguments: &Restore) -> Result<(), Failure> {
             former.display()
         ));
     }
+
     out::print_line(
         "tokens that were revoked after the backup may be valid again; review the Access page",
     );
@@ -186,6 +189,7 @@ fn history_lines(history: &RestoredHistory) -> Vec<String> {
         RestoredHistory::Copied => return vec!["restored; there was none to keep".to_owned()],
         RestoredHistory::Merged(files, merged) => (files, merged),
     };
+
     let except = |damaged: u64| match damaged {
         0 => String::new(),
         _ => format!(
@@ -194,6 +198,7 @@ fn history_lines(history: &RestoredHistory) -> Vec<String> {
         ),
     };
     let mut lines = vec![format!("restored{}", except(merged.damaged_in_backup))];
+
     for (file, damaged) in files.iter().zip(&merged.damaged) {
         let file = file.display();
         lines.push(match damaged {
@@ -201,6 +206,7 @@ fn history_lines(history: &RestoredHistory) -> Vec<String> {
             None => format!("skipped {file}, which is empty, unreadable or of an unknown format"),
         });
     }
+
     lines.extend(merged.lost.map(|(from, until)| {
         let span = match from {
             Wall(0) => format!("before {}", rfc3339(until)),

@@ -40,6 +40,7 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
         }
         return Ok(());
     }
+
     let search = options.search.as_deref().unwrap_or_default();
     let limit = options.limit.to_string();
     let path = format!(
@@ -49,6 +50,7 @@ pub(crate) fn changes(node: &Client, options: &Changes) -> Result<(), Failure> {
     if options.json {
         return node.print(&path);
     }
+
     let log: ChangeLog = node.get(&path)?;
     let entries = Vec::from_iter(log.items.iter().map(|it| lines(it).join("\n")));
     if entries.is_empty() {
@@ -71,6 +73,7 @@ fn lines(entry: &LoggedChange) -> Vec<String> {
         "reload" => format!("{by} reloaded the config file of node {node}"),
         _ => by.clone(),
     };
+
     let mut lines = vec![plain(&format!("{}  {who}", &*entry.at))];
     for mut change in entry.changes.iter().cloned() {
         change.name = entry.title.clone().or(change.name);
@@ -80,6 +83,7 @@ fn lines(entry: &LoggedChange) -> Vec<String> {
         }
         lines.extend(change_lines(&change));
     }
+
     lines.extend((entry.omitted > 0).then(|| format!("and {} more", entry.omitted)));
     let restore = format!(
         "  to undo: roundsman changes --restore {}",

@@ -60,8 +60,10 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
     } else {
         from_config(Path::new(first), names, &mut daemons)?
     };
+
     daemons.extend(&check.docker.daemons());
     let results = probe_all(&targets, &daemons)?;
+
     if check.json {
         let mut items: Vec<Value> = results.iter().map(Checked::document).collect();
         if is_url {
@@ -74,6 +76,7 @@ pub(crate) fn check(check: &Check) -> Result<ExitCode, Failure> {
             result.lines().iter().for_each(out::print_line);
         }
     }
+
     let passed = |result: &Checked| result.outcome.result == CheckResult::Passed;
     Ok(ExitCode::from(u8::from(!results.iter().all(passed))))
 }
@@ -104,14 +107,17 @@ fn from_config(
     if names.is_empty() && !path.exists() {
         return Err(Failure::Input(neither(&path.display().to_string())));
     }
+
     let config = config::load(path).map_err(Failure::Config)?;
     daemons.extend(&config.node.docker);
+
     let shown = path.display();
     if names.is_empty() {
         let text =
             format!("no target specified; name at least one target from {shown}, or specify a URL");
         return Err(Failure::Input(text));
     }
+
     let find = |name: &String| {
         let found = config
             .targets
@@ -230,6 +236,7 @@ impl Checked {
             "{} {result}{why}{detail}{took}",
             self.title
         ))];
+
         for phase in Phase::ALL.into_iter().filter(|_| self.is_timed) {
             let time = phases.get(phase);
             let time = if time.is_zero() {
@@ -239,6 +246,7 @@ impl Checked {
             };
             lines.push(format!("  {} {time:>9}", pad(phase.name(), 11)));
         }
+
         let tls = outcome.tls_fallback.as_ref();
         let fallback = tls.map(|tls| format!("OpenSSL, {}, {}", tls.version, tls.cipher));
         let from = self.from.as_ref().map(|from| {

@@ -38,6 +38,7 @@ pub(crate) struct Diff {
 
 pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
     let files = config::read(&options.config).map_err(Failure::Config)?;
+
     let copies = files
         .iter()
         .cloned()
@@ -52,11 +53,13 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
         }
         result => result?,
     };
+
     if !document["changes"].is_array() {
         let text = "unexpected response; check that --api is the address of a roundsman node";
         return Err(Failure::Other(text.to_owned()));
     }
     let report: ConfigDiff = node.decode(&document)?;
+
     let mut status = match () {
         () if !report.errors.is_empty() => REFUSED,
         () if report.changes.len() + report.restart.len() + report.unknown_variables.len() > 0 => {
@@ -67,6 +70,7 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
     if !options.json {
         print(&report, status);
     }
+
     if options.probe && status != REFUSED {
         let trials = probe::run(&files, &report)?;
         if trials.iter().any(probe::Trial::is_new_failure) {
@@ -78,6 +82,7 @@ pub(crate) fn diff(node: &Client, options: &Diff) -> Result<ExitCode, Failure> {
             probe::print(&trials);
         }
     }
+
     if options.json {
         // The values are needed only to run the checks, and one in `send_hex` may be a secret.
         document.as_object_mut().map(|it| it.remove("variables"));
@@ -91,6 +96,7 @@ fn print(report: &ConfigDiff, status: u8) {
     let changes = &report.changes;
     let mut lines: Vec<String> = changes.iter().flat_map(change_lines).collect();
     let list = |names: &[String]| (!names.is_empty()).then(|| plain(&names.join(", ")));
+
     lines.extend(
         list(&report.restart).map(|keys| format!("! restart of '{node}' required: {keys}")),
     );
@@ -104,6 +110,7 @@ fn print(report: &ConfigDiff, status: u8) {
     lines.extend(report.notes.iter().map(|note| format!("! {}", plain(note))));
     let warnings = report.warnings.iter();
     lines.extend(warnings.map(|warning| format!("! warning: {}", plain(warning))));
+
     let count = |kind: &str| {
         let is_counted = |it: &&Change| it.section == "targets" && it.change == kind;
         let count = changes.iter().filter(is_counted).count();
@@ -116,6 +123,7 @@ fn print(report: &ConfigDiff, status: u8) {
     } else if status != REFUSED || !changes.is_empty() {
         lines.push(format!("targets: {counts}, {unchanged} unchanged"));
     }
+
     if !lines.is_empty() {
         out::print_line(lines.join("\n"));
     }
@@ -143,6 +151,7 @@ pub(crate) fn change_lines(change: &Change) -> Vec<String> {
         Some(_) => " (the API or discovered target with this name applies again)",
         None => "",
     };
+
     let value = |value: &Value| match value {
         Value::Null => "(not set)".to_owned(),
         value => cut(&plain(&scalar(value)), VALUE_MAX),
@@ -157,6 +166,7 @@ pub(crate) fn change_lines(change: &Change) -> Vec<String> {
             format!("    {name}: {old} -> {new}")
         }
     });
+
     let head = format!("{sign} {subject}{collision}");
     std::iter::once(head).chain(keys).collect()
 }

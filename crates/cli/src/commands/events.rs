@@ -85,12 +85,14 @@ impl Stream {
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
+
             let line = String::from_utf8_lossy(&bytes);
             let line = line.trim_end_matches(['\n', '\r']);
             if !line.is_empty() {
                 event.take(line);
                 continue;
             }
+
             let done = std::mem::take(&mut event);
             if let Some(id) = &done.id {
                 self.last = Some(id.clone());

@@ -36,6 +36,7 @@ fn details(explanation: &Explanation) -> Vec<String> {
     if *target.status.state == *"paused" {
         lines.push(checks.why.clone());
     }
+
     let quiet = explanation.quiet.iter();
     lines.extend(quiet.map(|it| format!("notifications suppressed: {}", it.text)));
     let closed = explanation.closed_sinks.iter();
@@ -47,6 +48,7 @@ fn details(explanation: &Explanation) -> Vec<String> {
         &target.status,
         explanation.zones.is_some(),
     ));
+
     let zones = target.zones.as_deref().unwrap_or_default();
     let mut definition = Vec::new();
     section(&mut lines, "zones", zone_table(zones));
@@ -64,6 +66,7 @@ fn details(explanation: &Explanation) -> Vec<String> {
             section(&mut lines, &from_zone(&zone.zone), body);
         }
     }
+
     flatten("", &explanation.definition, &mut definition);
     section(&mut lines, "definition", definition);
     lines
@@ -230,6 +233,7 @@ fn wait(time: Duration) -> String {
 fn last(last: &Last) -> Vec<String> {
     let mut lines = vec![recent(&last.outcome)];
     lines.extend(last.detail.clone().filter(|it| !it.is_empty()));
+
     let api::Phases {
         resolve,
         connect,
@@ -243,6 +247,7 @@ fn last(last: &Last) -> Vec<String> {
     for (phase, ms) in phases.filter(|(_, ms)| *ms > 0.0) {
         lines.push(format!("{} {:>9}", pad(phase.name(), 11), millis(ms)));
     }
+
     lines.extend(last.address.iter().map(|it| format!("address {it}")));
     lines.extend(last.http_status.map(|it| format!("status {it}")));
     lines.extend(

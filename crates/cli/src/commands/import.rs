@@ -94,12 +94,14 @@ fn print(source: Source, options: &Import) -> Result<(), Failure> {
             "a config file keeps its variables; add --apply or --dry-run, or omit --env".to_owned(),
         ));
     }
+
     let choices = Options {
         port_checks: options.port_checks,
         ..Options::default()
     };
     let imported = import::import_with(source, &options.files, choices).map_err(Failure::Config)?;
     out::bytes(imported.config.as_bytes());
+
     if matches!(source, Source::Gatus | Source::Kuma | Source::List) {
         warn(imported.why_empty.as_ref().unwrap_or(&imported.headline));
     }
@@ -113,6 +115,7 @@ fn print(source: Source, options: &Import) -> Result<(), Failure> {
     if source != Source::Blackbox {
         out::eprint_line(format!("checks: {}", imported.counts));
     }
+
     if imported.errors.is_empty() {
         Ok(())
     } else {
@@ -130,6 +133,7 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
             Refusal::Invalid(errors) => Failure::Config(errors),
             Refusal::TooMany(_) => Failure::Other(refusal.to_string()),
         })?;
+
     if let Some(why) = &report.why_empty {
         print_causes(
             "Not imported",
@@ -142,7 +146,9 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
     if items.iter().any(|it| it.settings.0.contains_key("notify")) {
         require_routing(node)?;
     }
+
     let result = send(node, items, options.dry_run)?;
+
     let summary = report.summary(&result);
     warn(&summary.headline);
     summary.left_behind.into_iter().for_each(warn);
@@ -153,6 +159,7 @@ fn apply(node: &Client, source: Source, options: &Import) -> Result<(), Failure>
     warn("");
     report.columns.iter().for_each(|it| warn(it));
     warn(&format!("checks: {}", report.counts));
+
     print_outcomes(&result.items, options)?;
 
     if report
@@ -236,6 +243,7 @@ fn print_outcomes(outcomes: &[ImportOutcome], options: &Import) -> Result<(), Fa
         let name = Summary::name_of(item);
         out::print_line(plain(&format!("{name} ({}): {result}", item.description)));
     }
+
     let count = |outcome: &str| outcomes.iter().filter(|it| it.outcome == outcome).count();
     let added = count(ImportOutcome::ADDED);
     let existing = count(ImportOutcome::EXISTS);

@@ -96,15 +96,18 @@ pub(crate) fn incidents(node: &Client, arguments: &Incidents) -> Result<(), Fail
         }
         other => other?,
     };
+
     let found: api::Incidents = node.decode(&document)?;
     if let (Some(name), []) = (&arguments.target, &found.items[..]) {
         // A misspelled name must not look like a target without outages.
         node.get::<Value>(&format!("/v1/targets/{}", segment(name)))?;
     }
+
     if arguments.json {
         out::json(&document);
         return Ok(());
     }
+
     let lines = if found.items.is_empty() {
         vec!["no incidents".to_owned()]
     } else if arguments.full || arguments.target.is_some() {
@@ -171,6 +174,7 @@ fn headline(it: &Incident) -> String {
 /// A headline, the facts in the order of their times, and the excerpt.
 fn details(it: &Incident) -> Vec<String> {
     let mut lines = vec![headline(it)];
+
     let mut facts: Vec<(&str, Vec<String>)> = Vec::new();
     for part in it.zones.iter().chain([it]) {
         let zone = part.zone.as_deref().map(|zone| from_zone(zone) + ": ");
@@ -185,6 +189,7 @@ fn details(it: &Incident) -> Vec<String> {
             facts.push((at, vec![format!("{zone}{ending}")]));
         }
     }
+
     for sent in &it.notifications {
         let what = if sent.recovery { " (resolved)" } else { "" };
         facts.push((&sent.at, vec![format!("notified {}{what}", sent.sink)]));
@@ -194,16 +199,19 @@ fn details(it: &Incident) -> Vec<String> {
         let comment = prefixed(": ", &ack.comment);
         facts.push((&ack.at, vec![format!("acknowledged{by}{comment}")]));
     }
+
     facts.sort_by_key(|fact| fact.0);
     for (at, texts) in facts {
         let times = std::iter::once(at).chain(std::iter::repeat(""));
         lines.extend((times.zip(texts)).map(|(at, text)| format!("  {at:24}  {text}")));
     }
+
     // The notifications of one zone, or of an incident that is known only from a status, are not recorded.
     let is_recorded = it.zone.is_none() && it.observations.iter().any(|seen| seen.node.is_some());
     if it.notifications.is_empty() && is_recorded {
         lines.push("  nobody was notified".to_owned());
     }
+
     if let Some(note) = &it.note {
         lines.push(format!("  note{}:", prefixed(" by ", &note.by)));
         lines.extend(note.text.lines().map(|line| format!("    {line}")));

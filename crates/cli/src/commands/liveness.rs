@@ -22,6 +22,7 @@ pub(crate) fn check(base: &str) -> Result<(), Failure> {
         .tls_config(TlsConfig::builder().disable_verification(true).build())
         .timeout_global(Some(TIMEOUT));
     let http = Agent::with_parts(config.build(), DefaultConnector::default(), OwnResolver);
+
     let status = |base: &str| -> Result<u16, Failure> {
         let response = http.get(format!("{base}/healthz")).call();
         let response = response.map_err(|error| Failure::Other(format!("{base}: {error}")))?;
@@ -31,6 +32,7 @@ pub(crate) fn check(base: &str) -> Result<(), Failure> {
         (400, Some(rest)) => status(&format!("https://{rest}"))?,
         (status, _) => status,
     };
+
     if status != 200 {
         return Err(Failure::Other(format!(
             "{base}: /healthz responded with status {status}"

@@ -11,23 +11,28 @@ pub(crate) fn members(node: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return node.print("/v1/members");
     }
+
     let members: Members = node.get("/v1/members")?;
     let items = &members.items;
     let cells: Vec<[String; 9]> = items.iter().map(row).collect();
+
     let differs = |it: &&Member| it.file_in_effect == Some(false) && it.state == "alive";
     let differing = Vec::from_iter(items.iter().filter(differs).map(|it| plain(&it.name)));
+
     let headings = [
         "NAME", "STATE", "ADDRESS", "ZONE", "WEIGHT", "OWNED", "VERSION", "LINK", "RTT",
     ];
     for line in rows(headings, &cells, out::columns()) {
         out::print_line(line);
     }
+
     let in_zones = items.iter().filter(|m| m.zone_checks > 0);
     let counts = in_zones.map(|m| format!("{} on {}", m.zone_checks, plain(&m.name)));
     let counts = counts.collect::<Vec<_>>().join(", ");
     if !counts.is_empty() {
         out::print_line(format!("per-zone checks, in addition to OWNED: {counts}"));
     }
+
     if members.joined == Some(false) {
         out::print_line("this node has not joined its cluster and runs alone");
     }

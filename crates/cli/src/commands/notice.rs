@@ -140,6 +140,7 @@ pub(crate) fn notice(node: &Client, command: &NoticeCommand) -> Result<(), Failu
         };
         node.post_json::<Notice>(path, &body)
     };
+
     match command {
         NoticeCommand::Post {
             title,

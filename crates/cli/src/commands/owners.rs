@@ -57,6 +57,7 @@ pub(crate) fn owners(owners: &Owners) -> Result<(), Failure> {
         let text = format!("no member is in zone {zones}; specify members as NAME@ZONE");
         return Err(Failure::Input(text));
     }
+
     let mut output = Output::new(owners, &members);
     if owners.targets.is_empty() {
         let input = io::stdin();
@@ -73,6 +74,7 @@ pub(crate) fn owners(owners: &Owners) -> Result<(), Failure> {
         let targets = owners.targets.iter();
         targets.for_each(|target| output.target(target));
     }
+
     output.end();
     Ok(())
 }
@@ -101,9 +103,11 @@ fn member(part: &str) -> Result<Member, String> {
             plain(part)
         ));
     }
+
     let mut member = Member::new(name);
     let mut has_weight = false;
     let mut has_zone = false;
+
     while let Some(kind) = rest.chars().next() {
         let end = rest[1..].find(['=', '@']).map_or(rest.len(), |at| at + 1);
         let value = &rest[1..end];
@@ -115,6 +119,7 @@ fn member(part: &str) -> Result<Member, String> {
         if std::mem::replace(seen, true) {
             return Err(format!("'{}' contains more than one '{kind}'", plain(part)));
         }
+
         if kind == '=' {
             let weight = value.parse().ok().filter(|w| (1..=WEIGHT_MAX).contains(w));
             member.weight = weight.ok_or_else(|| {
@@ -133,8 +138,10 @@ fn member(part: &str) -> Result<Member, String> {
         } else {
             member.zone = value.into();
         }
+
         rest = &rest[end..];
     }
+
     Ok(member)
 }
 
@@ -150,6 +157,7 @@ fn each_line(mut input: impl BufRead, mut take: impl FnMut(&str)) -> Result<(), 
         if read == 0 {
             return Ok(());
         }
+
         let invalid = |what: &str| Failure::Input(format!("standard input, line {number}: {what}"));
         if line.len() > LINE_MAX {
             return Err(invalid(
@@ -222,6 +230,7 @@ impl<'a> Output<'a> {
         let ordered = order(check.as_deref().unwrap_or(target), self.members);
         let first = self.count == 0;
         self.count += 1;
+
         match self.form {
             Form::Summary => *self.owned.entry(&ordered[0].name).or_default() += 1,
             Form::Json => {
@@ -242,6 +251,7 @@ impl<'a> Output<'a> {
                 self.text.push('\n');
             }
         }
+
         if self.count.is_multiple_of(BATCH_SIZE) {
             self.write();
         }
@@ -282,6 +292,7 @@ impl<'a> Output<'a> {
                 ]
             })
             .collect();
+
         let headings = ["NAME", "ZONE", "WEIGHT", "OWNED", "SHARE", "BY WEIGHT"];
         rows(headings, &cells, out::columns())
             .iter()

@@ -14,10 +14,12 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failu
     } else {
         "/-/reload"
     })?;
+
     if json {
         out::json(&diff);
         return Ok(());
     }
+
     let diff: Reloaded = node.decode(&diff)?;
     let mut counts = Vec::new();
     for (names, sign, word) in [
@@ -30,9 +32,11 @@ pub(crate) fn reload(node: &Client, force: bool, json: bool) -> Result<(), Failu
         }
         counts.push(format!("{} {word}", thousands(names.len())));
     }
+
     diff.sections.iter().for_each(print_section);
     counts.push(format!("{} unchanged", thousands(diff.unchanged)));
     out::print_line(format!("reloaded: {}", counts.join(", ")));
+
     for warning in &diff.warnings {
         out::eprint_line(format!("warning: {}", plain(warning)));
     }

@@ -156,6 +156,7 @@ fn print_summary(report: &api::Report) {
     out::print_line(plain(&format!("{}, {}", report.title(), report.period())));
     out::print_line(plain(&report.heading()));
     out::print_line(format!("\nTotal uptime: {total}\n{}.", report.conclusion()));
+
     let worst = report.worst();
     for row in worst.iter().take(NAMED_MAX) {
         let name = report.name_of(row);
@@ -165,6 +166,7 @@ fn print_summary(report: &api::Report) {
     if worst.len() > NAMED_MAX {
         out::print_line(format!("  and {} more", worst.len() - NAMED_MAX));
     }
+
     out::print_line("");
     let shared = report.shared_reasons();
     let remarks = |row: &ReportRow| {
@@ -178,6 +180,7 @@ fn print_summary(report: &api::Report) {
         (row.without_maintenance.verdict(), notes.join(", "))
     };
     print_figures(report, |row| &row.without_maintenance, "NOTES", remarks);
+
     if let Some(warning) = report.warning() {
         out::print_line(format!("\n{warning}"));
     }
@@ -188,6 +191,7 @@ fn print_details(report: &api::Report) {
     for (code, text) in &report.reasons {
         out::print_line(plain(&format!("{code}: {text}")));
     }
+
     if !report.incidents.is_empty() {
         out::print_line("\nIncidents");
         let cells = Vec::from_iter(report.incidents.iter().map(incident));
@@ -196,7 +200,9 @@ fn print_details(report: &api::Report) {
         let lines = rows(headings, &cells, out::columns()).into_iter();
         lines.chain(report.omission()).for_each(out::print_line);
     }
+
     print_exclusions(report);
+
     let notices = Vec::from_iter(
         report
             .page
@@ -221,6 +227,7 @@ fn print_exclusions(report: &api::Report) {
     if report.exclusions.is_empty() {
         return;
     }
+
     out::print_line("\nNot counted");
     let cells = Vec::from_iter(report.exclusions.iter().map(|it| {
         let [began, ended] = [&it.began_at, &it.ended_at].map(api::Report::local);
@@ -236,6 +243,7 @@ fn print_exclusions(report: &api::Report) {
     rows(headings, &cells, usize::MAX)
         .into_iter()
         .for_each(out::print_line);
+
     let named = report.rows.iter().map(|row| (report.name_of(row), row));
     for (name, row) in named.chain([("Total".to_owned(), &report.total)]) {
         if let Some(measured) = row.as_measured(ReportFigures::uptime) {
@@ -277,8 +285,10 @@ fn print_figures(
             plain(&notes),
         ]
     };
+
     let mut cells = Vec::from_iter(report.rows.iter().map(|it| line(&report.name_of(it), it)));
     cells.push(line("Total", &report.total));
+
     let subject = plain(&report.subject().to_uppercase());
     let objective = |heading| report.objective_percent.map_or("", |_| heading);
     let headings = [

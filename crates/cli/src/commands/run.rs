@@ -123,6 +123,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
     let loaded = loaded.map_err(Failure::Config)?;
     let config = &loaded.config;
     node::check(config).map_err(failure)?;
+
     let targets = match config.targets.len() {
         1 => "1 target".to_owned(),
         many => format!("{many} targets"),
@@ -135,11 +136,13 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
         }
     }
     out::print_line(format!("{}: valid, {targets}", path.display()));
+
     if let Err(error) = node::check_complete(config) {
         out::print_line(format!(
             "`run` needs command-line options for this file: {error}"
         ));
     }
+
     let now = net::clock::Clock::start().wall();
     match loaded.warnings(now) {
         Some(warnings) => {
@@ -151,6 +154,7 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
             "not checked: routing, dependencies and maintenance times, which depend on variables",
         ),
     }
+
     // `--strict` does not count this, because the Access page may have closed reads.
     let api = &config.api;
     let warning = config::open_reads_warning(api.listen);
@@ -161,9 +165,11 @@ pub(crate) fn validate(path: &Path, no_secrets: bool, is_strict: bool) -> Result
     if let Some(note) = config.write_access_note() {
         out::print_line(note);
     }
+
     for unchecked in &loaded.unchecked {
         out::print_line(unchecked.to_string());
     }
+
     if is_strict && count > 0 {
         Err(Failure::Input(
             "the config has warnings, which --strict rejects".to_owned(),

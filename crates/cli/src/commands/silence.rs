@@ -83,6 +83,7 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
         }
         None => {}
     }
+
     let labels = silence
         .label
         .iter()
@@ -104,6 +105,7 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
                  roundsman silence TARGET --for 2h --why TEXT";
         return Err(Failure::Input(message.to_owned()));
     };
+
     let from = silence.from.unwrap_or_else(SystemTime::now);
     let body = PostedSilence {
         id: None,
@@ -114,6 +116,7 @@ pub(crate) fn silence(node: &Client, silence: &Silence) -> Result<(), Failure> {
         comment: silence.why.clone().unwrap_or_default(),
     };
     let response: SilenceId = node.post_json("/api/v2/silences", &body)?;
+
     let id = plain(&response.id);
     let until = time(from + span);
     let since = silence.from.map(|from| format!(" from {}", time(from)));
@@ -169,6 +172,7 @@ pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
     if json {
         return node.print("/v1/alerts");
     }
+
     let alerts: Alerts = node.get("/v1/alerts")?;
     for silence in alerts
         .silences
@@ -195,6 +199,7 @@ pub(crate) fn list(node: &Client, json: bool) -> Result<(), Failure> {
             prefixed(": ", &silence.comment),
         )));
     }
+
     let mut named = BTreeSet::new();
     // Show only the current or next occurrence of each window; `validate` shows more.
     for window in alerts.windows.iter().filter(|it| named.insert(&it.id)) {

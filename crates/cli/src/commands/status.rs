@@ -89,6 +89,7 @@ pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure
         print_table(&mut targets);
         targets
     };
+
     let is_filtered = status.group.is_some() || !status.label.is_empty();
     if targets.is_empty()
         && is_filtered
@@ -99,6 +100,7 @@ pub(crate) fn status(node: &Client, status: &Status) -> Result<ExitCode, Failure
             return Ok(ExitCode::from(2));
         }
     }
+
     let is_bad = |target: &Target| {
         let is_meant = |state: &State| match state {
             State::Down => is_outage(target),
@@ -251,6 +253,7 @@ impl Row {
         let span = target.since.as_deref().and_then(ago).map(span);
         let error = target.error.as_deref().or(target.doubt.as_deref());
         let mut error = plain(error.unwrap_or_default());
+
         if target.stale && target.reason.as_deref() != Some("no_live_node") {
             let age = target.age_ms.map(std::time::Duration::from_millis);
             let age = age.map_or_else(
@@ -263,6 +266,7 @@ impl Row {
                 format!("{age}; {error}")
             };
         }
+
         let quiet = match target.quiet.as_ref().map(|it| &*it.kind) {
             None => "",
             Some("window") => "in maintenance",
@@ -273,6 +277,7 @@ impl Row {
         let parts = [quiet, &error];
         let parts = parts.into_iter().filter(|part| !part.is_empty());
         let error = parts.collect::<Vec<_>>().join("; ");
+
         Self {
             state: plain(&target.state),
             is_outage: is_outage(target),

@@ -84,6 +84,7 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
             .iter()
             .map(|label| ("label", label.as_str())),
     );
+
     let mut items = Vec::new();
     let mut cursor = None::<String>;
     let mut is_partial = false;
@@ -91,6 +92,7 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
         let mut parameters = pairs.clone();
         parameters.extend(cursor.as_deref().map(|cursor| ("cursor", cursor)));
         let page: UptimeList<Value> = node.get(&format!("/v1/uptime{}", query(&parameters)))?;
+
         if !page.silent.is_empty() && !is_partial {
             is_partial = true;
             let silent = plain(&page.silent.join(", "));
@@ -98,6 +100,7 @@ fn all(node: &Client, arguments: &Uptime) -> Result<Vec<Value>, Failure> {
                 "{silent} did not respond in time; rows marked partial may lack data"
             ));
         }
+
         items.extend(page.items);
         if page.next.is_none() || page.next == cursor {
             return Ok(items);

@@ -52,6 +52,7 @@ impl Boot {
             self.config.without_effect = whole.without_effect;
         }
         self.handle.report_config_warnings(&self.config);
+
         let address = self.handle.identity.address;
         let data_dir = self.options.data_dir();
         let is_first_start = !disk::path_in(&data_dir).exists();
@@ -60,6 +61,7 @@ impl Boot {
         if is_member {
             disk::admit(&store, &records, &self.config.cluster.label)?;
         }
+
         service::edits::import::spool::prepare(&self.handle, &data_dir);
         self.handle
             .awaits_peers
@@ -74,6 +76,7 @@ impl Boot {
             &data_dir,
             is_first_start,
         );
+
         let urgent = Arc::default();
         let transport = transport(&self.config, &self.handle, &self.queue, &urgent)?;
         let own = transport
@@ -81,6 +84,7 @@ impl Boot {
             .map(|it| self.advertise(it))
             .transpose()?;
         let mine = own.map_or(address, |own| own.advertised);
+
         // Move the targets into the node, so that no second copy stays in memory.
         let count = self.config.targets.len();
         let file = self.config.take_file(health::Cause::Requested);
@@ -93,6 +97,7 @@ impl Boot {
             "running"
         );
         drop(self);
+
         match driver.run(messages) {
             Some(ExitReason::Refused { name, at }) => Err(RunError::NameTaken { name, mine, at }),
             Some(ExitReason::AddressTaken { by }) => Err(RunError::AddressTaken { mine, by }),
@@ -159,6 +164,7 @@ impl Boot {
             ..health::Config::default()
         })
         .map_err(|error| RunError::Machine(error.to_string()))?;
+
         let shared = Arc::new(Shared::new());
         let to_driver = queue.clone();
         let from_disk = queue.clone();
@@ -169,6 +175,7 @@ impl Boot {
         let disk = Disk::start(store, move |batch| {
             drop(from_disk.send(Message::Persisted(batch)))
         });
+
         let file = if self.options.config.is_some() || is_clustered {
             file
         } else {
@@ -181,9 +188,11 @@ impl Boot {
             }
             vec![self_check(handle)].into()
         };
+
         let dispatcher =
             Dispatcher::start(handle).map_err(cannot_start("the notification thread"))?;
         agent::discover::start(handle).map_err(cannot_start("the discovery thread"))?;
+
         let to_driver = queue.clone();
         let seed = entropy(handle.clock);
         // A message that a full queue drops is repeated in the next period or by the requester.
@@ -202,8 +211,10 @@ impl Boot {
             (seed, Box::new(post)),
         );
         started.map_err(cannot_start("the history thread"))?;
+
         let watch = |inputs| AutoReload::start(inputs, queue.clone());
         let auto_reload = self.inputs.watched.take().map(watch).transpose();
+
         let parts = Parts {
             node,
             handle: Arc::clone(handle),
@@ -288,6 +299,7 @@ fn transport(
     let Some(listen) = &config.cluster.listen else {
         return Ok(None);
     };
+
     let settings = transport::Settings {
         listen: address::listen(listen)?,
         label: config.cluster.label.clone(),
@@ -295,6 +307,7 @@ fn transport(
         traffic: Arc::clone(&handle.meters.traffic),
         has_router: true,
     };
+
     let queue = queue.clone();
     let urgent = Arc::clone(urgent);
     let clock = handle.clock;
@@ -315,6 +328,7 @@ fn transport(
                 }
             })
     };
+
     Ok(Some(Transport::open(settings, sink)?))
 }
 

@@ -76,11 +76,13 @@ pub(super) fn start(
     } else {
         WITH_PEERS
     };
+
     for (index, name) in cluster.join.iter().cloned().enumerate() {
         let handle = Arc::clone(handle);
         let queue = queue.clone();
         let entries = entries.clone();
         let own = own.clone();
+
         tokio::spawn(async move {
             loop {
                 let own = *own.borrow();
@@ -95,6 +97,7 @@ pub(super) fn start(
                         let _ = queue.try_send(listed);
                     }
                 });
+
                 let seen = handle
                     .view
                     .load()

@@ -41,15 +41,18 @@ pub(super) async fn watch(
         let Some(cluster_view) = view.cluster_view() else {
             continue;
         };
+
         while let Some(Ok((address, cause))) = diagnoses.try_join_next() {
             monitor.diagnosed(address, cause);
         }
+
         let now = handle.clock.now();
         let joining = monitor.update(now, &entries.borrow(), &Members::of(cluster_view));
         for address in monitor.due(now) {
             let sender = sender.clone();
             diagnoses.spawn(async move { (address, sender.diagnose(address).await) });
         }
+
         monitor.log(now, &joining);
         handle.joining.store(Arc::new(joining));
     }
@@ -117,6 +120,7 @@ impl Monitor {
         let tests = std::mem::take(&mut self.tests);
         let since = std::mem::take(&mut self.since);
         let mut joining = Joining::default();
+
         for (entry, resolved) in missing(entries, members).take(ADDRESSES_MAX) {
             joining.is_alone = !members.has_peers;
             let cause = resolved.map_or(Some(JoinCause::Unresolved), |address| {
@@ -127,6 +131,7 @@ impl Monitor {
             // A working address without a member leads to one that advertises another address.
             let cause = cause.filter(|cause| joining.is_alone || *cause != JoinCause::NoResponse);
             let Some(cause) = cause else { continue };
+
             let failure = JoinFailure {
                 entry: entry.name.clone(),
                 resolved,

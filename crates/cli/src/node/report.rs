@@ -26,6 +26,7 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
     if !supervisor.is_connected() {
         return;
     }
+
     let mut is_ready = false;
     let mut last_status = String::new();
     let mut running_since = None;
@@ -41,6 +42,7 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
                 liveness = Liveness::Loading(0, None);
             }
         }
+
         let status = status(&handle, liveness);
         let mut message = state_message(liveness, is_ready);
         if status != last_status {
@@ -50,6 +52,7 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
             is_ready |= liveness == Liveness::Running;
             last_status = status;
         }
+
         let pause = if is_ready {
             supervisor.pause()
         } else {
@@ -95,6 +98,7 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
         }
         Liveness::Running => {}
     }
+
     let view = handle.view.load();
     let counts = handle.overview().counts;
     let targets = match counts.total() {
@@ -104,6 +108,7 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
     let down = counts.down;
     let unknown = counts.unknown;
     let mut line = format!("{targets}, {down} down, {unknown} unknown");
+
     if let Some(cluster_view) = view.cluster_view() {
         let (seen, known) = cluster_view.seen_of_known();
         line += &format!("; {seen} of {known} nodes");

@@ -48,6 +48,7 @@ pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec
              variables defaults, as in ${NAME:-default}";
         return Err(Failure::Other(text.to_owned()));
     }
+
     // The node's values yield the same names and timeouts as in its report.
     let env = |name: &str| report.variables.get(name).cloned();
     let new = PartialConfig::parse(files, &env, &|_| false).map_err(Failure::Config)?;
@@ -56,11 +57,13 @@ pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec
         .filter(|it| it.affects_check == Some(true))
         .filter_map(|it| Some((it.name.as_deref()?, it.state.as_deref())))
         .collect();
+
     let runtime = crate::commands::check::runtime()?;
     let mut trials = LocalSet::new().block_on(&runtime, async {
         let shared = Rc::new(Shared::new());
         let mut running = JoinSet::new();
         let mut done = Vec::new();
+
         for target in &new.config.targets {
             let Some(state) = states.get(&*target.name) else {
                 continue;
@@ -72,9 +75,11 @@ pub(super) fn run(files: &[(String, String)], report: &ConfigDiff) -> Result<Vec
             let state = state.map(str::to_owned);
             running.spawn_local(trial(Arc::clone(target), state, Rc::clone(&shared)));
         }
+
         done.extend(running.join_all().await);
         done
     });
+
     trials.sort_by(|a: &Trial, b| a.target.cmp(&b.target));
     Ok(trials)
 }
@@ -108,6 +113,7 @@ async fn check(target: &Definition, shared: &Shared) -> (&'static str, String) {
     if let Some(why) = skipped {
         return ("skipped", why.to_owned());
     }
+
     let prepared = match prepare(target, Trust::File, shared) {
         Ok(prepared) => prepared,
         Err(error) => return ("skipped", format!("on this machine, {error}")),
@@ -116,6 +122,7 @@ async fn check(target: &Definition, shared: &Shared) -> (&'static str, String) {
     let detail = outcome
         .detail
         .map_or_else(String::new, |it| format!(" ({it})"));
+
     let zones = target.from.as_ref().map(|from| match from.named() {
         Some(zones) => format!("nodes check it from {}", zones.join(", ")),
         None => "nodes check it from every zone".to_owned(),

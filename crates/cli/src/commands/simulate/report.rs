@@ -22,6 +22,7 @@ pub(super) fn lines(simulation: &Simulation, forecast: &Forecast, columns: usize
     for text in counts(simulation, forecast) {
         lines.extend(wrap(&text, columns));
     }
+
     let mut happened: Vec<(Time, String)> = Vec::new();
     let kills = forecast.kills.iter();
     happened.extend(kills.map(|fate| (fate.kill.at, killed(fate, simulation))));
@@ -35,6 +36,7 @@ pub(super) fn lines(simulation: &Simulation, forecast: &Forecast, columns: usize
     for (_, text) in happened {
         lines.extend(wrap(&text, columns));
     }
+
     lines.push(String::new());
     if simulation.nodes > 1 {
         lines.extend(wrap(&traffic(forecast), columns));
@@ -103,6 +105,7 @@ fn spans(forecast: &Forecast) -> Vec<[String; 6]> {
             add(what, spread, bound + bounds.detection);
         }
     }
+
     let longest = forecast.gap.map(|gap| measured(gap.span));
     let none = || "-".to_owned();
     spans.push([
@@ -146,6 +149,7 @@ fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
             counted(forecast.unseen as u64, "outage")
         ));
     }
+
     let most = forecast.most.map(|(target, count)| {
         let due = forecast.due.1;
         let percent = forecast.bounds.checks_percent;
@@ -158,6 +162,7 @@ fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
         thousands(forecast.due.0),
         most.unwrap_or_default()
     ));
+
     if let Some(gap) = forecast.gap {
         let until = moment(gap.until.since(Time::ZERO));
         texts.push(format!(
@@ -166,6 +171,7 @@ fn counts(simulation: &Simulation, forecast: &Forecast) -> Vec<String> {
             gap.target
         ));
     }
+
     if simulation.nodes > 1 {
         let opinions: u64 = forecast.shares.iter().map(|share| share.votes).sum();
         texts.push(format!(
@@ -184,6 +190,7 @@ fn killed(fate: &Fate, simulation: &Simulation) -> String {
         .map_or("not restarted".to_owned(), |back| {
             format!("restarted at {}", given(back.since(Time::ZERO)))
         });
+
     let dead = match fate.dead {
         _ if simulation.nodes == 1 => String::new(),
         Some(dead) => format!(
@@ -192,6 +199,7 @@ fn killed(fate: &Fate, simulation: &Simulation) -> String {
         ),
         None => " Some nodes did not declare it dead while it was down.".to_owned(),
     };
+
     let taken = fate.taken_over;
     let targets = match (fate.targets, taken.count) {
         (0, _) => " It had no targets.".to_owned(),
@@ -212,6 +220,7 @@ fn killed(fate: &Fate, simulation: &Simulation) -> String {
             )
         }
     };
+
     format!(
         "{at}  n{} was killed and {back}.{dead}{targets}",
         fate.kill.host.0 + 1
@@ -245,12 +254,14 @@ fn traffic(forecast: &Forecast) -> String {
                 .collect(),
         )
     };
+
     let sent = of(|share| Traffic::sent(share).bytes_per_second);
     let received = of(|share| Traffic::received(share).bytes_per_second);
     let datagrams = of(|share| Traffic::sent(share).tenths_of_datagrams_per_second);
     let (Some(sent), Some(received), Some(datagrams)) = (sent, received, datagrams) else {
         return "No traffic was sent.".to_owned();
     };
+
     format!(
         "Traffic per node: sent {} (median), {} (max, n{}); received {} (median), {} (max, n{}); {}.{} datagrams \
          per second. This includes encryption overhead and UDP and IPv4 headers, but not probes.",

@@ -47,6 +47,7 @@ pub(super) fn simulation(arguments: &Simulate) -> Result<Simulation, String> {
         ..Simulation::default()
     };
     sizes(&simulation)?;
+
     for text in &arguments.kill {
         let kill =
             kill(&simulation, text).map_err(|why| format!("--kill {}: {why}", plain(text)))?;
@@ -57,6 +58,7 @@ pub(super) fn simulation(arguments: &Simulate) -> Result<Simulation, String> {
         let partition = partition.map_err(|why| format!("--partition {}: {why}", plain(text)))?;
         simulation.partitions.push(partition);
     }
+
     in_order(&mut simulation)?;
     outages(&simulation)?;
     Ok(simulation)
@@ -68,6 +70,7 @@ fn sizes(simulation: &Simulation) -> Result<(), String> {
         let most = Simulation::NODES_MAX;
         return Err(format!("--nodes {nodes}: must be between 1 and {most}"));
     }
+
     let rows = u64::from(*nodes) * u64::from(*targets);
     if rows > Simulation::ROWS_MAX {
         let most = Simulation::ROWS_MAX / u64::from(*nodes);
@@ -77,10 +80,12 @@ fn sizes(simulation: &Simulation) -> Result<(), String> {
             thousands(most)
         ));
     }
+
     let span = simulation.span;
     if span < Duration::from_secs(1) || span > SPAN_MAX {
         return Err(format!("--for {}: must be between 1s and 24h", given(span)));
     }
+
     let is_fine = |span: Duration| span.subsec_nanos().is_multiple_of(1_000_000);
     for (name, span) in [
         ("--for", span),
@@ -93,6 +98,7 @@ fn sizes(simulation: &Simulation) -> Result<(), String> {
             ));
         }
     }
+
     simulation
         .check()
         .map_err(|fault| format!("--interval, --timeout, --fall, --rise: {fault}"))
@@ -190,8 +196,10 @@ fn partition(simulation: &Simulation, text: &str) -> Result<Partition, String> {
     ends_after(from, until)?;
     within(simulation, from)?;
     within(simulation, until)?;
+
     let sides = nodes.split('/').map(|side| hosts(simulation, side));
     let mut sides: Vec<Vec<Host>> = sides.collect::<Result<_, _>>()?;
+
     let mut seen = Vec::new();
     for host in sides.iter().flatten() {
         if seen.contains(host) {
@@ -199,6 +207,7 @@ fn partition(simulation: &Simulation, text: &str) -> Result<Partition, String> {
         }
         seen.push(*host);
     }
+
     let others = (0..simulation.nodes)
         .map(Host)
         .filter(|h| !seen.contains(h));
@@ -219,6 +228,7 @@ fn partition(simulation: &Simulation, text: &str) -> Result<Partition, String> {
         }
         (_, None) => {}
     }
+
     Ok(Partition { sides, from, until })
 }
 
@@ -295,6 +305,7 @@ fn in_order(simulation: &mut Simulation) -> Result<(), String> {
     simulation
         .partitions
         .sort_by_key(|partition| partition.from);
+
     let format_time = |at: Time| given(at.since(Time::ZERO));
     for (index, kill) in simulation.kills.iter().enumerate() {
         let later = simulation.kills[index + 1..].iter();
@@ -310,6 +321,7 @@ fn in_order(simulation: &mut Simulation) -> Result<(), String> {
             ));
         }
     }
+
     for pair in simulation.partitions.windows(2) {
         if pair[1].from < pair[0].until {
             return Err(format!(
@@ -362,6 +374,7 @@ pub(super) fn command(simulation: &Simulation) -> String {
         format!("--for {}", given(simulation.span)),
         format!("--seed {}", simulation.seed),
     ];
+
     if simulation.loss > 0 {
         arguments.push(format!("--loss {}", percent(simulation.loss)));
     }
@@ -377,6 +390,7 @@ pub(super) fn command(simulation: &Simulation) -> String {
         let sides = sides(&partition.sides, "/");
         arguments.push(format!("--partition {sides}@{from}-{until}"));
     }
+
     arguments.extend([
         format!("--outages {}", simulation.outages()),
         format!("--interval {}", given(simulation.interval)),

@@ -31,6 +31,7 @@ pub(super) fn zones(
     if arguments.zone.is_empty() {
         return Ok(None);
     }
+
     let of_node = zones_of_nodes(&arguments.zone, simulation)?;
     let known = |zone: &str| {
         let found = of_node.iter().find(|it| ***it == *zone).cloned();
@@ -40,6 +41,7 @@ pub(super) fn zones(
         let zones: Result<Vec<_>, _> = list.split(',').map(known).collect();
         zones.map_err(|why| format!("{flag} {}: {why}", plain(list)))
     };
+
     let down_if = match arguments.down_if.as_deref() {
         Some("any") => DownIf::Any,
         Some("all") => DownIf::All,
@@ -51,6 +53,7 @@ pub(super) fn zones(
         (None, Some(zones)) => (list("--each", zones)?, Some(down_if)),
         (None, None) => (Vec::new(), None),
     };
+
     let disconnect = |text: &str| {
         let form = "expected ZONE@TIME-TIME, such as ap@2m-5m";
         let (zone, times) = text.rsplit_once('@').ok_or(form)?;
@@ -66,6 +69,7 @@ pub(super) fn zones(
         .iter()
         .map(|it| disconnect(it).map_err(|why| format!("--disconnect {}: {why}", plain(it))));
     let disconnects = disconnects.collect::<Result<_, _>>()?;
+
     let rtt = arguments.zone_rtt.unwrap_or(RTT);
     if rtt > RTT_MAX {
         return Err(format!(
@@ -81,6 +85,7 @@ pub(super) fn zones(
             LOSS_MAX / 10
         ));
     }
+
     let zones = Zones {
         of_node,
         rtt,
@@ -88,6 +93,7 @@ pub(super) fn zones(
         each,
         disconnects,
     };
+
     let count = zones.checking().len();
     let rows = u64::from(simulation.nodes) * u64::from(simulation.targets) * (count as u64 + 1);
     if rows > Simulation::ROWS_MAX {
@@ -106,6 +112,7 @@ fn zones_of_nodes(zones: &[String], simulation: &Simulation) -> Result<Vec<Arc<s
             Locations::ZONES_MAX
         ));
     }
+
     let mut of_host: Vec<Option<Arc<str>>> = vec![None; simulation.nodes as usize];
     for text in zones {
         let invalid = |why: &str| format!("--zone {}: {why}", plain(text));
@@ -122,6 +129,7 @@ fn zones_of_nodes(zones: &[String], simulation: &Simulation) -> Result<Vec<Arc<s
             }
         }
     }
+
     let zone = |(number, zone): (u32, Option<Arc<str>>)| {
         zone.ok_or_else(|| {
             format!("--zone: n{number} is in no zone; add it to one, or reduce --nodes")
@@ -178,6 +186,7 @@ pub(super) fn lines(
         ),
         String::new(),
     ];
+
     let notification = |(it, alert): (&Notification, &Alert)| {
         format!("{}  {}", moment(it.at.since(Time::ZERO)), summary(alert))
     };
@@ -185,6 +194,7 @@ pub(super) fn lines(
     if forecast.notifications.is_empty() {
         texts.push("No notification was sent.".to_owned());
     }
+
     texts.push(String::new());
     for ((number, zone), share) in (1..).zip(&zones.of_node).zip(&forecast.shares) {
         texts.push(format!(
@@ -192,6 +202,7 @@ pub(super) fn lines(
             counted(probes(share), "probe")
         ));
     }
+
     texts.push(String::new());
     for it in &forecast.violations {
         let at = moment(it.at.since(Time::ZERO));
@@ -204,6 +215,7 @@ pub(super) fn lines(
     if forecast.violations.is_empty() {
         texts.push("All invariants held.".to_owned());
     }
+
     let wrapped = |text: String| {
         if text.is_empty() {
             vec![text]
