@@ -49,19 +49,23 @@ pub(crate) fn parse_with<'a>(
         errors: Vec::new(),
         modules: Vec::new(),
     };
+
     for (at, &(file, text)) in files.iter().enumerate() {
         (builder.file, builder.text) = (at, text);
         builder.parse_file(file);
     }
+
     builder.names.resolve_titles(&mut builder.config);
     builder.mark_missing_secrets();
     builder.check_cluster_names();
     builder.check_page_addresses();
     builder.check_defaults();
+
     let has_targets = builder.seen.iter().any(|(name, ..)| *name == "targets");
     builder.config.targets_written = has_targets.then_some(builder.written);
     builder.config.defaults = builder.defaults;
     builder.config.without_effect = builder.decoder.warnings;
+
     if builder.errors.is_empty() {
         Ok(builder.config)
     } else {
@@ -223,6 +227,7 @@ impl<'a> Builder<'a> {
             return Ok(());
         };
         reader.allow_anchors();
+
         match reader.enter(&mut self.decoder.errors)? {
             (Container::Map, _) => {
                 while !reader.ends()? {
@@ -253,11 +258,13 @@ impl<'a> Builder<'a> {
         if key.text.starts_with(EXTENSION_PREFIX) {
             return reader.node(errors).map(drop);
         }
+
         let Some(name) = SECTIONS.into_iter().find(|&name| name == key.text) else {
             let message = unknown_key(&key.text, "the config", &SECTIONS, &LATER_SECTIONS);
             errors.push(key.at, message);
             return reader.node(errors).map(drop);
         };
+
         let is_here = |file: usize| file == self.file || !LISTS.contains(&name);
         let mut seen = self.seen.iter();
         if let Some(&(_, file, first)) =
@@ -276,11 +283,13 @@ impl<'a> Builder<'a> {
             return reader.node(errors).map(drop);
         }
         self.seen.push((name, self.file, key.at));
+
         if name == "targets" {
             let result = self.targets(reader);
             self.note_variables(name);
             return result;
         }
+
         let node = reader.node(errors)?;
         if name == "defaults" && config_reader::is_empty(&node) {
             return Ok(());
@@ -292,11 +301,13 @@ impl<'a> Builder<'a> {
             self.discover = Some(node);
             return Ok(());
         }
+
         if !LISTS.contains(&name) {
             self.config.outline.add_section(name, &node);
         }
         self.read_section(name, node);
         self.note_variables(name);
+
         if name == "defaults"
             && self
                 .inherited
@@ -318,6 +329,7 @@ impl<'a> Builder<'a> {
             "defaults" => self.written_defaults = Some(shared::Tree::of(&node)),
             _ => {}
         }
+
         match name {
             "node" => sections::node(decoder, node, &mut config.node),
             "api" => sections::api(decoder, node, &mut config.api),
@@ -366,6 +378,7 @@ impl<'a> Builder<'a> {
             None => sections::defaults_ahead(self.text, &self.decoder),
         };
         self.inherited.get_or_insert_with(|| defaults.clone());
+
         let (container, at) = reader.enter(&mut self.decoder.errors)?;
         if !matches!(container, Container::List) {
             let message = "'targets' must be a list; start each item with '- name: …'";
@@ -378,6 +391,7 @@ impl<'a> Builder<'a> {
             }
             return Ok(());
         }
+
         while !reader.ends()? {
             let item = reader.node(&mut self.decoder.errors)?;
             if self.names.targets() >= TARGETS_MAX {

@@ -144,9 +144,11 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
         // Replication has withheld a literal password.
         return trees(Place::section(STATUS_PAGE), &old, &new, |_| true);
     }
+
     let old = current.and_then(|item| StatusPage::decode(&item.content).ok());
     let old = old.unwrap_or_default();
     let page = new.status_page.as_deref().cloned().unwrap_or_default();
+
     let [before, after] = [&old, &page].map(|page| {
         let groups = page.groups.iter().map(|(name, services)| {
             let services: Vec<&str> = services.iter().map(|it| &**it).collect();
@@ -168,7 +170,9 @@ pub fn status_page(current: Option<&Item>, own: &Outline, new: &Config) -> Vec<K
         );
         all
     });
+
     let changes = differing(&before, &after).map(|key| change(key, &before, &after));
+
     let is_path_known = old.logo.is_none() || own.sections.contains_key(STATUS_PAGE);
     let written = own.changes(&new.outline).into_iter();
     let written = written.filter(|(section, _)| is_path_known && *section == STATUS_PAGE);

@@ -37,6 +37,7 @@ pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, 
             _ => decoder.fail(at, format!("this version has no section '{section}'")),
         }
     };
+
     match resolved {
         Some(resolved) if decoder.errors.count() == 0 => Ok(resolved),
         _ => Err(decoder.errors.into_sorted("body")),

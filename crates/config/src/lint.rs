@@ -64,16 +64,19 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
             *parent = Some(target);
         }
     }
+
     let receives = |sink: &Sink, target| sink.subscriptions.down && is_routed_to(sink, target);
     for (target, name) in pairs {
         let sinks = config.alerting.sinks.iter().map(|it| &it.sink);
         let mut sinks = sinks.filter(|sink| receives(sink, target)).peekable();
+
         if parents[name].is_some_and(|it| it.paused) && !target.paused {
             warn(format!(
                 "'{}' depends on '{name}', which is paused, so nothing is suppressed",
                 target.name
             ));
         }
+
         let after = sinks.clone().map(|it| it.after).min();
         let notified = after.map(|it| it + target.interval * u32::from(target.rule.fall));
         if let (Some(parent), Some(notified)) = (parents[name], notified)
@@ -86,6 +89,7 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
                 target.name
             ));
         }
+
         if let (Some(parent), Some(_)) = (parents[name], sinks.peek())
             // The alert of the parent's own dependency also suppresses.
             && parent.alerting.iter().all(|it| it.depends_on.is_empty())
@@ -126,6 +130,7 @@ fn alerting(alerting: &Alerting, now: base::Wall, warn: &mut dyn FnMut(String)) 
             warn(format!("sink '{}' {message}", sink.name));
         }
     }
+
     let mut names = BTreeSet::new();
     for window in &alerting.windows {
         let name = &window.name;
@@ -183,6 +188,7 @@ fn api(config: &Config, warn: &mut dyn FnMut(String)) {
                 .to_owned(),
         );
     }
+
     let is_wildcard = |url: &str| url.contains("//0.0.0.0") || url.contains("//[::]");
     if api.url.as_deref().is_some_and(is_wildcard) {
         warn(
@@ -190,6 +196,7 @@ fn api(config: &Config, warn: &mut dyn FnMut(String)) {
                 .to_owned(),
         );
     }
+
     let collides = |it: std::net::SocketAddr| {
         let is_shared = it.ip().is_unspecified() || api.listen.ip().is_unspecified();
         it.port() != 0 && it.port() == api.listen.port() && (is_shared || it == api.listen)
@@ -197,6 +204,7 @@ fn api(config: &Config, warn: &mut dyn FnMut(String)) {
     if api.public_listen.is_some_and(collides) {
         warn("'api.public_listen' has the port of 'api.listen'; use another".to_owned());
     }
+
     let guard = net::guard::Guard::opening(Vec::new());
     for range in &api.allow_targets {
         let is_private = |address| match address {
@@ -229,6 +237,7 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
             "'{key}' has no effect without 'cluster.listen' or --cluster-listen"
         ));
     }
+
     let mut report = |message: &str, applies: &dyn Fn(&Definition) -> bool| {
         let targets = config.targets.iter().filter(|it| applies(it));
         let names = Vec::from_iter(targets.map(|it| &*it.name));
@@ -236,6 +245,7 @@ fn standalone(config: &Config, warn: &mut dyn FnMut(String)) {
             warn(format!("{message}: {}", abbreviate(&names)));
         }
     };
+
     // An exported definition lists the default, which is 0 or 2.
     report(
         "'confirm' has no effect without 'cluster.listen' or --cluster-listen; remove it from",

@@ -113,6 +113,7 @@ pub fn read(text: &str, limit: usize, lookup: Lookup<'_>) -> Result<List, LineEr
         numbers: HashMap::new(),
         lookup,
     };
+
     let mut seen = HashMap::new();
     for (line, row) in rows.iter().map(|row| (row.line, row)) {
         let content = (
@@ -131,10 +132,12 @@ pub fn read(text: &str, limit: usize, lookup: Lookup<'_>) -> Result<List, LineEr
             errors.push((line, why));
         }
     }
+
     if rows.is_empty() && list.heartbeats.is_empty() && errors.is_empty() {
         let message = "the list has no address; enter one URL or host:port per line";
         errors.push((1, message.to_owned()));
     }
+
     errors.sort_by_key(|(line, _)| *line);
     if errors.is_empty() {
         Ok(list)
@@ -169,17 +172,20 @@ impl Target {
             let scheme = address::split_scheme(given).0;
             format!("no kind of check has the scheme '{scheme}'; to check the port, use host:port")
         })?;
+
         let name = match &*row.name {
             "" => address::name(given),
             "." | ".." => return Err("this name cannot be part of a URL".to_owned()),
             name => name.to_owned(),
         };
         check_name(&name).map_err(|why| why.to_string())?;
+
         let mut probe = row.probe.clone();
         let mut warnings = row.warnings.clone();
         if address::implies_tls(kind, given) == Some(true) {
             probe["tls"] = true.into();
         }
+
         if kind == "domain" && probe.get("expires").is_none() {
             let note = crate::expiry::manual_date_note(&address::complete(kind, given));
             warnings.extend(note.map(|text| Warning {
@@ -196,6 +202,7 @@ impl Target {
                 "the label 'status_page' publishes the target on the status page",
             ));
         }
+
         Ok(Self {
             line: row.line,
             name,
@@ -219,6 +226,7 @@ impl Target {
         for (key, value) in self.keys.as_object().into_iter().flatten() {
             keys[key] = value.clone();
         }
+
         // A default gives way to the row's own value.
         let span = |key: &str| settings::duration(keys[key].as_str()?, "s");
         if span("timeout")
@@ -230,12 +238,14 @@ impl Target {
                 None => keys["timeout"] = keys["interval"].clone(),
             }
         }
+
         if let Some(group) = &self.group {
             keys["group"] = text(group);
         }
         for (name, value) in &self.labels {
             keys["labels"][name] = text(value);
         }
+
         let parsed = probes::target::parse_target(&self.name, &keys.to_string(), &|_| None);
         parsed.map_err(|errors| Vec::from_iter(errors.into_iter().map(|it| it.message)).join("; "))
     }
@@ -272,11 +282,13 @@ impl Names<'_> {
                 *number += 1;
                 format!("{stem}-{number}")
             });
+
             let is_given = name == row.name;
             let is_taken = self.used.contains(&name) || (!is_given && self.given.contains(&name));
             if is_taken || check_name(&name).is_err() {
                 continue;
             }
+
             let existing = (self.lookup)(&name);
             if existing.as_ref().is_none_or(|it| it.probe == target.probe) {
                 self.used.insert(name.clone());

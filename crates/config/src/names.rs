@@ -48,6 +48,7 @@ impl Names {
             let Some(first) = self.places.get(owner) else {
                 continue;
             };
+
             let of_file = if first.file == place.file {
                 String::new()
             } else {
@@ -64,6 +65,7 @@ impl Names {
                 "duplicate target name {text} (first defined on line {line}{of_file}); {remedy}"
             ));
         }
+
         self.titles
             .extend(title.map(|title| (title, Arc::clone(&name))));
         self.places.insert(name, place);

@@ -62,6 +62,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Oidc> {
         let message = "'oidc' requires 'client_secret' or 'client_secret_file'";
         decoder.error(fields.at, message);
     }
+
     let issuer = fields.read(decoder, "issuer", |r, k, n| r.parsed(k, n, issuer));
     let client_id = fields.read(decoder, "client_id", name);
     let keys = ("client_secret", "client_secret_file");
@@ -73,6 +74,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Oidc> {
     let session = fields.read(decoder, "session", session);
     let route = route(decoder, &mut fields);
     fields.finish(decoder, &[]);
+
     Some(Oidc {
         issuer: issuer?,
         client_id: client_id?,
@@ -153,6 +155,7 @@ pub(crate) fn warnings(api: &Api) -> Vec<String> {
         "'api.oidc.roles' grants the role read, but reads need no credentials; {}",
         crate::CLOSE_READS
     );
+
     let warnings = [
         (
             // This is no error, so that a reload can take the last group's role away.

@@ -187,6 +187,7 @@ impl Builder {
             schema["description"] = entry.description.into();
             properties.insert((*key).to_owned(), schema);
         }
+
         let mut schema =
             json!({ "type": "object", "properties": properties, "additionalProperties": false });
         let required = all.iter().filter(|(_, entry)| entry.is_required);
@@ -222,6 +223,7 @@ impl Builder {
         if let Some(name) = kind.strip_prefix("key of ") {
             return json!({ "enum": Vec::from_iter(keys_of(name).all.keys()) });
         }
+
         if let Some((low, high)) = kind.split_once("..") {
             let [low, high] = [low, high].map(|it| it.parse::<u64>().expect("a valid range"));
             return or_text(
@@ -236,6 +238,7 @@ impl Builder {
             let names = kind.split('/').map(value);
             return or_text(json!({ "enum": names.collect::<Value>() }), &any_case(kind));
         }
+
         match kind {
             "text" => json!({ "type": ["string", "number", "boolean"] }),
             "boolean" => or_text(

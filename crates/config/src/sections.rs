@@ -52,6 +52,7 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     let Some(mut fields) = decoder.fields("'node'", tree) else {
         return;
     };
+
     let node_name = |r: &mut Decoder<'_>, key: &str, node: &Tree<'_>| -> Option<Arc<str>> {
         r.parsed(key, node, |text| {
             check_node_name(text).map(|()| text.into())
@@ -64,6 +65,7 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
     let retention = fields.read(decoder, "retention_months", |r, k, n| {
         r.integer(k, n, 1..=120)
     });
+
     if let Some(tree) = fields.take("uplink") {
         node.uplink = uplink(decoder, tree);
     }
@@ -71,6 +73,7 @@ pub(crate) fn node(decoder: &mut Decoder<'_>, tree: Tree<'_>, node: &mut Node) {
         node.docker = Daemons::read(decoder, tree);
     }
     fields.finish(decoder, &[]);
+
     node.name = name.unwrap_or_else(|| Arc::clone(&node.name));
     node.zone = zone.unwrap_or_else(|| Arc::clone(&node.zone));
     node.weight = weight.map_or(node.weight, narrow);
@@ -114,11 +117,13 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     let Some(mut fields) = decoder.fields("'api'", tree) else {
         return;
     };
+
     let listen = fields.read(decoder, "listen", Decoder::socket);
     api.token = crate::tokens::secret(decoder, &mut fields);
     let has_url = fields.has("url");
     let written = fields.read(decoder, "url", written_url);
     api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
+
     if let Some(node) = fields.take("read") {
         crate::api_access::read(decoder, node, api);
     }
@@ -142,6 +147,7 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
         }
     }
     fields.finish(decoder, &[]);
+
     api.listen = listen.unwrap_or(api.listen);
     api.url = written.as_deref().map(without_login);
     api.url_with_login = written
@@ -176,6 +182,7 @@ pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut C
     let Some(mut fields) = decoder.fields("'cluster'", tree) else {
         return;
     };
+
     cluster.listen = fields.read(decoder, "listen", |r, k, n| {
         r.parsed(k, n, Address::parse_listen)
     });
@@ -195,6 +202,7 @@ pub(crate) fn cluster(decoder: &mut Decoder<'_>, tree: Tree<'_>, cluster: &mut C
     cluster.keyring = ring.unwrap_or_default();
     let label = fields.read(decoder, "label", label);
     cluster.label = label.unwrap_or_default();
+
     fields.finish(decoder, &LATER_CLUSTER);
 }
 

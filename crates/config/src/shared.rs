@@ -112,6 +112,7 @@ fn references(item: &Item) -> BTreeSet<String> {
     let fields: BTreeMap<String, Tree> = serde_json::from_slice(&item.content).unwrap_or_default();
     let mut pending = Vec::from_iter(&fields);
     let mut found = BTreeSet::new();
+
     while let Some((key, tree)) = pending.pop() {
         match tree {
             // These select neither a receiver nor a list.
@@ -157,12 +158,14 @@ impl SharedSections {
         let Tree::List(trees) = Tree::of(node) else {
             return;
         };
+
         let mut items = self.sections.remove(section).unwrap_or_default();
         items.extend(
             trees
                 .into_iter()
                 .filter_map(|tree| self.item(section, tree, defaults, decoder.env())),
         );
+
         let bytes: usize = items.iter().map(|item| item.content.len()).sum();
         if bytes > BYTES_MAX {
             decoder.error(
@@ -186,9 +189,11 @@ impl SharedSections {
         let (Tree::Text(name) | Tree::Plain(name)) = fields.get("name")? else {
             return None;
         };
+
         // The name identifies the item, so it must not depend on the node that reads it.
         let name: Arc<str> = expand(name, env).ok()?.into();
         fields.insert("name".to_owned(), Tree::Text(escape(&name).into_owned()));
+
         literals::visit(section, &mut fields, &mut |value| {
             let digest = Sha256::digest(encode(&(&*name, &*value)));
             let fingerprint = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
@@ -196,6 +201,7 @@ impl SharedSections {
             self.secrets
                 .insert((Arc::clone(&name), fingerprint), secret);
         });
+
         self.programs.extend(fields.get("exec").cloned());
         fields.extend(defaults.map(|tree| ("defaults".to_owned(), tree.clone())));
         Some(Item {
@@ -273,6 +279,7 @@ impl SharedSections {
             let page = StatusPage::decode(&item.content).map_err(|_| TOO_NEW)?;
             return Ok(Resolved::Page(Arc::new(page)));
         }
+
         let mut fields: BTreeMap<String, Tree> =
             serde_json::from_slice(&item.content).map_err(|_| TOO_NEW)?;
         if !exec
@@ -282,6 +289,7 @@ impl SharedSections {
         {
             return Err("the sink runs a program that is not listed in this node's config file; add the sink there or set node.exec".to_owned());
         }
+
         let mut decoder = Decoder::new(env);
         let defaults = match fields.remove("defaults") {
             Some(tree) => {
@@ -289,6 +297,7 @@ impl SharedSections {
             }
             None => Defaults::built_in(),
         };
+
         let list = self.node(&item.name, section, Tree::List(vec![Tree::Map(fields)]))?;
         let resolved = match section {
             ALERTS => notify::config::sinks(&mut decoder, list)
@@ -308,6 +317,7 @@ impl SharedSections {
                 .map(Resolved::Page),
             _ => None,
         };
+
         let errors = decoder.errors.into_sorted("").into_iter();
         let errors: Vec<String> = errors.map(|error| error.message).collect();
         if errors.is_empty() {

@@ -223,6 +223,7 @@ impl StatusPage {
         if let Some(url) = self.logo.as_ref().and_then(Logo::to_url) {
             json["logo"] = url.into();
         }
+
         let targets = self.targets.iter().map(|(target, name)| match name {
             Some(name) => json!({ "target": text(target), "name": text(name) }),
             None => text(target),
@@ -230,6 +231,7 @@ impl StatusPage {
         if !self.targets.is_empty() {
             json["targets"] = targets.collect();
         }
+
         let groups = self.groups.iter().map(|(name, services)| match &services[..] {
             [] => json!({ "name": text(name) }),
             _ if name.is_empty() => json!({ "services": Vec::from_iter(services.iter().map(text)) }),
@@ -238,6 +240,7 @@ impl StatusPage {
         if !self.groups.is_empty() {
             json["groups"] = groups.collect();
         }
+
         self.add_options(&mut json);
         self.add_branding(&mut json);
         json
@@ -281,6 +284,7 @@ pub(crate) fn read(
         "'status_page'"
     };
     let mut fields = decoder.fields(place, node)?;
+
     let mut page = StatusPage::default();
     if is_named {
         name_and_path(decoder, &mut fields, &mut page);
@@ -291,11 +295,13 @@ pub(crate) fn read(
              `status_pages: [{ name: customers, path: … }]`";
         decoder.error(node.at, message.to_owned());
     }
+
     content(decoder, &mut fields, &mut page);
     branding::read(decoder, &mut fields, &mut page, is_in_file);
     page.host = fields.read(decoder, "host", |r, k, n| r.parsed(k, n, address::host));
     let access = access(decoder, &mut fields, is_in_file);
     fields.finish(decoder, &[]);
+
     page.access = access?;
     (page.name.is_some() == is_named).then_some(page)
 }
@@ -317,12 +323,14 @@ pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut
     let nodes = decoder.list(STATUS_PAGES, node).unwrap_or_default();
     let count = config.status_pages.len() + nodes.len();
     decoder.at_most(at, STATUS_PAGES, count, "entries", PAGES_MAX);
+
     for node in nodes.into_iter().take(PAGES_MAX) {
         let at = node.at;
         let written = replication::written(&node);
         let Some(page) = read(decoder, STATUS_PAGES, node, true) else {
             continue;
         };
+
         let name = page.id();
         let mut known = config.status_pages.iter();
         let error = known.find_map(|other| {
@@ -335,9 +343,11 @@ pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut
         if let Some(error) = error {
             decoder.error(at, error);
         }
+
         items.push(replication::settings(&page, written));
         config.status_pages.push(Arc::new(page));
     }
+
     replication::add(decoder, &mut config.shared, STATUS_PAGES, at, items);
 }
 
@@ -471,6 +481,7 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
     let at = node.at;
     let items = decoder.list("groups", node).unwrap_or_default();
     decoder.at_most(at, "groups", items.len(), "entries", GROUPS_MAX);
+
     let mut groups = Vec::new();
     let mut names = BTreeSet::new();
     let mut listed = BTreeSet::new();
@@ -485,6 +496,7 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
                 .require(decoder, "name")
                 .read_at(decoder, "name", name)
         };
+
         let nodes = fields.take("services");
         let nodes = nodes.and_then(|node| decoder.one_or_more("services", node));
         let mut services = Vec::new();
@@ -498,6 +510,7 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
             }
             services.push(service);
         }
+
         if let Some((group, at)) = group {
             if !names.insert(Arc::clone(&group)) {
                 let group = quote(&group);
@@ -507,6 +520,7 @@ fn groups(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<(Arc<str>, Vec<Arc<s
         }
         fields.finish(decoder, &[]);
     }
+
     decoder.at_most(at, "groups", listed.len(), "services", SERVICES_MAX);
     groups
 }

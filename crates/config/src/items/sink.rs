@@ -30,11 +30,13 @@ pub fn validate(
     let at = node.at;
     secrets::restore(&mut decoder, &mut node, stored);
     let settings = node.clone().into_value();
+
     if matches!(name, "." | "..") {
         decoder.error(at, "this name cannot be part of a URL; choose another");
     }
     set_name(&mut decoder, &mut node, name);
     let sink = read(&mut decoder, node, Source::Request);
+
     // A password may look like a shell variable. The other warnings are about settings without effect,
     // because the sink itself carries those about its templates.
     let warnings = Vec::from_iter(decoder.warnings.lines());
@@ -44,6 +46,7 @@ pub fn validate(
             .unwrap_or(warning);
         decoder.error(at, format!("{warning} this sink"));
     }
+
     match sink {
         Some(sink) if decoder.errors.count() == 0 => Ok((sink, settings)),
         _ => Err(decoder.errors.into_sorted("body")),
@@ -72,6 +75,7 @@ fn restrict(decoder: &mut Decoder<'_>, parent: &str, node: &Node<'_>) {
         let message = format!("{key}: a sink from the API or the web UI cannot {what}, {REMEDY}");
         decoder.error(at, Diagnostic::needs_file(message));
     };
+
     match &node.kind {
         Kind::Scalar { text, .. } => {
             if Pieces(text).any(|piece| matches!(piece, Ok(Piece::Variable { .. }))) {
@@ -143,6 +147,7 @@ pub fn shorten(root: &mut Node<'_>) {
         let Kind::Map(inner) = &mut value.kind else {
             continue;
         };
+
         // A form's list of URLs may have only one.
         for (_, url) in inner.iter_mut().filter(|it| it.0.text == "url") {
             if let Kind::List(items) = &mut url.kind
@@ -151,6 +156,7 @@ pub fn shorten(root: &mut Node<'_>) {
                 *url = items.remove(0);
             }
         }
+
         if let [(key, only)] = &inner[..]
             && kinds().any(|it| it == kind.text)
         {

@@ -29,6 +29,7 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
             }
         }
         known.matchers(&sink.of, &subject, warn);
+
         let names = sink.of.iter().filter(|it| &*it.name == "alertname");
         let wants = sink.subscriptions;
         for name in names.flat_map(listed_values).filter(|it| is_alert_name(it)) {
@@ -49,10 +50,12 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
             }
         }
     }
+
     named_sinks(config, warn);
     for window in &config.alerting.windows {
         known.matchers(&window.of, &format!("window '{}'", window.name), warn);
     }
+
     let of_targets = config.targets.iter().flat_map(|target| {
         let parents = target.alerting.iter().flat_map(|it| &it.depends_on);
         parents.map(|parent| (&target.name, &**parent))
@@ -66,6 +69,7 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
             ));
         }
     }
+
     for page in config.status_page.iter().chain(&config.status_pages) {
         known.any_page(page, warn);
     }
@@ -73,6 +77,7 @@ pub(super) fn check(config: &Config, warn: &mut dyn FnMut(String)) {
     for page in &config.status_pages {
         known.named_page(page, warn);
     }
+
     for label in config.metrics.labels.iter().filter(|_| known.is_complete) {
         if !known.labels.contains_key(&**label) && &**label != "group" {
             warn(format!(
@@ -142,12 +147,14 @@ impl<'a> Known<'a> {
                 by_key.entry(key).or_default().insert(value);
             }
         }
+
         let mut labels: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
         for (key, values) in by_key {
             for name in BTreeSet::from([key.to_owned(), label_name(key)]) {
                 labels.entry(name).or_default().extend(&values);
             }
         }
+
         let targets = config.targets.iter();
         let names = targets.flat_map(|it| [&it.name].into_iter().chain(&it.title));
         Self {
@@ -208,6 +215,7 @@ impl<'a> Known<'a> {
 
     fn matchers(&self, matchers: &[Matcher], subject: &str, warn: &mut dyn FnMut(String)) {
         let mut is_checkable = self.is_complete && !matchers.is_empty();
+
         let names = matchers.iter().filter(|it| &*it.name == "alertname");
         let is_for_nodes = names
             .flat_map(listed_values)
@@ -220,6 +228,7 @@ impl<'a> Known<'a> {
             |it: &Matcher| &*it.name == "node" && !listed_values(it).contains(&String::new());
         let is_only_for_nodes = is_for_nodes && names.all(|it| !is_about_targets(&it))
             || self.is_complete && self.is_about_nodes("node") && matchers.iter().any(names_node);
+
         for matcher in matchers {
             let label = &*matcher.name;
             let is_listed = listed_values(matcher).into_iter().any(|it| !it.is_empty());
@@ -230,6 +239,7 @@ impl<'a> Known<'a> {
                     "'match' of {subject} selects nothing, because alerts about nodes have no label '{label}'"
                 ));
             }
+
             // Unlike a node's name, a zone is easily taken for a property of its targets.
             let is_zone = label == "zone" && self.is_about_nodes(label);
             if self.is_complete && is_listed && is_zone && !is_for_nodes {
@@ -238,6 +248,7 @@ impl<'a> Known<'a> {
                      targets; add the label 'zone' to the targets, or match 'alertname: ZoneUnreachable'"
                 ));
             }
+
             for value in listed_values(matcher) {
                 is_checkable &= !is_for_nodes && !self.is_about_nodes(label);
                 // In such an alert, `target` is the name of a node or a zone.
@@ -256,6 +267,7 @@ impl<'a> Known<'a> {
                 }
             }
         }
+
         let mut targets = self.config.targets.iter();
         if is_checkable && !targets.any(|target| matchers.iter().all(|it| covers(it, target))) {
             warn(format!(
@@ -302,6 +314,7 @@ impl<'a> Known<'a> {
                 "{subject} shows no target; add 'targets' or 'match'"
             ));
         }
+
         let mut missing =
             BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
         for target in &self.config.targets {
@@ -317,6 +330,7 @@ impl<'a> Known<'a> {
                 missing.remove(target.title());
             }
         }
+
         for service in missing.into_iter().filter(|_| self.is_complete) {
             warn(format!(
                 "'groups' of {subject} lists '{service}', but the page shows no target under that name"
@@ -331,11 +345,13 @@ impl<'a> Known<'a> {
         let mut public = BTreeSet::new();
         let mut labelled = BTreeMap::new();
         let page = self.config.status_page.clone().unwrap_or_default();
+
         for target in page.targets.keys().filter(|it| !self.may_be_target(it)) {
             warn(format!(
                 "'status_page.targets' lists '{target}', which is not a target in this config"
             ));
         }
+
         for target in &self.config.targets {
             let label = |name: &str| {
                 let found = target.labels.iter().find(|(key, _)| **key == *name);
@@ -350,11 +366,13 @@ impl<'a> Known<'a> {
                     target.name
                 ));
             }
+
             let name = page.public_name((&target.name, target.title()), value);
             let is_selected = || page.selection.as_ref().is_some_and(|it| it.selects(target));
             let name = name.or_else(|| is_selected().then(|| target.title()));
             public.extend(name);
             public.extend((name == Some(target.title())).then_some(&*target.name));
+
             match (name, group) {
                 (Some(name), Some(group)) => {
                     if listed.get(name).is_some_and(|it| *it != group) {
@@ -376,6 +394,7 @@ impl<'a> Known<'a> {
                 _ => {}
             }
         }
+
         let is_misspelled = |key: &&str| {
             let letters = key.replace(['-', '_', '.', ' '], "").to_ascii_lowercase();
             letters == "statuspage" && *key != LABEL
@@ -387,6 +406,7 @@ impl<'a> Known<'a> {
                 "the label '{key}' does not publish a target; rename it to '{LABEL}'"
             ));
         }
+
         if let Some(page) = self
             .config
             .status_page
@@ -407,6 +427,7 @@ impl<'a> Known<'a> {
                 }
             }
         }
+
         for service in listed.into_keys().filter(|_| self.is_complete) {
             if !public.contains(service) {
                 warn(format!(

@@ -49,6 +49,7 @@ impl Header {
             .filter(|it| it.0.1.len() <= COLUMNS_MAX)?;
         let keys = Vec::from_iter(cells.iter().map(|cell| fold(cell)));
         let column = |name: &str| keys.iter().position(|key| key == name);
+
         let has_hosts = |at: &usize| {
             below
                 .iter()
@@ -65,6 +66,7 @@ impl Header {
             .headers()
             .filter_map(column)
             .find(|at| *at != address);
+
         let mut columns = Vec::from_iter(cells.iter().map(|it| Column::of(it)));
         let mut first = BTreeMap::new();
         for (at, (column, key)) in columns.iter_mut().zip(&keys).enumerate() {
@@ -77,6 +79,7 @@ impl Header {
                 _ => Role::Dropped,
             };
         }
+
         Some(Self {
             line: *line,
             separator,

@@ -78,6 +78,7 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
             text.truncate(text.trim_end_matches(".0").len());
         }
     }
+
     let kind = cells.get(&Role::Kind).and_then(|it| meaning(&KINDS, &it.1));
     // Requesting the URL of another service's heartbeat would report the job as alive.
     row.is_heartbeat = kind == Some("push")
@@ -87,6 +88,7 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
     if row.is_heartbeat || row.address.is_empty() {
         return Ok(());
     }
+
     let needs_keyword = cells
         .get(&Role::Kind)
         .is_some_and(|it| fold(&it.1) == "keyword");
@@ -97,8 +99,10 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
             effect: Effect::WeakerCheck,
         });
     }
+
     pause(row, &mut cells);
     schedule(row, &mut cells);
+
     // Exports have the port 0 for monitors without one.
     cells.retain(|role, cell| *role != Role::Port || cell.1 != "0");
     if kind != Some("icmp")
@@ -107,6 +111,7 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
         row.address = with_port(&row.address, &port)?;
     }
     choose_kind(row, &mut cells);
+
     match address::kind(&row.address) {
         Some("http") => {
             keywords(row, &mut cells);
@@ -137,6 +142,7 @@ pub(super) fn apply(row: &mut Row, mut cells: Cells<'_>) -> Result<(), String> {
         }),
         _ => {}
     }
+
     for (column, _) in cells.into_values() {
         reject(row, column, "this check has no such setting");
     }
@@ -211,6 +217,7 @@ fn schedule(row: &mut Row, cells: &mut Cells<'_>) {
             |text: &str| duration(text, unit).filter(|it| (SHORTEST..=longest).contains(it));
         take(row, cells, role, &remedy, parse)
     };
+
     let mut interval = read(Role::Interval, Duration::from_hours(24));
     let mut timeout = read(Role::Timeout, TIMEOUT_MAX);
     match (interval, timeout) {
@@ -228,6 +235,7 @@ fn schedule(row: &mut Row, cells: &mut Cells<'_>) {
         }
         _ => {}
     }
+
     for (key, span) in [("interval", interval), ("timeout", timeout)] {
         if let Some(span) = span {
             row.keys[key] = duration_text(span).into();
@@ -284,6 +292,7 @@ fn with_scheme(given: &str, scheme: &str) -> Option<String> {
         _ => (authority, None),
     };
     let has_path = rest.trim_end_matches('/').contains(['/', '?']);
+
     Some(match (scheme, &*own, port) {
         // These are left to the check of the address, which a scheme would satisfy.
         _ if !given.contains(['.', ':']) || given.parse::<ipnet::IpNet>().is_ok() => {
@@ -321,6 +330,7 @@ fn keywords(row: &mut Row, cells: &mut Cells<'_>) {
     // UptimeRobot ignores case by default, and its export does not have that setting.
     let case = case.unwrap_or(if rule.is_some() { ANY_CASE } else { "" });
     let rule = rule.map_or(Some("matches"), |it| meaning(&RULES, &it.1));
+
     for (role, rule) in [
         (Role::Keyword, rule),
         (Role::Forbidden, Some("not_matches")),
@@ -371,6 +381,7 @@ fn request(row: &mut Row, cells: &mut Cells<'_>) {
     ) {
         row.address = url;
     }
+
     // A list of an API's routes must not make a node send DELETE every few seconds.
     let needs_body = row.probe.get("expect").is_some();
     let is_allowed = |it: &String| {
@@ -386,6 +397,7 @@ fn request(row: &mut Row, cells: &mut Cells<'_>) {
     if let Some(method) = method.filter(|it| it != "GET") {
         row.probe["method"] = method.into();
     }
+
     let expected = take(
         row,
         cells,

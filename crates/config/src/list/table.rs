@@ -41,12 +41,14 @@ pub(super) fn read(text: &str, limit: usize, list: &mut List, errors: &mut LineE
         }
         _ => Box::new(lines(&text, header.as_ref().map_or(0, |it| it.line))),
     };
+
     let mut valid = Vec::new();
     for (count, (line, row)) in rows.enumerate() {
         if count == limit {
             *errors = vec![(line, format!("a list is limited to {limit} rows; split it"))];
             return Vec::new();
         }
+
         if let Ok(Row {
             is_heartbeat: true,
             name,
@@ -79,6 +81,7 @@ fn lines(text: &str, skipped: usize) -> impl Iterator<Item = (usize, Result<Row,
         if address.is_empty() || address.starts_with('#') || address == END {
             return None;
         }
+
         let (name, address) = split_name(address);
         let before_query = address.split('?').next().unwrap_or_default();
         let may_be_columns = skipped == 0 && !text.starts_with('"');
@@ -90,6 +93,7 @@ fn lines(text: &str, skipped: usize) -> impl Iterator<Item = (usize, Result<Row,
             let why = format!("this line is not a single address or name=address; {HEADER_REMEDY}");
             return Some((line, Err(why)));
         }
+
         let row = Row {
             name: name.to_owned(),
             address: address.to_owned(),
@@ -160,6 +164,7 @@ fn row(header: &Header, cells: Vec<String>) -> Result<Row, String> {
     if cells.iter().any(|cell| cell.ends_with(END)) {
         return Err("a quote in this row is never closed; close or remove it".to_owned());
     }
+
     let mut row = Row::default();
     let mut others = Cells::new();
     for (at, cell) in cells.into_iter().enumerate().filter(|it| !it.1.is_empty()) {
@@ -177,6 +182,7 @@ fn row(header: &Header, cells: Vec<String>) -> Result<Row, String> {
             role => drop(others.insert(role, (column, cell))),
         }
     }
+
     let text = |role| others.remove(&role).map(|it| it.1).unwrap_or_default();
     [row.address, row.name, row.group] = [Role::Address, Role::Name, Role::Group].map(text);
     settings::apply(&mut row, others)?;

@@ -57,10 +57,12 @@ pub(crate) fn is_harmless(mark: Mark, text: &str) -> bool {
         Err(_) => text,
     });
     let literal: String = literal.collect();
+
     let is_common = |text: &str| {
         let mut words = text.split(['/', '?', '&', '=', ':', '.', ' ']);
         words.all(|word| word.is_empty() || is_among(COMMON_WORDS, word))
     };
+
     match (mark, literal.split_once("://")) {
         (Mark::Host, _) => !literal.contains('@'),
         (Mark::Proxy, None) if literal == "none" => true,

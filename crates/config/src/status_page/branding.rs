@@ -37,12 +37,14 @@ pub(super) fn read(
             *image = from_file(decoder, (key, file_key), &node, logo::FILE_MAX, parse);
         }
     }
+
     let keys = ("stylesheet", "stylesheet_file");
     let file = file(decoder, fields, keys, is_in_file);
     page.stylesheet = fields.read(decoder, keys.0, |r, k, n| text(r, k, n, STYLESHEET_MAX));
     if let Some(node) = file {
         page.stylesheet = from_file(decoder, keys, &node, STYLESHEET_MAX, stylesheet);
     }
+
     page.description = fields.read(decoder, "description", |r, k, n| {
         text(r, k, n, MARKDOWN_MAX)
     });
@@ -63,6 +65,7 @@ pub(super) fn read(
     if let Some(timezone) = fields.read(decoder, "timezone", zone) {
         page.timezone = timezone;
     }
+
     let strings = fields.take("strings");
     let strings = strings.and_then(|node| decoder.pairs("'strings'", node));
     for (key, node) in strings.unwrap_or_default() {
@@ -213,11 +216,13 @@ impl StatusPage {
                 self.timezone.iana_name().filter(|it| *it != "UTC"),
             ),
         ];
+
         for (key, text) in texts {
             if let Some(text) = text {
                 json[key] = escape(text).into();
             }
         }
+
         if self.hides_title {
             json["hide_title"] = true.into();
         }

@@ -88,6 +88,7 @@ pub(super) fn add_default(
             .insert(STATUS_PAGE.into(), vec![page.item()]);
         return;
     }
+
     add(
         decoder,
         shared,
@@ -95,6 +96,7 @@ pub(super) fn add_default(
         at,
         vec![settings(page, written)],
     );
+
     for item in shared.sections.get_mut(STATUS_PAGE).into_iter().flatten() {
         // JSON can pass for a list of unknown tags. One further byte is a tag without a value.
         if StatusPage::decode(&item.content).is_ok() {
@@ -124,6 +126,7 @@ pub(crate) fn resolve(
     let Kind::Map(pairs) = &mut node.kind else {
         return None;
     };
+
     pairs.retain(|(key, _)| section != STATUS_PAGE || key.text != "name");
     let [logo, icon, stylesheet] = FILES.map(|[_, path, content]| {
         pairs.retain(|(key, _)| key.text != path);
@@ -132,6 +135,7 @@ pub(crate) fn resolve(
             .next()?;
         STANDARD.decode(decoder.written(content, &node)?).ok()
     });
+
     let mut page = super::read(decoder, section, node, true)?;
     page.logo = logo.and_then(|it| Logo::new(&it)).or(page.logo);
     page.icon = icon.and_then(|it| Logo::new(&it)).or(page.icon);
@@ -178,6 +182,7 @@ impl StatusPage {
         for origin in &self.embed {
             w.field_bytes(7, origin.as_bytes());
         }
+
         Item {
             name: DEFAULT_ITEM.into(),
             content: w.finish().into(),

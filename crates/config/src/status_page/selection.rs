@@ -21,12 +21,14 @@ impl Selection {
         if matches!(&node.kind, Shape::Map(labels) if labels.is_empty()) {
             return decoder.fail(at, "'match' is empty; add a label or remove the key");
         }
+
         let mut matchers = matchers(decoder, node);
         matchers.sort_by(|a, b| a.name.cmp(&b.name));
         if matchers.iter().any(|it| &*it.name == "alertname") {
             let message = "a page selects targets, not alerts; remove 'alertname' from 'match'";
             return decoder.fail(at, message);
         }
+
         let values = Vec::from_iter(matchers.iter().map(listed_values));
         for (matcher, values) in matchers.iter().zip(&values) {
             // The values of such a matcher were invalid, which has been reported.

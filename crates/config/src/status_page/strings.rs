@@ -168,12 +168,14 @@ impl Strings {
                 quote(key)
             ));
         };
+
         let length = value.chars().count();
         if !(1..=LENGTH_MAX).contains(&length) || value.contains(char::is_control) {
             return Err(format!(
                 "the string '{key}' must be one line of 1 to {LENGTH_MAX} characters"
             ));
         }
+
         let default = text.default_text();
         let is_known = |name: &str| placeholders(default).any(|it| it == name);
         if let Some(name) = placeholders(value).find(|name| !is_known(name)) {
@@ -182,6 +184,7 @@ impl Strings {
                 quote(&format!("{{{name}}}"))
             ));
         }
+
         // Equal pages must compare equal after an export, which omits defaults.
         if value == default {
             self.0.remove(&text);

@@ -70,6 +70,7 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
         restored: &mut restored,
     };
     visitor.visit("", "", root, (&hidden(&real), &real));
+
     let new = long_form(&root.clone().into_value());
     // Beside another password, the restored user name would be shown.
     if is_user_secret(&real) && !is_user_secret(&new) {
@@ -81,6 +82,7 @@ pub(super) fn restore(decoder: &mut Decoder<'_>, root: &mut Node<'_>, stored: Op
             decoder.error(*at, message);
         }
     }
+
     if destination(&new) != destination(&real) {
         for (at, key) in restored {
             let message = format!(
@@ -122,6 +124,7 @@ impl Restorer<'_, '_> {
         if (parent, key) == ("", "message") {
             return;
         }
+
         let is_short = parent.is_empty() && kinds().any(|kind| kind == key);
         let (shown, real) = match &node.kind {
             Kind::Scalar { text, .. } if is_short => {
@@ -131,6 +134,7 @@ impl Restorer<'_, '_> {
             Kind::List(_) if is_short => (&before.0["url"], &before.1["url"]),
             _ => before,
         };
+
         match &mut node.kind {
             Kind::Scalar { text, .. } => {
                 let is_bare = text.trim() == HIDDEN;
