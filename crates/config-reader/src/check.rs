@@ -69,6 +69,7 @@ fn url(text: &str) -> Result<(), String> {
     if !lower.starts_with("http://") && !lower.starts_with("https://") {
         return Err("the URL must start with http:// or https://".to_owned());
     }
+
     // The URL standard accepts any number of slashes, but a third one means a missing host.
     let after = text.split_once("://").map_or("", |(_, after)| after);
     if after.starts_with('/') {
@@ -81,6 +82,7 @@ fn url(text: &str) -> Result<(), String> {
                 .to_owned(),
         );
     }
+
     let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
     if url.host_str().is_none_or(str::is_empty) {
         return Err("the URL has no host".to_owned());

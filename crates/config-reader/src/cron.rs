@@ -46,6 +46,7 @@ impl std::str::FromStr for Cron {
             "@monthly" => "0 0 1 * *",
             other => other,
         };
+
         let parts: Vec<&str> = text.split_whitespace().collect();
         let parts: [&str; 5] = parts.try_into().map_err(|parts: Vec<&str>| {
             let count = parts.len();
@@ -54,12 +55,14 @@ impl std::str::FromStr for Cron {
                  {count}; for example, \"0 3 * * 0\" is 03:00 on Sundays"
             )
         })?;
+
         let mut fields = [0; 5];
         for (at, part) in parts.iter().enumerate() {
             fields[at] = field(part, at)?;
         }
         // Sunday is 0 and 7.
         fields[4] |= fields[4] >> 7 & 1;
+
         let either_day = !parts[2].starts_with('*') && !parts[4].starts_with('*');
         Ok(Self {
             fields,
@@ -77,6 +80,7 @@ fn field(text: &str, at: usize) -> Result<u64, String> {
              '*', '1,2', '1-5' or '*/5'"
         )
     };
+
     let number = |text: &str| -> Result<u32, String> {
         let lower = text.to_lowercase();
         let named = match at {
@@ -92,6 +96,7 @@ fn field(text: &str, at: usize) -> Result<u64, String> {
             .filter(|n| (min..=max).contains(n))
             .ok_or_else(invalid)
     };
+
     let mut bits = 0_u64;
     for item in text.split(',') {
         let (range, step) = match item.split_once('/') {

@@ -164,16 +164,19 @@ impl<'e> Decoder<'e> {
         if matches!(check, Check::File(..)) && !self.reads_files {
             return self.fail(at, Diagnostic::needs_file(NO_FILES));
         }
+
         let before = self.errors.count();
         if matches!(check, Check::File(..)) && self.skips_file(at, written) {
             return (self.errors.count() == before).then_some(());
         }
+
         let (Check::File(name, _) | Check::Compiled(name, _)) = check else {
             return self.value(at, self.run(at, written, check)).map(drop);
         };
         if self.compiled > Some(TARGET_SIZE_MAX) {
             return None;
         }
+
         let key = (name, Box::from(written));
         let result = match self.checked.get(&key) {
             Some(known) => known.clone(),
@@ -186,6 +189,7 @@ impl<'e> Decoder<'e> {
                 result
             }
         };
+
         // Rejecting a pattern can take as long as compiling the largest one.
         let size = *result.as_ref().unwrap_or(&(TARGET_SIZE_MAX / 8));
         self.compiled = self.compiled.map(|total| total + size);

@@ -91,6 +91,7 @@ pub(crate) fn call_with_timeout<T: Send + 'static>(
         hanging.remove(&owned);
         let _ = sender.send(result);
     });
+
     submit(path, job)?;
     match receiver.recv_timeout(TIMEOUT) {
         Ok(result) => Ok(result),
@@ -116,6 +117,7 @@ fn submit(path: &str, job: Job) -> io::Result<()> {
     if is_blocked {
         return Err(timed_out());
     }
+
     let job = match READER.take() {
         Some(reader) => match reader.send(job) {
             Ok(()) => {
@@ -126,6 +128,7 @@ fn submit(path: &str, job: Job) -> io::Result<()> {
         },
         None => job,
     };
+
     let (reader, jobs) = channel::<Job>();
     let thread = std::thread::Builder::new().name("files".into());
     thread.spawn(move || jobs.into_iter().for_each(|job| job()))?;

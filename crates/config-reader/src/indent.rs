@@ -24,6 +24,7 @@ fn indented(text: &str) -> Option<String> {
     let mut offset = 0;
     // The open value with the indentation that it needs, or the indentation of a block scalar's key.
     let (mut open, mut block): (Option<(Flow, usize)>, Option<usize>) = (None, None);
+
     for line in text.split_inclusive('\n') {
         let start = offset;
         offset += line.len();
@@ -33,6 +34,7 @@ fn indented(text: &str) -> Option<String> {
             continue;
         }
         block = None;
+
         if let Some((flow, needed)) = &mut open {
             if indent < *needed {
                 out.push_str(&text[copied..start]);
@@ -48,6 +50,7 @@ fn indented(text: &str) -> Option<String> {
             }
             continue;
         }
+
         let spaced = line.replacen(":\t", ": ", 1);
         let (value, parent) = value_of(&spaced, indent);
         if let Some(colon) = line.find(":\t").filter(|at| *at < line.len() - value.len()) {
@@ -56,6 +59,7 @@ fn indented(text: &str) -> Option<String> {
             out.push(' ');
             copied = tab + 1;
         }
+
         let mut flow = Flow::default();
         match value.bytes().next() {
             Some(b'|' | b'>') => block = Some(parent.unwrap_or(indent.saturating_sub(1))),
@@ -65,6 +69,7 @@ fn indented(text: &str) -> Option<String> {
             _ => {}
         }
     }
+
     (open.is_none() && copied > 0).then(|| out + &text[copied..])
 }
 
@@ -91,6 +96,7 @@ fn value_of(line: &str, indent: usize) -> (&str, Option<usize>) {
             _ if parent.is_some_and(|key| !line[key..].starts_with("- ")) => None,
             _ => rest.find(": ").map(|at| at + 1),
         };
+
         let Some(end) = end else {
             return (rest, parent);
         };
@@ -116,6 +122,7 @@ impl Flow {
             let follows_space = at == 0 || bytes[at - 1].is_ascii_whitespace();
             at += 1;
             let next = bytes.get(at).copied().unwrap_or(b' ');
+
             match (self.quote, byte) {
                 (Some(b'"'), b'\\') => at += 1,
                 (Some(b'\''), b'\'') if next == b'\'' => at += 1,

@@ -11,6 +11,7 @@ pub fn to_yaml(text: &str) -> Cow<'_, str> {
     if !is_json || !(text.contains('\t') || text.contains("\\u")) {
         return Cow::Borrowed(text);
     }
+
     let mut yaml = String::with_capacity(text.len());
     let mut quoted = false;
     let mut rest = text;
@@ -20,6 +21,7 @@ pub fn to_yaml(text: &str) -> Cow<'_, str> {
             rest = after;
             continue;
         }
+
         let mut take = c.len_utf8();
         match c {
             '"' => quoted = !quoted,

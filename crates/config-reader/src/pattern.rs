@@ -17,6 +17,7 @@ pub fn from_go(pattern: &str) -> Result<String, &'static str> {
         rest: pattern.char_indices().peekable(),
         out: String::with_capacity(pattern.len() + 8),
     };
+
     // An operator must not follow an operator; `a*?` is one.
     let mut is_repeated = false;
     while let Some((at, c)) = translator.rest.next() {
@@ -35,10 +36,12 @@ pub fn from_go(pattern: &str) -> Result<String, &'static str> {
             },
             _ => false,
         };
+
         if repeats && is_repeated {
             return Err("nested repetition operator");
         }
         is_repeated = repeats;
+
         match c {
             '{' if repeats => translator.take_lazy(),
             '{' => translator.out.push_str(r"\{"),
@@ -81,6 +84,7 @@ impl Translator<'_> {
         let Some((at, c)) = self.rest.next() else {
             return Err("trailing backslash");
         };
+
         // In Go, these classes contain only ASCII.
         let class = match c {
             'd' => "0-9",
@@ -91,6 +95,7 @@ impl Translator<'_> {
             'S' => r"^\t\n\f\r\x20",
             _ => "",
         };
+
         match c {
             _ if in_class && !class.is_empty() && !class.starts_with('^') => {
                 self.out.push_str(class)
@@ -155,6 +160,7 @@ impl Translator<'_> {
         if self.rest.next_if(|&(_, c)| c == '^').is_some() {
             self.out.push('^');
         }
+
         let mut is_first = true;
         while let Some((at, c)) = self.rest.next() {
             match c {

@@ -99,7 +99,9 @@ impl StandIns {
                 return result;
             }
         };
+
         let mut best = settle();
+
         // An enumerated value can cause errors at other keys, such as `transport` at `tls`.
         for (id, index) in this.alternatives() {
             let Err(errors) = &best else { break };
@@ -114,6 +116,7 @@ impl StandIns {
                 this.choose(&id, previous);
             }
         }
+
         let unchecked = this.0.into_inner().unchecked.into_iter();
         let unchecked = unchecked.map(|(input, (file, at))| Unchecked { file, at, input });
         let mut unchecked: Vec<Unchecked> = unchecked.collect();
@@ -184,10 +187,12 @@ impl StandIns {
         let id: Use = (key.into(), written.into());
         state.uses.insert((at.line, at.column), id.clone());
         let choice = state.choices.entry(id).or_default();
+
         // A syntax error does not depend on the stand-in.
         let first = fill(written, env, "#", None).inspect_err(|_| choice.is_exhausted = true)?;
         let names = matching(written, names);
         choice.alternatives = names.len();
+
         let nth = |index| {
             if names.is_empty() {
                 expansions(key, written, env).nth(index)

@@ -51,6 +51,7 @@ pub fn secret_source(
         let message = format!("'{text_key}' and '{file_key}' are mutually exclusive; remove one");
         decoder.error(text.at.max(file.at), message);
     }
+
     if let Some(node) = text {
         // A literal empty password is intentional, but an empty variable is probably an error.
         let is_empty = matches!(&node.kind, Kind::Scalar { text, plain: false } if text.is_empty());
@@ -61,6 +62,7 @@ pub fn secret_source(
         let text = decoder.text(text_key, &node, check)?;
         return Some((SecretSource::Text(text), node.at));
     }
+
     let node = file?;
     let path = decoder.text(file_key, &node, Check::SECRET_FILE)?;
     Some((SecretSource::File(path), node.at))

@@ -42,6 +42,7 @@ pub fn foreign_placeholder(text: &str) -> Option<&'static str> {
     if !text.contains(['$', '[', '{']) {
         return None;
     }
+
     let after = |mark: char| text.split(mark).skip(1);
     let name_len = |rest: &str| {
         let is_in_name = |it: char| matches!(it, 'A'..='Z' | '0'..='9' | '_');
@@ -51,12 +52,14 @@ pub fn foreign_placeholder(text: &str) -> Option<&'static str> {
     let is_word = |rest: &str| {
         name_len(rest).is_some_and(|len| !rest[len..].starts_with(char::is_alphanumeric))
     };
+
     // A dollar sign inside a word is more likely a part of a password.
     let mut before = text.split('$').zip(after('$'));
     let is_gatus = |rest: &str| {
         let prefixes = ["ENDPOINT_", "ALERT_", "RESULT_", "RANDOM_STRING_"];
         prefixes.iter().any(|it| rest.starts_with(it)) && is_word(rest)
     };
+
     if before.any(|(left, rest)| !left.ends_with(char::is_alphanumeric) && is_word(rest)) {
         Some(BARE_VARIABLE)
     } else if after('[').any(is_gatus) {

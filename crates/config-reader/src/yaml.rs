@@ -121,6 +121,7 @@ impl<'a> Reader<'a> {
             ignores_tags: false,
             marks_binary: false,
         };
+
         loop {
             match reader.next()? {
                 (Event::StreamStart | Event::DocumentStart(_) | Event::Nothing, _) => {}
@@ -231,6 +232,7 @@ impl<'a> Reader<'a> {
     fn tree(&mut self, depth: usize, errors: &mut Errors) -> Result<Node<'a>, SyntaxError> {
         let (event, at) = self.next()?;
         self.spend(depth, at)?;
+
         let (anchor, kind) = match event {
             Event::Scalar(text, style, anchor, tag) => {
                 let is_string = tag.as_ref().is_some_and(|it| it.suffix == "str");
@@ -265,6 +267,7 @@ impl<'a> Reader<'a> {
                 ));
             }
         };
+
         let node = Node { at, kind };
         if let Some(anchors) = self.anchors.as_mut().filter(|_| anchor > 0) {
             let size = node.size();
@@ -307,6 +310,7 @@ impl<'a> Reader<'a> {
                 "an alias must come after the end of its anchor's value",
             ));
         };
+
         let size = node.size();
         if depth + size.depth > DEPTH_MAX {
             return Err(SyntaxError::new(at, too_deep()));
@@ -319,6 +323,7 @@ impl<'a> Reader<'a> {
             );
             return Err(SyntaxError { at, message });
         }
+
         let node = node.clone();
         self.budget -= size.values;
         Ok(node)

@@ -128,6 +128,7 @@ impl Redactor {
             |c: char| c.is_whitespace() || c.is_control() || "\"'=:,;&{}[]()<>".contains(c);
         // Text that a script prints is its message, not a secret.
         let prints = text.contains("echo ") || text.contains("print");
+
         let mut rest = text;
         let most = self.0.len() + GUESSES_MAX;
         while !rest.is_empty() && self.0.len() < most {
@@ -248,6 +249,7 @@ fn occurrence(secret: &[u8], text: &[u8]) -> Option<usize> {
     let hex = |high: &u8, low: &u8| {
         Some(char::from(*high).to_digit(16)? * 16 + char::from(*low).to_digit(16)?)
     };
+
     let mut rest = text;
     let mut matched = 0;
     for byte in secret {
@@ -265,6 +267,7 @@ fn occurrence(secret: &[u8], text: &[u8]) -> Option<usize> {
         };
         matched += 1;
     }
+
     let is_truncated = || matches!(rest, [] | [b'"', ..]) || rest.starts_with("…".as_bytes());
     let is_secret =
         matched >= PREFIX_MIN.min(secret.len()) || matched >= LENGTH_MIN && is_truncated();

@@ -50,6 +50,7 @@ impl Outline {
         if !matches!(reader.enter(errors)?.0, Container::Map) {
             return Ok(());
         }
+
         while !reader.ends()? {
             let section = reader.key(errors)?.map(|key| key.text).unwrap_or_default();
             self.add(section.to_string());

@@ -136,9 +136,11 @@ impl Style {
             && !text.contains(": ")
             && !text.ends_with([' ', ':'])
             && !KEYWORDS.iter().any(|it| it.eq_ignore_ascii_case(text));
+
         if is_plain {
             return text.to_owned();
         }
+
         // JSON allows some characters unescaped that YAML does not.
         let mut quoted = String::new();
         for c in Value::from(text).to_string().chars() {
