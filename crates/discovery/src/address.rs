@@ -85,15 +85,18 @@ impl<'a> Address<'a> {
         let (userinfo, rest) = rest.split_at(userinfo(address).len());
         let end = rest.find(['/', '?']).unwrap_or(rest.len());
         let (authority, path) = rest.split_at(end);
+
         let is_bare = !authority.starts_with('[') && authority.matches(':').count() > 1;
         let (host, port) = match authority.rsplit_once(':') {
             _ if is_bare => (Cow::Owned(format!("[{authority}]")), None),
             Some((host, port)) if !port.ends_with(']') => (Cow::Borrowed(host), Some(port)),
             Some(_) | None => (Cow::Borrowed(authority), None),
         };
+
         let parameters = found.labels.iter();
         let parameters =
             parameters.filter_map(|(k, v)| Some((k.strip_prefix("__param_")?, v.as_str())));
+
         Self {
             scheme: label("__scheme__").or(scheme),
             userinfo,

@@ -86,11 +86,13 @@ impl Annotation {
         if text.eq_ignore_ascii_case("true") {
             return Ok(Self::default());
         }
+
         let text = match text {
             _ if text.starts_with('/') => format!("http: {{ path: {} }}", serde_json::json!(text)),
             _ if probes::Probe::kinds().any(|kind| kind == text) => format!("{text}:"),
             _ => text.to_owned(),
         };
+
         let mut decoder = Decoder::without_files(&|_| None);
         let usage = || {
             format!(
@@ -106,6 +108,7 @@ impl Annotation {
             return Err(usage());
         }
         check_value(&node)?;
+
         let annotation = Self::read(&mut decoder, node, place);
         match decoder.errors.into_sorted("").into_iter().next() {
             Some(error) => Err(error.message),
@@ -118,6 +121,7 @@ impl Annotation {
         let at = node.at;
         let mut fields = decoder.fields(format!("the {noun}"), node)?;
         let mut this = Self::default();
+
         for kind in probes::Probe::kinds() {
             let Some(node) = fields.take(kind) else {
                 continue;
@@ -127,6 +131,7 @@ impl Annotation {
             }
             this.settings = config::settings(decoder, node)?;
         }
+
         let inner = this.settings.extract_if(.., |(key, _)| key.text == "port");
         for node in inner
             .map(|(_, node)| node)
@@ -136,6 +141,7 @@ impl Annotation {
                 this.ports.push(decoder.expanded("port", &port)?);
             }
         }
+
         if let Some(node) = fields.take("labels") {
             for (key, value) in decoder.pairs("'labels'", node)? {
                 if key.text.starts_with("__") || [FOUND_BY, RESTRICTED.0].contains(&&*key.text) {
@@ -148,12 +154,14 @@ impl Annotation {
                 this.labels.insert(key.text.into_owned(), value);
             }
         }
+
         let keys = SHARED
             .into_iter()
             .filter(|key| *key != "labels")
             .chain(["from"]);
         let keys = keys.filter_map(|key| Some((key, fields.take(key)?.into_owned())));
         this.keys = keys.collect();
+
         fields.finish(decoder, &[]);
         decoder.value(at, this.check_address(place.owner))?;
         Some(this)

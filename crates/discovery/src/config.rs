@@ -206,12 +206,14 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     let mut fields = decoder.fields("a 'discover' item", node)?;
     let at = fields.at;
     let name = fields.require(decoder, "name").read(decoder, "name", name);
+
     let is_docker = fields.has(DockerSd::KEY);
     let mut source = source::parse(decoder, &mut fields);
     if is_docker {
         defaults = defaults.without_from();
         refuse_for_docker(decoder, &mut fields);
     }
+
     let probe = fields.take("probe").and_then(|node| probe(decoder, node));
     let mut probes = BTreeMap::new();
     if let Some(node) = fields.take("probes") {
@@ -221,11 +223,13 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
             }
         }
     }
+
     let networks = fields.take("allow_targets");
     let networks = networks.map(|node| allowed(decoder, node, probe.iter().chain(probes.values())));
     let rules = fields.take("relabel_configs");
     let rules = rules.map_or_else(Vec::new, |node| self::rules(decoder, node));
     let name_from = fields.read(decoder, "name_from", Decoder::expanded);
+
     defaults.read_from(decoder, &mut fields);
     if defaults
         .zones()
@@ -233,6 +237,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     {
         decoder.error(at, NO_NODE);
     }
+
     let mut keys = Vec::new();
     let mut labels = Vec::new();
     let mut initial = Labels::new();
@@ -252,6 +257,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
         }
     }
     fields.finish(decoder, &[]);
+
     let has_probe = probe.is_some() || !probes.is_empty();
     if let Some((Source::Kubernetes(kubernetes), _)) = &mut source
         && kubernetes.supports_annotations()
@@ -267,6 +273,7 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
                  path: /healthz } }`";
         decoder.error(at, message);
     }
+
     let template = Template {
         at,
         probe,
@@ -283,10 +290,12 @@ fn item(decoder: &mut Decoder<'_>, node: Node<'_>, mut defaults: Defaults) -> Op
     if decoder.errors.count() > before {
         return None;
     }
+
     template.check(decoder, &name);
     for message in crate::lint::warnings(&source, &template) {
         decoder.warnings.add(message, &name);
     }
+
     Some(Discovery {
         name,
         source,
@@ -327,6 +336,7 @@ fn allowed<'p>(
         let message = "'allow_targets' cannot be enforced through a 'proxy'; remove one of them";
         decoder.error(at, message);
     }
+
     let items = decoder.list("allow_targets", node).unwrap_or_default();
     if items.len() > NETWORKS_MAX {
         let count = items.len();
@@ -337,6 +347,7 @@ fn allowed<'p>(
             ),
         );
     }
+
     let networks = items.iter().filter_map(|item| network(decoder, item));
     let networks: Vec<String> = networks.map(|network| network.to_string()).collect();
     networks.join(" ").into()

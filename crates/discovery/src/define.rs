@@ -74,6 +74,7 @@ impl Discovery {
         let mut variants: BTreeMap<String, BTreeMap<String, usize>> = BTreeMap::new();
         let rules = Relabeling::new(&self.template, &self.name);
         let rewrites = rules.without_filters();
+
         for listed in found {
             let relabeled = match rules.apply(listed) {
                 Ok(Some(relabeled)) => relabeled,
@@ -84,6 +85,7 @@ impl Discovery {
                     continue;
                 }
             };
+
             let relabeled = &relabeled;
             let credentials = Credentials::of([listed, relabeled]);
             // Only values that relabeling made, and URLs, can hold a copy of the credentials.
@@ -101,18 +103,21 @@ impl Discovery {
                 address: without_credentials(&relabeled.address),
                 labels: labels.collect(),
             };
+
             // Addresses that differ only in their credentials remain separate targets.
             let known = variants.entry(public.address.clone()).or_default();
             let next = known.len() + 1;
             if let number @ 2.. = *known.entry(relabeled.address.clone()).or_insert(next) {
                 public.address = format!("{} ({number})", public.address);
             }
+
             let mut allowed = Ok(());
             if matches!(self.source, Source::Kubernetes(_))
                 && annotated::is_directed(listed, relabeled, &rewrites)
             {
                 allowed = self.template.restrict(&mut public);
             }
+
             let address = Address::of(relabeled);
             let target = allowed.and_then(|()| {
                 self.template
@@ -125,6 +130,7 @@ impl Discovery {
                 errors.push(format!("{}: {error}", quote(&public.address)));
             }
         }
+
         (defined.targets, errors)
     }
 }
@@ -145,6 +151,7 @@ impl Template {
             }
             .check(decoder, name);
         }
+
         let modules = self.probes.keys().map(|module| Some(&**module));
         for module in modules.chain(self.probe.is_some().then_some(None)) {
             let label = |module: &str| (MODULE.to_owned(), module.to_owned());
@@ -248,6 +255,7 @@ impl Template {
             at,
             text: Cow::Borrowed(text),
         };
+
         let target_name = self.target_name(name, found);
         let mut pairs = vec![
             (key("name"), literal(at, &target_name)),
@@ -259,6 +267,7 @@ impl Template {
             .iter()
             .map(|(name, node)| (key(name), node.clone()));
         pairs.extend(keys);
+
         for (label, name) in SCHEDULE {
             if let Some(value) = found.labels.get(label) {
                 pairs.retain(|(key, _)| key.text != name);
@@ -268,6 +277,7 @@ impl Template {
         if !self.keys.iter().any(|(name, _)| *name == "group") {
             pairs.push((key("group"), literal(at, name)));
         }
+
         let kind = Kind::Map(pairs);
         Node { at, kind }
     }

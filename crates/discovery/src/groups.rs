@@ -73,6 +73,7 @@ pub fn in_json(text: &str) -> Result<BTreeSet<ListedTarget>, String> {
             "the list has more than {STRINGS_MAX} strings; split it"
         ));
     }
+
     let mut parser = serde_json::Deserializer::from_str(text);
     let found = parser.deserialize_seq(Groups::default());
     found
@@ -95,6 +96,7 @@ fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTar
     let text = config_reader::indent::repair(text.to_owned());
     let mut reader = Reader::open(&text)?.ok_or_else(blank)?;
     reader.allow_all();
+
     // An anchor or a tag on the list itself is harmless.
     let (container, at) = reader.enter(&mut Errors::default())?;
     match container {
@@ -106,6 +108,7 @@ fn read_yaml(text: &str, decoder: &mut Decoder<'_>) -> Result<BTreeSet<ListedTar
             return Err(SyntaxError { at, message });
         }
     }
+
     let mut groups = Groups::default();
     while !reader.ends()? {
         let node = reader.node(&mut decoder.errors)?;
@@ -128,12 +131,14 @@ fn group(
     let targets = fields.take("targets").filter(|node| !is_empty(node));
     let labels = fields.take("labels").filter(|node| !is_empty(node));
     fields.finish(decoder, &[]);
+
     let targets = targets.and_then(|node| decoder.list("targets", node));
     let targets = targets.unwrap_or_default();
     let addresses = targets
         .iter()
         .filter_map(|node| decoder.written("targets", node));
     let addresses = addresses.map(str::to_owned).collect();
+
     let labels = labels.and_then(|node| decoder.pairs("'labels'", node));
     let mut kept = BTreeMap::new();
     for (key, node) in labels.unwrap_or_default() {
@@ -191,6 +196,7 @@ impl Groups {
                 return Err(format!("the list has more than {limit} {what}; split it"));
             }
         }
+
         self.found
             .extend(targets.into_iter().map(|address| ListedTarget {
                 address,

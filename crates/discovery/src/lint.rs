@@ -24,11 +24,13 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
             || template.initial.contains_key(label)
             || earlier.iter().any(|rule| rule.may_write(label))
     };
+
     // Rules often test whether other labels are missing, so only the source's own are checked.
     let reads_missing = |(index, rule): (usize, &Rule)| {
         let mut labels = rule.sources().iter();
         labels.any(|it| it.starts_with("__meta_") && !may_exist(it, &rules[..index]))
     };
+
     let probes = || template.probe.iter().chain(template.probes.values());
     // A source without probes takes them from annotations.
     let has_urls = probes().next().is_none()
@@ -48,11 +50,13 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
     let writes_in_vain = |(index, rule): (usize, &Rule)| {
         (rule.target()).is_some_and(|label| is_dropped(label, &rules[index + 1..]))
     };
+
     let is_removed = |label: &str| {
         let mut last = rules.iter().rev();
         let last = last.find(|it| it.removes(label) || it.may_write(label));
         last.is_some_and(|it| it.removes(label))
     };
+
     let module = template.labels.iter().any(|(key, _)| key.text == MODULE);
     let selects_missing = |rule: &Rule| {
         let module = rule
@@ -60,6 +64,7 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
             .filter(|it| !it.is_empty() && !it.contains('$'));
         module.is_some_and(|it| !template.probes.is_empty() && !template.probes.contains_key(it))
     };
+
     let checks = [
         (
             template.initial.keys().any(|it| is_dropped(it, &rules)),
@@ -101,6 +106,7 @@ pub(crate) fn warnings(source: &Source, template: &Template) -> Vec<&'static str
             "neither the source nor a relabeling rule sets the label in 'name_from' of",
         ),
     ];
+
     let found = checks.into_iter().filter(|(applies, _)| *applies);
     found.map(|(_, message)| message).collect()
 }

@@ -57,6 +57,7 @@ impl Rule {
         if let Some(unknown) = keys.keys().find(|key| !KEYS.contains(&&***key)) {
             return Err(unknown_key(unknown, "a relabeling rule", &KEYS, &[]));
         }
+
         let get = |key: &str, default: &str| match keys.get(key) {
             None => Ok(default.to_owned()),
             Some(value) => text(value).ok_or_else(|| format!("'{key}' must be a single value")),
@@ -152,6 +153,7 @@ impl Rule {
         let values: Vec<&str> = self.sources.iter().map(get).collect();
         let value = values.join(&self.separator);
         let set = |value: String| Some(vec![(self.target.clone(), value)]);
+
         match self.action {
             Action::Keep => self.regex.is_match(&value).then(Vec::new),
             Action::Drop => (!self.regex.is_match(&value)).then(Vec::new),

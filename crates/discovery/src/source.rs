@@ -117,6 +117,7 @@ pub(crate) fn parse(
         let message = format!("'{first}' and '{second}' are mutually exclusive; use two items");
         return decoder.fail(item.at, message);
     }
+
     let Some((kind, mut node)) = given.pop() else {
         let keys: Vec<String> = KINDS.iter().map(|it| format!("'{}'", it.key)).collect();
         let keys = one_of(&keys.iter().map(String::as_str).collect::<Vec<_>>());
@@ -125,6 +126,7 @@ pub(crate) fn parse(
             format!("a 'discover' item requires a source: {keys}"),
         );
     };
+
     // A source without required keys may be written without a value.
     if config_reader::is_empty(&node) && kind.key == docker::DockerSd::KEY {
         node.kind = Kind::Map(Vec::new());

@@ -23,6 +23,7 @@ impl Discovery {
         let Source::Kubernetes(source) = &self.source else {
             return;
         };
+
         // Variables are for the source's own keys; annotations that contain one are rejected.
         let mut decoder = Decoder::without_files(env);
         let rules = Relabeling::new(&self.template, &self.name);
@@ -64,6 +65,7 @@ impl Discovery {
                 "'from' is set by the discovery source or 'defaults'; remove it".to_owned(),
             );
         }
+
         let mut template = self.template.with_keys(target.keys);
         template.probe = Some(target.probe);
         let mut public = ListedTarget {
@@ -72,6 +74,7 @@ impl Discovery {
         };
         let (label, value) = RESTRICTED;
         public.labels.insert(label.to_owned(), value.to_owned());
+
         let definition = template.target(decoder, &self.name, &public, &Address::of(&found))?;
         if definition.node().is_some() {
             return Err(NO_NODE.to_owned());

@@ -104,6 +104,7 @@ impl Discovery {
         let Some(reader) = &source.reader else {
             return Defined::default();
         };
+
         let mut builder = Builder {
             discovery: self,
             source,
@@ -163,6 +164,7 @@ impl<'a> Builder<'a> {
                 Some(_) => continue,
                 None => name,
             };
+
             match name.split_once(':') {
                 Some((container, _)) => all.entry(container).or_default().checks.push(definition),
                 None => {
@@ -206,6 +208,7 @@ impl<'a> Builder<'a> {
         } else {
             String::new()
         };
+
         let error = match self.add_with(container, label, known, &suffix) {
             Ok(()) => return,
             Err(error) => error,
@@ -214,6 +217,7 @@ impl<'a> Builder<'a> {
         self.defined
             .errors
             .push(format!("container '{name}': {error}"));
+
         // A mistake in a label must not end the monitoring of its container. The previous label's
         // settings stay, but not a check whose address another container may have by now.
         let is_optional =
@@ -264,6 +268,7 @@ impl<'a> Builder<'a> {
             Stage::Starting(limit) => limit,
             Stage::Running | Stage::Failing | Stage::Finished | Stage::Stopped => Duration::ZERO,
         };
+
         let mut checks = Vec::new();
         for check in label.checks(container, config, &self.networks)? {
             let name = format!("{}:{}{suffix}", container.name, check.name);
@@ -272,6 +277,7 @@ impl<'a> Builder<'a> {
                 .annotated(&mut self.decoder, name, check, &self.rules)?;
             checks.extend(check);
         }
+
         for mut check in checks {
             check.group.clone_from(&own.group);
             // When the container is down, its own alert says why.
@@ -298,6 +304,7 @@ impl<'a> Builder<'a> {
             address: format!("{}{suffix}", container.name),
             labels: relabeled.labels,
         };
+
         let mut template = self.discovery.template.with_keys(label.keys());
         let at = template.at;
         if !template.keys.iter().any(|(key, _)| *key == "group") {
@@ -306,6 +313,7 @@ impl<'a> Builder<'a> {
                 .keys
                 .extend(project.map(|it| ("group", literal(at, it))));
         }
+
         let grace = match self.source.grace {
             Duration::ZERO => "off".to_owned(),
             grace => duration_text(grace),
@@ -323,6 +331,7 @@ impl<'a> Builder<'a> {
         let settings = settings.map(|(name, value)| (key(name), literal(at, &value)));
         let kind = Kind::Map(settings.into());
         let probe = (key("docker"), Node { at, kind });
+
         let tree = template.tree_with(&self.discovery.name, &found, probe);
         template.parse(&mut self.decoder, tree).map(Some)
     }

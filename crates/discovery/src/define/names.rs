@@ -29,12 +29,14 @@ impl Named {
         if *first == definition || !self.renamed.insert(encode_definition(&definition).to_vec()) {
             return Ok(());
         }
+
         let address = probes::safe_address(&definition.probe);
         let address = Some(address).filter(|own| *own != probes::safe_address(&first.probe));
         let labels = definition.labels.iter();
         let labels = labels.filter(|label| !first.labels.contains(label));
         let labels: Vec<String> = labels.map(|(k, v)| format!("{k}={v}")).collect();
         let labels = (!labels.is_empty()).then(|| labels.join(", "));
+
         let number = self.numbers.entry(Arc::clone(&base)).or_insert(1);
         let numbers = std::iter::repeat_with(|| {
             *number += 1;
@@ -46,6 +48,7 @@ impl Named {
         let numbered = numbers.map(with_suffix).take_while(is_valid);
         let mut names = described.filter(is_valid).chain(numbered);
         let name = names.find(|name| !self.targets.contains_key(&**name));
+
         let name: Arc<str> = name
             .ok_or_else(|| format!("duplicate target {} is too long for a suffix", quote(&base)))?
             .into();

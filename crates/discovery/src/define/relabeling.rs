@@ -31,6 +31,7 @@ impl<'t> Relabeling<'t> {
             ("__scheme__", "http"),
             ("__metrics_path__", "/metrics"),
         ];
+
         for (key, node) in template.labels.iter().filter(|(key, _)| key.text == "job") {
             if let Kind::Scalar { text, .. } = &node.kind {
                 implicit[0] = (&*key.text, &**text);
@@ -43,6 +44,7 @@ impl<'t> Relabeling<'t> {
                 _ => {}
             }
         }
+
         Self {
             template,
             rules: template.rules.iter().map(rule).collect(),
@@ -67,6 +69,7 @@ impl<'t> Relabeling<'t> {
             labels.entry(name.clone()).or_insert_with(|| value.clone());
         }
         labels.insert("__address__".to_owned(), found.address.clone());
+
         let Some(mut labels) = relabel::apply(labels, &self.implicit, &self.rules) else {
             return Ok(None);
         };
@@ -74,6 +77,7 @@ impl<'t> Relabeling<'t> {
         for (name, value) in initial.iter().filter(|it| it.0.starts_with("__param_")) {
             labels.entry(name.clone()).or_insert_with(|| value.clone());
         }
+
         let is_for_blackbox = self.template.default_module().is_some()
             || !initial.contains_key("__metrics_path__") && looks_like_blackbox(&labels);
         let (target, missing) = match labels.get("__param_target") {
@@ -82,6 +86,7 @@ impl<'t> Relabeling<'t> {
         };
         let address = target.cloned();
         let address = address.ok_or_else(|| format!("no label '{missing}' after relabeling"))?;
+
         if is_for_blackbox {
             for (from, to) in [("__param_module", MODULE), ("__param_hostname", HOSTNAME)] {
                 if let Some(value) = labels.remove(from) {

@@ -184,6 +184,7 @@ impl DockerSd {
         let mut known = std::mem::take(&mut state.known);
         let mut containers = Vec::new();
         let mut failures = 0;
+
         for mut container in listed.into_iter().filter_map(Container::listed) {
             let summary = &container.summary;
             let is_current = |it: &Container| {
@@ -216,6 +217,7 @@ impl DockerSd {
                     }
                 }
             }
+
             if is_described {
                 state
                     .known
@@ -303,6 +305,7 @@ impl Container {
         if details.age() < limit && !details.is_healthy() {
             self.stage = Stage::Starting(limit);
         }
+
         let exposed = details
             .exposed_ports()
             .map(|(port, protocol)| (port, protocol.to_owned()));

@@ -114,6 +114,7 @@ impl Files {
         if paths.is_empty() && !self.was_read {
             return Update::failed(format!("no file matches {}", patterns.join(", ")));
         }
+
         let before = self.known.len();
         self.known.retain(|path, _| paths.contains(path));
         let mut is_new = self.known.len() < before || !self.was_read;
@@ -127,6 +128,7 @@ impl Files {
             });
             is_new |= known.update(&path, !self.was_read, is_forced);
         }
+
         let error = self.known.iter().filter_map(|(path, known)| {
             let error = known.error.as_ref()?;
             Some(format!("{}: {error}", path.display()))
@@ -166,11 +168,13 @@ impl FileState {
                 return false;
             }
         };
+
         let is_settled = self.stamp.replace(stamp) == Some(stamp);
         let is_read = self.read == Some(stamp) && !is_forced;
         if is_read || !(is_settled || at_once) {
             return false;
         }
+
         self.read = Some(stamp);
         match groups::in_file(path) {
             Ok(found) => {

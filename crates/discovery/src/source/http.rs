@@ -113,6 +113,7 @@ impl HttpSd {
 
     async fn get(&self, client: &HttpClient, refresh: Duration) -> Result<Listing, String> {
         let url = expand_env(&self.url)?;
+
         let refresh = refresh.as_secs().max(1).to_string();
         let [accept, every] = PUBLIC_HEADERS.map(str::to_owned);
         let mut headers = vec![(accept, "application/json".to_owned()), (every, refresh)];
@@ -127,9 +128,11 @@ impl HttpSd {
             body: Vec::new(),
             route: self.route.clone(),
         };
+
         let response = tokio::time::timeout(TIMEOUT, Self::follow(client, &mut request)).await;
         let (head, body) =
             response.map_err(|_| format!("request timed out after {TIMEOUT:?}"))??;
+
         if head.status != 200 {
             return Err(format!("unexpected HTTP status {}", head.status.as_u16()));
         }
@@ -146,6 +149,7 @@ impl HttpSd {
         }
         let text =
             String::from_utf8(body).map_err(|_| "the response is not valid UTF-8".to_owned())?;
+
         // Relabeling can copy this label into names.
         let url = without_credentials(&model::redact::url(&self.url));
         let found = groups::in_json(&text)?.into_iter();

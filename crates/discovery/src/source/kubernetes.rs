@@ -129,9 +129,11 @@ impl SourceKind for KubernetesSd {
             let message = "'own_namespace' cannot be used with 'api_server'; use 'names'";
             decoder.error(fields.at, message);
         }
+
         let inputs = role.map_or_else(|| Role::ALL.to_vec(), Role::inputs);
         let selectors = fields.take("selectors");
         let selectors = selectors.map(|node| self::selectors(decoder, node, &inputs));
+
         for key in UNSUPPORTED {
             // Taking an absent key would list it as valid in other errors.
             if fields.has(key)
@@ -141,6 +143,7 @@ impl SourceKind for KubernetesSd {
                 decoder.error(node.at, message);
             }
         }
+
         Some(Self {
             role: role?,
             server,
@@ -186,6 +189,7 @@ impl KubernetesSd {
         if namespaces.is_empty() {
             namespaces.insert(None);
         }
+
         let (sender, mut cache) = tokio::sync::watch::channel(Cache::new());
         let mut tasks = JoinSet::new();
         for namespace in namespaces {
@@ -200,6 +204,7 @@ impl KubernetesSd {
                 tasks.spawn(watcher.run());
             }
         }
+
         let has_all = cache.wait_for(|cache| cache.len() == tasks.len()).await;
         has_all.map(drop).map_err(|error| error.to_string())?;
         cache.mark_changed();
@@ -216,12 +221,14 @@ impl KubernetesSd {
         let mut groups = Groups::default();
         let mut annotated = Vec::new();
         let mut error = cache.values().find_map(|it| it.as_ref().err().cloned());
+
         for (namespace, _) in cache.keys().filter(|(_, role)| *role == self.role) {
             let inputs = self.role.inputs().into_iter();
             let inputs = inputs.map(|role| cache.get(&(namespace.clone(), role))?.as_ref().ok());
             let Some(inputs) = inputs.collect::<Option<Vec<&Collection>>>() else {
                 continue;
             };
+
             let mut objects = inputs[0].objects();
             if self.uses_annotations {
                 annotated.extend(objects.filter(|it| annotation::is_annotated(it)).cloned());
@@ -234,6 +241,7 @@ impl KubernetesSd {
                 break;
             }
         }
+
         let listing = Some(Listing {
             found: groups.found,
             annotated,

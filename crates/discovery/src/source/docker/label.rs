@@ -57,6 +57,7 @@ impl Label {
                 ));
             }
         };
+
         if text.eq_ignore_ascii_case("false") {
             return Self::OptOut;
         }
@@ -118,6 +119,7 @@ impl Label {
                 Vec::new(),
             )]);
         }
+
         let protocol = if label.uses_udp() { "udp" } else { "tcp" };
         let check = |port: u16| {
             let usual = if matches!(port, 80 | 443) {
@@ -152,6 +154,7 @@ fn ports(label: &Annotation, config: &NetworkConfig, protocol: &str) -> Result<V
         };
         return label.ports.iter().map(number).collect();
     }
+
     let exposed = config.exposed.iter().filter(|(_, own)| own == protocol);
     let exposed = Vec::from_iter(exposed.map(|(port, _)| *port));
     let is_web = label.kind.as_deref().is_some_and(has_url);

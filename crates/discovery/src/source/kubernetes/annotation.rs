@@ -73,6 +73,7 @@ impl Annotation {
         let ports = service.spec.ports.iter();
         let ports = ports.filter(|it| it.protocol.as_deref().unwrap_or("TCP") == protocol);
         let mut ports: Vec<&Port> = ports.collect();
+
         let is = |port: &Port, text: &String| {
             port.name.as_ref() == Some(text) || port.port == text.parse().ok()
         };
@@ -86,6 +87,7 @@ impl Annotation {
                 quote(missing)
             ));
         }
+
         if !self.ports.is_empty() {
             ports.retain(|port| self.ports.iter().any(|text| is(port, text)));
         } else if has_url(kind) && ports.iter().any(|it| http_uses_tls(it).is_some()) {
@@ -104,6 +106,7 @@ impl Annotation {
             [port] if port.parse::<u16>().is_ok() => Some(port.as_str()),
             _ => return Err("'port' must be one number for an ingress".to_owned()),
         };
+
         let uses_paths = has_url(kind) && self.setting("path").is_none();
         let mut found = BTreeMap::new();
         let rules = ingress.spec.rules.iter();
@@ -118,6 +121,7 @@ impl Annotation {
                 Some(port) => format!("{}:{port}", rule.host),
                 None => rule.host.clone(),
             };
+
             for pattern in targets::paths(rule).take(if uses_paths { usize::MAX } else { 1 }) {
                 let mut name = rule.host.clone();
                 let mut defaults = scheme(kind, uses_tls);
@@ -132,6 +136,7 @@ impl Annotation {
                 check_count(found.len())?;
             }
         }
+
         if found.is_empty() {
             Err("the ingress has no rule with a host other than a wildcard".to_owned())
         } else {

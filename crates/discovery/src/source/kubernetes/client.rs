@@ -49,6 +49,7 @@ impl Server {
             fields.take("basic_auth").and_then(|it| basic(decoder, it)),
             token.map(|(token, _)| Auth::Bearer(token)),
         ];
+
         let mut logins = logins.into_iter().flatten();
         let auth = logins.next();
         if logins.next().is_some() {
@@ -56,12 +57,14 @@ impl Server {
                 exclusive; keep one";
             decoder.error(fields.at, message);
         }
+
         let tls = fields.take("tls_config").and_then(|it| tls(decoder, it));
         let proxy = fields.read(decoder, "proxy_url", |r, k, n| r.parsed(k, n, proxy_of));
         if !has_url && (auth.is_some() || tls.is_some() || proxy.is_some()) {
             let message = "credentials, 'tls_config' and 'proxy_url' require 'api_server'";
             decoder.error(fields.at, message);
         }
+
         let proxy = proxy.unwrap_or(Proxy::None);
         let route = Route { proxy, tls };
         url.map_or(Self::InCluster, |url| Self::Explicit { url, auth, route })
@@ -149,6 +152,7 @@ impl Client {
                 )
             }
         };
+
         let url = url.parse();
         Ok(Self {
             http: HttpClient::new(),
@@ -169,6 +173,7 @@ impl Client {
         url.set_path(&format!("{}{path}", self.url.path().trim_end_matches('/')));
         let query = query.iter().filter(|(_, value)| !value.is_empty());
         url.query_pairs_mut().extend_pairs(query);
+
         let mut headers = vec![("accept".to_owned(), "application/json".to_owned())];
         if let Some(auth) = &self.auth {
             headers.push(authorization(auth).map_err(Failure::Error)?);
@@ -181,10 +186,12 @@ impl Client {
             body: Vec::new(),
             route: self.route.clone(),
         };
+
         let (head, mut body) = self.http.stream(&request).await.map_err(Failure::Error)?;
         if head.status == 200 {
             return Ok(body);
         }
+
         let status = body.read_to_end(64 << 10).await.unwrap_or_default();
         let status = serde_json::from_slice(&status).unwrap_or_default();
         Err(Failure::of_status(head.status.as_u16().into(), &status))

@@ -225,6 +225,7 @@ fn pod(pod: &Object, add: Add<'_>) -> Result<(), String> {
     if ip.is_empty() {
         return Ok(());
     }
+
     let shared = Meta::default()
         .with("namespace", &pod.metadata.namespace)
         .with_pod(pod);
@@ -237,6 +238,7 @@ fn pod(pod: &Object, add: Add<'_>) -> Result<(), String> {
         let status = statuses.iter().find(|it| it.name == container.name);
         let meta = shared.clone().with_container(container, is_init);
         let meta = meta.with_some("pod_container_id", status.map(|it| &it.container_id));
+
         if container.ports.is_empty() {
             add(ip.clone(), meta.0.clone())?;
         }
@@ -269,6 +271,7 @@ fn endpoint_slice(
         }
         shared = shared.with_metadata(Role::Service, service);
     }
+
     let ports = slice.ports.as_deref().unwrap_or_default();
     let mut seen = BTreeMap::new();
     for endpoint in slice.endpoints.iter().flatten() {
@@ -282,6 +285,7 @@ fn endpoint_slice(
             }
         }
     }
+
     // The pods' other ports are targets too.
     for pod in seen
         .into_values()
@@ -341,6 +345,7 @@ fn endpoint_labels(shared: Meta, endpoint: &Endpoint, port: &Port, pod: Option<&
             &endpoint.deprecated_topology,
         );
     let Some(pod) = pod else { return meta };
+
     // If several containers declare the port, the last one applies.
     let declared = containers(pod).filter_map(|(container, is_init)| {
         let own = container.ports.iter().find(|own| own.port == port.port)?;

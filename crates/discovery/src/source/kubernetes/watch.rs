@@ -151,15 +151,18 @@ impl Watcher {
             };
             let bytes = timeout(REQUEST_TIMEOUT, read).await;
             let bytes = bytes.map_err(|_| timed_out(REQUEST_TIMEOUT))??;
+
             let page: Page = serde_json::from_slice(&bytes).map_err(invalid)?;
             let expected = format!("{}list", self.key.1.name());
             if !page.kind.eq_ignore_ascii_case(&expected) {
                 return Err(invalid("it is not a list of the requested kind"));
             }
+
             for object in page.items.into_iter().flatten() {
                 collection.insert(object);
             }
             self.check_size(collection.bytes)?;
+
             next = page.metadata.r#continue;
             if next.is_empty() {
                 return Ok((collection, page.metadata.resource_version));
@@ -182,6 +185,7 @@ impl Watcher {
         let limit = duration + duration.min(REQUEST_TIMEOUT);
         let deadline = Instant::now() + limit;
         let seconds = duration.as_secs().to_string();
+
         let query = [
             ("watch", "true"),
             ("allowWatchBookmarks", "true"),
@@ -194,6 +198,7 @@ impl Watcher {
         if let Some(collection) = listed.take() {
             self.publish(Ok(collection));
         }
+
         let mut line = Vec::new();
         loop {
             let chunk = timeout_at(deadline, body.chunk()).await;
@@ -207,6 +212,7 @@ impl Watcher {
                     ))
                 };
             };
+
             for part in chunk.split_inclusive(|&byte| byte == b'\n') {
                 line.extend_from_slice(part);
                 if line.len() > MESSAGE_BYTES_MAX {
@@ -226,6 +232,7 @@ impl Watcher {
             let code = object["code"].as_u64().unwrap_or(500);
             return Err(Failure::of_status(code, &object));
         }
+
         let version = object["metadata"]["resourceVersion"].as_str();
         let version = version.ok_or_else(|| invalid("an event has no resource version"))?;
         let version = version.to_owned();
@@ -236,6 +243,7 @@ impl Watcher {
             _ => return Err(invalid("an event has an unknown type")),
         };
         let object: Object = serde_json::from_value(object).map_err(invalid)?;
+
         let mut bytes = 0;
         self.cache.send_if_modified(|cache| {
             let Some(Ok(collection)) = cache.get_mut(&self.key) else {
