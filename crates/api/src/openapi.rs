@@ -219,12 +219,14 @@ pub fn document<'a>(
         let operation = operation.with_access(access);
         paths[path][method.to_lowercase()] = operation.into_json(&mut requests, &mut responses);
     }
+
     // OpenAPI 3.1 cannot refer to the events of a stream.
     responses.subschema_for::<(EventTransition, EventGap)>();
     // A type that is also in a request keeps its optional fields.
     let all = [responses, requests].map(|mut it| it.take_definitions(true));
     let mut schemas = Map::from_iter(all.into_iter().flatten());
     schemas["Target"]["properties"]["probe"]["enum"] = probes.into();
+
     json!({
         "openapi": "3.1.0",
         "info": {
