@@ -177,17 +177,20 @@ impl Router {
         let fits = known.is_some() || self.peers.len() < PEERS_MAX;
         let mut peer = known.unwrap_or_default();
         peer.is_legacy |= !fits;
+
         action(self, &mut peer);
         if let Some(route) = peer.route_to_log(now) {
             let route = self.resolve(address, route);
             self.outputs.push_back(Output::Rerouted(address, route));
         }
+
         let is_needed = peer.needs_fallback(now) || peer.needs_relay(now);
         if peer.udp.is_testing() || peer.tcp.is_active(now) || is_needed {
             self.active.insert(address);
         } else {
             self.active.remove(&address);
         }
+
         // Keep a connected peer even if the table is full. The driver limits the number of connections.
         if fits || peer.tcp.is_pinned() {
             self.peers.insert(address, peer);
@@ -298,6 +301,7 @@ impl Router {
         let now = self.now;
         let from = connection.peer;
         let message = Message::decode(bytes);
+
         self.with_peer(from, |router, peer| {
             router.progressed(peer, connection);
             match message {
@@ -311,6 +315,7 @@ impl Router {
                 _ => {}
             }
         });
+
         match message {
             Some(Message::Data(way, bytes)) => {
                 self.outputs

@@ -79,6 +79,7 @@ impl<'a> Message<'a> {
             numbers.iter().for_each(|&number| out.number(number));
             out.raw(rest);
         };
+
         match *self {
             Self::Probe {
                 from,
@@ -107,6 +108,7 @@ impl<'a> Message<'a> {
             Self::Forwarded(from, inner) => put(10, &[from], &[], inner),
             Self::Reject => put(11, &[], &[], &[]),
         }
+
         let mut bytes = out.finish();
         if let Self::Probe { echo, .. } = self {
             bytes.resize(bytes.len().max(echo.size.into()), 0);

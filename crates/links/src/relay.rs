@@ -131,6 +131,7 @@ impl Router {
             }
             _ => {}
         }
+
         let Some(via) = via.filter(|&via| via != from && from != self.address) else {
             return;
         };
@@ -152,18 +153,21 @@ impl Router {
         let is_direct = peer.is_direct() && !peer.udp.is_testing();
         let relay = &mut peer.relay;
         let has_expired = relay.expires.is_some_and(|due| now >= due);
+
         if has_expired {
             relay.stale = relay.via.map(|via| (via, now + STALE));
         }
         if is_direct || has_expired || peer.tcp.verified().is_some() {
             (relay.via, relay.expires) = (None, None);
         }
+
         if !is_needed {
             return;
         }
         let Some(via) = relay.via else {
             return self.search(to, relay);
         };
+
         if now.since(relay.pinged) >= PING {
             relay.pinged = now;
             // The first ping may have to wait for a connection to the relay.
@@ -180,10 +184,12 @@ impl Router {
         if std::mem::replace(&mut relay.topology, self.topology) != self.topology {
             relay.searches = relay.searches.min(QUICK_SEARCHES / 2);
         }
+
         let interval = SEARCH[usize::from(relay.searches >= QUICK_SEARCHES)];
         if self.now.since(relay.searched) < interval {
             return;
         }
+
         (relay.searched, relay.searches) = (self.now, relay.searches.saturating_add(1));
         for (cursor, is_connected) in relay.cursors.iter_mut().zip([true, false]) {
             let start = cursor.unwrap_or(target);

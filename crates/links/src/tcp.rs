@@ -160,6 +160,7 @@ impl Router {
         if is_dialed {
             self.dial_ended(peer, false);
         }
+
         let is_alias = is_dialed && !self.identify(peer, connection.peer, (address, instance));
         if instance == self.instance {
             peer.tcp.dial_at = now + REDIAL;
@@ -168,10 +169,12 @@ impl Router {
         if connection.peer == self.address && !is_dialed {
             return self.reject(peer, connection);
         }
+
         // A node dials again only to replace its connection, so close any older one that the same end dialed.
         self.close_if(peer, |open| {
             open.is_dialed == is_dialed && (is_dialed || open.instance == instance)
         });
+
         self.connections += 1;
         peer.tcp.open.push(Open {
             connection,
@@ -184,6 +187,7 @@ impl Router {
             sent: now,
             ping_at: now,
         });
+
         peer.is_legacy = false;
         self.topology += 1;
         self.retry_udp(connection.peer, peer);
@@ -230,6 +234,7 @@ impl Router {
         let instance = open.instance;
         let opened = open.opened;
         let is_dialed = open.is_dialed;
+
         let overlaps = |other: u64, since: Time| {
             other != instance && since > opened && sent.since(since) > OVERLAP
         };
@@ -244,6 +249,7 @@ impl Router {
                 responder.filter(|_| !is_dialed).map(|_| connection)
             }
         };
+
         if let Some(loser) = loser {
             self.reject(peer, loser);
         }
@@ -265,6 +271,7 @@ impl Router {
             peer.tcp.want(now);
         }
         let is_wanted = is_needed || now < peer.tcp.wanted_until || peer.udp.is_likely_failing();
+
         // A connection with `is_alias` leads to a node that advertises another address, but its frames are
         // attributed to the peer. Close such a connection as soon as there is a route to the peer itself.
         let is_found = peer.fallback().is_some();
@@ -272,6 +279,7 @@ impl Router {
             let is_unused = !is_wanted && open.is_dialed && now.since(open.opened) > LINGER;
             is_unused || open.is_alias && is_found || now.since(open.last_received) > DEAD
         });
+
         let limit = KEEPALIVE + GRACE + peer.tcp.rtt.timeout();
         for open in &mut peer.tcp.open {
             open.is_stale = now.since(open.last_received) > limit;
@@ -284,6 +292,7 @@ impl Router {
                 self.outputs.push_back(Output::Frame(open.connection, ping));
             }
         }
+
         if is_wanted && !peer.is_legacy {
             self.dial(to, peer);
         }

@@ -115,10 +115,12 @@ impl Router {
         if udp.is_probing() {
             return;
         }
+
         let is_unbudgeted = now < self.unbudgeted_until;
         let is_known = udp.last_received.is_some();
         let is_large =
             len > SMALL && (is_larger || is_older(udp.large_confirmed, now, LARGE_VALID));
+
         if is_known && is_large && (is_unbudgeted || self.large_probes.take(now)) {
             let size = udp.largest;
             self.start_test(to, peer, size);
@@ -196,6 +198,7 @@ impl Router {
         let udp = &mut peer.udp;
         udp.on_datagram(now);
         udp.is_rtt_steady = udp.rtt.replace(now.since(echo.sent));
+
         let required = match udp.test {
             _ if udp.has_failed && udp.largest > SMALL => udp.largest,
             Test::First(size, _) | Test::Last(size, _) => size,
@@ -204,10 +207,12 @@ impl Router {
         if echo.size < required {
             return;
         }
+
         (udp.test, udp.confirmed) = (Test::None, Some(now));
         if echo.size > SMALL {
             udp.large_confirmed = Some(now);
         }
+
         if udp.has_failed {
             udp.successes += u8::from(std::mem::take(&mut udp.is_awaited));
             udp.retry_at = udp.retry_at.min(now + RETRY[0]);
@@ -238,6 +243,7 @@ impl Router {
             }
             _ => {}
         }
+
         if peer.udp.has_failed && now >= peer.udp.retry_at && peer.needs_fallback(now) {
             let is_slow = peer.is_settled(now) || peer.fallback().is_none();
             let udp = &mut peer.udp;
