@@ -152,6 +152,7 @@ impl Definition {
     pub fn check(&self) -> Result<(), DefinitionError> {
         check_name(&self.name)?;
         self.title.as_deref().map_or(Ok(()), check_name)?;
+
         if self.interval < Self::INTERVAL_MIN || self.interval > Self::INTERVAL_MAX {
             return Err(DefinitionError::Interval(self.interval));
         }
@@ -164,6 +165,7 @@ impl Definition {
                 interval: self.interval,
             });
         }
+
         if self.labels.len() > Self::LABELS_MAX {
             return Err(DefinitionError::Labels(self.labels.len()));
         }
@@ -171,6 +173,7 @@ impl Definition {
         if bytes > Self::BYTES_MAX {
             return Err(DefinitionError::Bytes(bytes));
         }
+
         if let Some(from) = &self.from {
             if self.probe.is_push() {
                 return Err(DefinitionError::PushFrom);

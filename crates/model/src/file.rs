@@ -80,6 +80,7 @@ impl Targets {
             bytes.extend(entry);
             ends.push(bytes.len());
         }
+
         let mut by_name = Box::from_iter(0..definitions.len());
         let mut by_schedule = by_name.clone();
         by_name.sort_unstable_by_key(|&at| &definitions[at].name);
@@ -87,9 +88,11 @@ impl Targets {
             let Definition { name, interval, .. } = &*definitions[at];
             (*interval, phase(name, *interval))
         });
+
         let hashes = definitions.iter().map(|it| short_hash(&it.name));
         let mut by_hash = Box::from_iter(hashes.zip(0..));
         by_hash.sort_unstable();
+
         let encoded = Arc::new(Encoded {
             bytes: bytes.into(),
             ends: ends.into(),

@@ -171,6 +171,7 @@ impl Status {
             reason,
             seq,
         };
+
         let skip = (self.recent.len() + 1).saturating_sub(Self::RECENT_MAX);
         let recent = self
             .recent
@@ -179,6 +180,7 @@ impl Status {
             .copied()
             .chain([transition])
             .collect();
+
         let mut next = Self {
             state: to,
             since: match (self.state, to) {

@@ -51,6 +51,7 @@ impl Graph {
         let mut components = Vec::new();
         let mut open = Vec::new();
         let mut path = Vec::new();
+
         for root in 0..self.0.len() {
             if lowest[root].is_none() {
                 path.push((root, 0, 0));

@@ -137,9 +137,11 @@ fn longest_literal(pattern: &str) -> Option<&str> {
         if tail.starts_with(['+', '*', '?', '{']) {
             run.next_back();
         }
+
         if depth == 0 && run.as_str().len() > longest.len() {
             longest = run.as_str();
         }
+
         let Some((special, tail)) = tail.split_at_checked(1) else {
             return Some(longest);
         };

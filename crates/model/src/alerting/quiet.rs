@@ -132,6 +132,7 @@ impl Silence {
             kind: Quieting::Silence,
             updated: Wall(0),
         };
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => {
@@ -154,6 +155,7 @@ impl Silence {
                 _ => {}
             }
         }
+
         silence.of = of.into();
         Ok(silence)
     }

@@ -158,6 +158,7 @@ impl Subject {
     ) -> Self {
         let alerting = definition.alerting.as_deref();
         let mut incidents: Vec<Incident> = outage(status).into_iter().collect();
+
         // An obstacle interrupts an outage without a recovery, so the earlier alert continues.
         let interrupts = |t: &Transition| {
             (t.from, t.to, t.reason) == (State::Down, State::Unknown, Reason::None)
@@ -168,6 +169,7 @@ impl Subject {
         {
             outage.floor = outage.floor.min(status.last_recovery());
         }
+
         let downs = flaps(&status.recent, now).unwrap_or_default();
         let flaps = downs.first().copied();
         let is_checked = status.state != State::Paused;
@@ -177,6 +179,7 @@ impl Subject {
         if is_checked {
             incidents.extend(warnings.iter().map(Warning::incident));
         }
+
         let last = status.recent.iter().rfind(|change| !change.is_crash());
         let last = last.map_or(status.since, |last| last.at);
         let rises = definition.interval * u32::from(definition.rule.rise);
@@ -187,6 +190,7 @@ impl Subject {
             Some(Locations::Each(None, _)) | None => None,
         };
         let lasts_from = status.flapping.map(|it| after(it.changed_at, LASTING));
+
         Self {
             name: Arc::clone(&definition.name),
             title: definition.title.clone(),
@@ -504,12 +508,14 @@ pub fn outage(status: &Status) -> Option<Incident> {
         State::Unknown => t.reason != Reason::None,
         State::Up | State::Paused => false,
     };
+
     let recent = &status.recent;
     let began = recent
         .iter()
         .rposition(|t| !is_out(t))
         .map_or(0, |at| at + 1);
     let first = recent.get(began)?;
+
     // The last change to `up` or `paused` separates this outage from the previous one. Skip changes to
     // `unknown`: they may mark a gap in which no node could check the target, and this outage continues the
     // incident that was opened for that gap.
@@ -523,6 +529,7 @@ pub fn outage(status: &Status) -> Option<Incident> {
         // notification as part of this outage.
         None => Wall(i64::MIN),
     };
+
     Some(Incident {
         kind: Kind::Outage,
         // If the clock was set back, `first.at` can be earlier than `floor`.

@@ -160,6 +160,7 @@ impl Warning {
             });
             let mut assets = Kind::ALL.iter().filter_map(|kind| kind.asset());
             let asset = assets.find(|it| tag_of_asset(*it) == tag);
+
             match condition {
                 None if let Some(of) = asset => {
                     let at = Wall(field.signed()?);

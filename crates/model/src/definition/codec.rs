@@ -16,6 +16,7 @@ use super::{Alerting, Definition, Locations, ProbeSpec, Rule};
 pub fn encode(definition: &Definition) -> Vec<u8> {
     let mut w = Writer::new();
     w.field_bytes(1, definition.name.as_bytes());
+
     let probe = |w: &mut Writer| w.field_bytes(definition.probe.tag(), definition.probe.bytes());
     match &definition.from {
         None => probe(&mut w),
@@ -24,6 +25,7 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
             w.field(RESTRICTED_PROBE, probe);
         }
     }
+
     put_span(&mut w, 4, definition.interval);
     put_span(&mut w, 5, definition.timeout);
     w.field(6, |w| {
@@ -34,6 +36,7 @@ pub fn encode(definition: &Definition) -> Vec<u8> {
     });
     w.field_number(7, u64::from(definition.confirm));
     put_flag(&mut w, 8, definition.paused);
+
     for (key, value) in &definition.labels {
         put_pair(&mut w, 9, key, value);
     }
@@ -98,6 +101,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
         networks: None,
         from: None,
     };
+
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => name = Some(field.rest_text()?.into()),
@@ -125,6 +129,7 @@ pub fn decode(bytes: &[u8]) -> Result<Definition, DecodeError> {
             _ => {}
         }
     }
+
     Ok(Definition {
         name: name.ok_or(DecodeError::Missing("name"))?,
         probe: probe.ok_or(DecodeError::Missing("probe"))?,
