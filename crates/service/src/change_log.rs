@@ -182,9 +182,10 @@ fn comparable(section: &str, mut settings: Value) -> Value {
                 it.get("name").cloned().unwrap_or_else(|| "listed".into()),
             )
         });
-        *targets = match entries.is_empty() {
-            true => Value::Null,
-            false => pairs.collect(),
+        *targets = if entries.is_empty() {
+            Value::Null
+        } else {
+            pairs.collect()
         };
     }
     settings

@@ -61,9 +61,10 @@ fn load_or_create(data_dir: &Path) -> Secret {
 fn read(path: &Path) -> io::Result<Secret> {
     let text = fs::read_to_string(path)?;
     let token = text.trim();
-    match !token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic()) {
-        true => Ok(Secret::new(token)),
-        false => Err(io::Error::other("expected one word of printable ASCII")),
+    if !token.is_empty() && token.bytes().all(|b| b.is_ascii_graphic()) {
+        Ok(Secret::new(token))
+    } else {
+        Err(io::Error::other("expected one word of printable ASCII"))
     }
 }
 

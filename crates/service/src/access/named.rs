@@ -28,9 +28,12 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
         ..api::Token::default()
     };
     let local = tokens.local().chain(tokens.reader());
-    let local = local.map(|token| match tokens.is_generated(&token) {
-        true => describe(&token, "generated"),
-        false => describe(&token, "file"),
+    let local = local.map(|token| {
+        if tokens.is_generated(&token) {
+            describe(&token, "generated")
+        } else {
+            describe(&token, "file")
+        }
     });
     // A shadowed token is listed, because other nodes may accept it.
     let stored = TOKENS.items(&tokens.items).filter_map(|(name, item)| {

@@ -24,12 +24,16 @@ pub async fn wait_while(handle: &NodeHandle, is_undecided: fn(&NodeHandle) -> bo
     let deadline = Instant::now() + DECIDED_WITHIN;
     loop {
         let is_loading = matches!(handle.liveness(), Liveness::Loading(..));
-        match is_undecided(handle) {
-            false => return true,
-            true if is_loading => return false,
-            true if Instant::now() >= deadline => return !handle.is_syncing(),
-            true => tokio::time::sleep(Duration::from_millis(20)).await,
+        if !is_undecided(handle) {
+            return true;
         }
+        if is_loading {
+            return false;
+        }
+        if Instant::now() >= deadline {
+            return !handle.is_syncing();
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

@@ -17,9 +17,10 @@ use crate::state::Service;
 
 /// The role that may see an entry. A file's own settings and the tokens are for administrators.
 pub(super) fn reader(entry: &LoggedChange) -> Role {
-    match entry.source != "api" || entry.changes.iter().any(|it| it.section == TOKENS) {
-        true => Role::Admin,
-        false => Role::Operate,
+    if entry.source != "api" || entry.changes.iter().any(|it| it.section == TOKENS) {
+        Role::Admin
+    } else {
+        Role::Operate
     }
 }
 

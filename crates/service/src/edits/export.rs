@@ -98,13 +98,17 @@ impl Export<'_> {
     fn settings(&mut self) -> Vec<String> {
         let own = self.handle.settings.load();
         let running = self.handle.applied.running.load();
-        let read = match self.handle.are_reads_closed() {
-            true => Some("tokens"),
-            false => own.is_read_open.then_some("open"),
+        let read = if self.handle.are_reads_closed() {
+            Some("tokens")
+        } else {
+            own.is_read_open.then_some("open")
         };
-        let texts = |all: Vec<&str>| match all.is_empty() {
-            true => Value::Null,
-            false => all.into_iter().map(escape).collect(),
+        let texts = |all: Vec<&str>| {
+            if all.is_empty() {
+                Value::Null
+            } else {
+                all.into_iter().map(escape).collect()
+            }
         };
         let ranges = Vec::from_iter(own.allow_targets.iter().map(ToString::to_string));
         let usual = config::Config::default().node.retention_months;
@@ -232,9 +236,10 @@ impl Export<'_> {
             }
         }
         self.note_pauses(view);
-        match text.is_empty() {
-            true => "targets: []\n".to_owned(),
-            false => format!("targets:\n{text}"),
+        if text.is_empty() {
+            "targets: []\n".to_owned()
+        } else {
+            format!("targets:\n{text}")
         }
     }
 

@@ -63,9 +63,10 @@ pub fn hosts(definition: &Definition) -> Vec<(&'static str, Host)> {
 /// The host of a URL, of `host:port` or of a host alone.
 fn host(value: &Value) -> Option<Host> {
     let text = expand(value.as_str()?, &|_| None).ok()?;
-    let text = match text.contains("://") {
-        true => Url::parse(&text).ok()?.host_str()?.to_owned(),
-        false => text,
+    let text = if text.contains("://") {
+        Url::parse(&text).ok()?.host_str()?.to_owned()
+    } else {
+        text
     };
     let endpoint =
         || net::parse_address(&text).or_else(|| net::parse_address(&format!("{text}:1")));

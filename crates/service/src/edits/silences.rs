@@ -245,9 +245,10 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
     of.iter().try_for_each(check_pattern)?;
     // Matchers that all match missing labels would silence every target.
     let is_selective = |m: &Matcher| {
-        let fits_nothing = match m.is_regex {
-            true => notify::pattern_matches(&m.value, ""),
-            false => m.value.is_empty(),
+        let fits_nothing = if m.is_regex {
+            notify::pattern_matches(&m.value, "")
+        } else {
+            m.value.is_empty()
         };
         fits_nothing != m.is_equal
     };

@@ -29,9 +29,10 @@ pub(super) fn admit(view: &View, new: &Definition) -> Result<(), Error> {
     if current.is_none() {
         reject_taken(view, &new.name, None)?;
     }
-    match current.map(Row::title) == Some(new.title()) {
-        true => Ok(()),
-        false => reject_taken(view, new.title(), Some(&new.name)),
+    if current.map(Row::title) == Some(new.title()) {
+        Ok(())
+    } else {
+        reject_taken(view, new.title(), Some(&new.name))
     }
 }
 

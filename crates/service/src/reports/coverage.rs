@@ -45,9 +45,10 @@ impl Coverage {
     /// The one of two that deserves a remark more.
     #[must_use]
     pub fn worse(self, other: Self) -> Self {
-        match other.matters() && (!self.matters() || other.percent < self.percent) {
-            true => other,
-            false => self,
+        if other.matters() && (!self.matters() || other.percent < self.percent) {
+            other
+        } else {
+            self
         }
     }
 

@@ -218,9 +218,10 @@ impl<'a> Draft<'a> {
                 began_at: self.request.time(Wall(exclusion.from)),
                 ended_at: self.request.time(Wall(exclusion.until)),
                 duration_ms: inside.length().unsigned_abs(),
-                reason: match self.request.reads_internal_notes {
-                    true => exclusion.reason.clone(),
-                    false => String::new(),
+                reason: if self.request.reads_internal_notes {
+                    exclusion.reason.clone()
+                } else {
+                    String::new()
                 },
             };
             self.exclusions

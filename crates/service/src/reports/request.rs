@@ -149,9 +149,10 @@ impl Request {
 
     /// The targets that exist now, and match the request now.
     pub(crate) fn present<'a>(&self, view: &'a View) -> Vec<&'a Row> {
-        let mut rows = match self.targets.is_empty() {
-            true => Vec::from_iter(self.filter.candidates(view, None)),
-            false => Vec::from_iter(self.targets.iter().filter_map(|name| view.get(name))),
+        let mut rows = if self.targets.is_empty() {
+            Vec::from_iter(self.filter.candidates(view, None))
+        } else {
+            Vec::from_iter(self.targets.iter().filter_map(|name| view.get(name)))
         };
         rows.retain(|row| {
             let labels = Vec::from_iter(row.labels());

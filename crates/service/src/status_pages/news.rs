@@ -78,9 +78,10 @@ pub fn announcements(
             paragraphs,
         });
         if is_shown {
-            let names = match names.len() == services.len() && names.len() > 1 {
-                true => vec![page.strings.get(Text::AllServices)],
-                false => Vec::from_iter(names),
+            let names = if names.len() == services.len() && names.len() > 1 {
+                vec![page.strings.get(Text::AllServices)]
+            } else {
+                Vec::from_iter(names)
             };
             let affects = printable(&words::affects(page, &names, NAMES_SHOWN));
             entry.paragraphs.extend(key.2.map(printable));
@@ -158,9 +159,10 @@ impl PageNews {
             .filter(|it| is_on(&items, page.id(), it));
         let has_posts = own.any(|it| it.updates().iter().any(|it| is_recent(&it)));
         // Finding the services visits all targets.
-        let services = match has_posts || !quiet.windows.is_empty() {
-            true => services::services(handle, &view, page, now),
-            false => Services::new(),
+        let services = if has_posts || !quiet.windows.is_empty() {
+            services::services(handle, &view, page, now)
+        } else {
+            Services::new()
         };
         let names = if has_posts {
             services::names(handle, page, &services)
@@ -239,9 +241,10 @@ impl PageNews {
                 )
             }
             News::Withdrawn(span) => {
-                let word = match span.0 <= self.snapshot.wall {
-                    true => Text::MaintenanceEnded,
-                    false => Text::MaintenanceCancelled,
+                let word = if span.0 <= self.snapshot.wall {
+                    Text::MaintenanceEnded
+                } else {
+                    Text::MaintenanceCancelled
                 };
                 let times = period(page, span);
                 (

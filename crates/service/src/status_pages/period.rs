@@ -26,9 +26,12 @@ impl<'a> Period<'a> {
         windows.filter_map(move |occurrences| {
             let mut rest = occurrences.iter().filter(|one| one.until > now);
             let window = &**rest.next()?;
-            let until = rest.fold(window.until, |until, one| match one.from <= until {
-                true => until.max(one.until),
-                false => until,
+            let until = rest.fold(window.until, |until, one| {
+                if one.from <= until {
+                    until.max(one.until)
+                } else {
+                    until
+                }
             });
             Some(Self {
                 from: window.from,

@@ -64,9 +64,10 @@ pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
         kind: kind.into(),
         from: time(silence.from),
         until: Some(time(silence.until)),
-        by: match hides_author {
-            true => String::new(),
-            false => silence.by.to_string(),
+        by: if hides_author {
+            String::new()
+        } else {
+            silence.by.to_string()
         },
         why: silence.why.to_string(),
         text: what,

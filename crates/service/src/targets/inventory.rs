@@ -138,8 +138,9 @@ fn terms(view: &View) -> Arc<[String]> {
 
 /// A search term, with quotes around `value` if it needs them.
 pub fn term(start: &str, value: &str) -> String {
-    match value.is_empty() || value.contains(char::is_whitespace) {
-        true => format!("{start}\"{value}\""),
-        false => format!("{start}{value}"),
+    if value.is_empty() || value.contains(char::is_whitespace) {
+        format!("{start}\"{value}\"")
+    } else {
+        format!("{start}{value}")
     }
 }

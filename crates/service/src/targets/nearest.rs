@@ -16,9 +16,10 @@ pub fn nearest<'v>(view: &'v View, typed: &str) -> Option<&'v str> {
     }
     let lower = typed.to_lowercase();
     let limit = (length / 3).min(3);
-    let edits = match view.len() > COMPARED_MAX {
-        true => edits(typed),
-        false => Vec::new(),
+    let edits = if view.len() > COMPARED_MAX {
+        edits(typed)
+    } else {
+        Vec::new()
     };
     let edited = edits.iter().filter_map(|it| view.resolve(it));
     let rows = edited.chain(view.rows(None).take(COMPARED_MAX));

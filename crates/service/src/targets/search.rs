@@ -143,9 +143,10 @@ fn error(handle: &NodeHandle, row: &Row, audience: Audience) -> Option<String> {
 
 /// Whether `lower` occurs in a label as it is shown: "team=web".
 fn is_in_label(key: &str, value: &str, lower: &str) -> bool {
-    match lower.contains('=') {
-        true => contains(&format!("{key}={value}"), lower),
-        false => contains(key, lower) || contains(value, lower),
+    if lower.contains('=') {
+        contains(&format!("{key}={value}"), lower)
+    } else {
+        contains(key, lower) || contains(value, lower)
     }
 }
 

@@ -44,9 +44,10 @@ pub(super) fn all(
 
 /// The error of a per-zone check. Only its owner's statistics describe it.
 pub fn zone_error(handle: &NodeHandle, row: &Row, audience: Audience) -> Option<String> {
-    match handle.is_checked_here(row) {
-        true => error_of(row, &handle.reading(row), audience),
-        false => error_of(row, &Reading::default(), audience),
+    if handle.is_checked_here(row) {
+        error_of(row, &handle.reading(row), audience)
+    } else {
+        error_of(row, &Reading::default(), audience)
     }
 }
 

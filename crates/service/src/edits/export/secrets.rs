@@ -52,9 +52,10 @@ impl Secrets {
 
     /// The line above the list of variables.
     pub(crate) fn warning(&self) -> Option<String> {
-        let what = match self.is_literal {
-            true => "this node lacks some secrets",
-            false => "secrets are left out",
+        let what = if self.is_literal {
+            "this node lacks some secrets"
+        } else {
+            "secrets are left out"
         };
         (!self.variables.is_empty()).then(|| {
             format!("{what}, so their items do not work until you set the variables at the top of the file; until then, a node keeps its stored items of the same names")

@@ -80,11 +80,12 @@ fn occurrences(window: &MaintenanceWindow, span: Span) -> Vec<Span> {
 
 fn charge(total: &mut usize, count: usize) -> Result<(), Error> {
     *total += count;
-    match *total <= OCCURRENCES_MAX {
-        true => Ok(()),
-        false => Err(Error::malformed(format!(
+    if *total <= OCCURRENCES_MAX {
+        Ok(())
+    } else {
+        Err(Error::malformed(format!(
             "maintenance windows occur more than {} times in this report; choose a shorter range",
             thousands(OCCURRENCES_MAX)
-        ))),
+        )))
     }
 }

@@ -150,9 +150,10 @@ impl Period {
         let rest = (span.length() - skipped - down).max(0);
         let rest_inside = (inside.length() - skipped_inside - down_inside).max(0);
         // If the range ends in this period, the older release has stopped, and the node may have stayed off.
-        let up_inside = match inside.from == span.from {
-            true => (seen - down).clamp(0, rest_inside),
-            false => share(seen - down, rest_inside, rest),
+        let up_inside = if inside.from == span.from {
+            (seen - down).clamp(0, rest_inside)
+        } else {
+            share(seen - down, rest_inside, rest)
         };
         let seen_inside = up_inside + down_inside;
 
@@ -197,9 +198,10 @@ impl Period {
             || cell.is_partial
             || self.is_suspect && outside > down + slack
             || adjacent.any(|it| outages.overlap(*it) == it.length() && it.length() > slack);
-        let proven = match is_interrupted {
-            true => left_out.min(evidence.lag_ms * i64::from(cell.has_exclusion)),
-            false => left_out,
+        let proven = if is_interrupted {
+            left_out.min(evidence.lag_ms * i64::from(cell.has_exclusion))
+        } else {
+            left_out
         };
         (proven, (left_out - proven).min(failing - outside))
     }
@@ -241,12 +243,13 @@ impl Period {
         // The history counts only some of the outages on the two sides. The windows may show which.
         let rest = unplanned(span, outages, evidence.maintenance);
         let is_exact = (rest - down).abs() <= evidence.lag_ms + SLACK;
-        match is_exact && rest > 0 {
-            true => (
+        if is_exact && rest > 0 {
+            (
                 share(down, unplanned(inside, outages, evidence.maintenance), rest),
                 true,
-            ),
-            false => (share(down, part, whole), is_exact),
+            )
+        } else {
+            (share(down, part, whole), is_exact)
         }
     }
 }
@@ -262,8 +265,9 @@ fn unplanned(span: Span, outages: &Spans, maintenance: &Spans) -> i64 {
 
 /// `amount * part / whole`, rounded up so that no downtime disappears. All three are at most a week.
 const fn share(amount: i64, part: i64, whole: i64) -> i64 {
-    match part < whole {
-        true => (amount * part + whole - 1) / whole,
-        false => amount,
+    if part < whole {
+        (amount * part + whole - 1) / whole
+    } else {
+        amount
     }
 }

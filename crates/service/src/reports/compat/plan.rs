@@ -23,9 +23,10 @@ impl Plan {
         let mut at = (first.from - 1).max(kept_from(now));
         let mut periods = Vec::new();
         while at <= now.0 {
-            let period = match at < range.until {
-                true => finest(at, now),
-                false => coarsest(at),
+            let period = if at < range.until {
+                finest(at, now)
+            } else {
+                coarsest(at)
             };
             periods.push(period);
             at = span_of(period).until;
