@@ -20,9 +20,10 @@ pub(super) async fn gate(viewer: &Viewer, request: Request, next: Next) -> Respo
         return next.run(request).await;
     }
     // Public pages must not reveal the number of targets.
-    match path.starts_with("/status") || !viewer.may(config::Role::Read) {
-        true => retry(),
-        false => progress(viewer, &request, loading(liveness)),
+    if path.starts_with("/status") || !viewer.may(config::Role::Read) {
+        retry()
+    } else {
+        progress(viewer, &request, loading(liveness))
     }
 }
 
@@ -40,8 +41,9 @@ pub(super) fn undecided(viewer: &Viewer, request: &Request) -> Response {
 }
 
 fn progress(viewer: &Viewer, request: &Request, text: String) -> Response {
-    refreshing(match super::accepts_html(request) {
-        true => ui::loading(viewer, &text),
-        false => Problem::unavailable(text).into_response(),
+    refreshing(if super::accepts_html(request) {
+        ui::loading(viewer, &text)
+    } else {
+        Problem::unavailable(text).into_response()
     })
 }

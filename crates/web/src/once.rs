@@ -25,12 +25,13 @@ pub(super) async fn run(
     next: Next,
 ) -> Response {
     let (parts, body) = request.into_parts();
-    let body = match is_checked {
-        true => to_bytes(body, usize::MAX).await.unwrap_or_default(),
-        false => match Form::read_body(body).await {
+    let body = if is_checked {
+        to_bytes(body, usize::MAX).await.unwrap_or_default()
+    } else {
+        match Form::read_body(body).await {
             Ok(text) => text.into(),
             Err(problem) => return problem.into_response(),
-        },
+        }
     };
     let has_id = form_urlencoded::parse(&body).any(|it| it.0 == Form::ID && !it.1.is_empty());
     let path = parts.uri.path_and_query().map_or("/", |it| it.as_str());

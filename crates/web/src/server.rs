@@ -209,9 +209,10 @@ impl Site {
         let Some(uri) = route(handle, self.audience, &request) else {
             // The web UI's 404 page would reveal the node's name and the number of outages.
             let path = request.uri().path();
-            let response = match is_page_prefix(handle, path) && is_visitor {
-                true => Redirect::temporary(&format!("{path}/")).into_response(),
-                false => no_route(path),
+            let response = if is_page_prefix(handle, path) && is_visitor {
+                Redirect::temporary(&format!("{path}/")).into_response()
+            } else {
+                no_route(path)
             };
             return Box::pin(async { Ok(super::harden(response).await) });
         };
@@ -219,9 +220,10 @@ impl Site {
         let path = request.uri().path();
         let is_heartbeat = path.starts_with("/v1/push/") || path.starts_with("/api/push/");
         let response: Responding = Box::pin(self.router.clone().oneshot(request));
-        match is_heartbeat {
-            true => detach(response, Arc::clone(permit)),
-            false => response,
+        if is_heartbeat {
+            detach(response, Arc::clone(permit))
+        } else {
+            response
         }
     }
 }

@@ -37,9 +37,10 @@ pub(super) async fn exposition(
 ) -> Response {
     let handle = &app.handle;
     let per_target = handle.settings.load().metrics.per_target;
-    let uptimes = match per_target {
-        true => zones::fetch(handle, &handle.view.load_full(), &zone_uptimes).await,
-        false => Uptimes::new(),
+    let uptimes = if per_target {
+        zones::fetch(handle, &handle.view.load_full(), &zone_uptimes).await
+    } else {
+        Uptimes::new()
     };
     let exposition = Exposition::of(Arc::clone(handle), per_target, uptimes);
     let chunks = exposition.map(Ok::<_, Infallible>);
@@ -65,9 +66,10 @@ struct Exposition {
 
 impl Exposition {
     fn of(handle: Arc<NodeHandle>, per_target: bool, uptimes: Uptimes) -> Self {
-        let (families, zone_families) = match per_target {
-            true => (PER_TARGET, PER_ZONE),
-            false => Default::default(),
+        let (families, zone_families) = if per_target {
+            (PER_TARGET, PER_ZONE)
+        } else {
+            Default::default()
         };
         Self {
             scrape: Scrape::of(handle),

@@ -157,9 +157,12 @@ async fn finish(
     mut report: Report,
 ) -> Result<Vec<String>, Problem> {
     let mut is_submitted = false;
-    let mut signal = |heartbeat| match std::mem::replace(&mut is_submitted, true) {
-        true => Signal::Amend(heartbeat, run_id(query)),
-        false => Signal::Finish(heartbeat, run_id(query)),
+    let mut signal = |heartbeat| {
+        if std::mem::replace(&mut is_submitted, true) {
+            Signal::Amend(heartbeat, run_id(query))
+        } else {
+            Signal::Finish(heartbeat, run_id(query))
+        }
     };
     let is_complete = receive(handle, name, query, body, &mut report, &mut signal).await;
     let (heartbeat, mut warnings) = report.heartbeat(query);
@@ -277,9 +280,10 @@ fn authorize(
         )
     })?;
     let given = given.unwrap_or_default();
-    match constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
-        true => Ok(()),
-        false => Err(unauthorized()),
+    if constant_time_eq(given.as_bytes(), expected.expose().as_bytes()) {
+        Ok(())
+    } else {
+        Err(unauthorized())
     }
 }
 
@@ -296,9 +300,10 @@ fn resolve(token: &SecretSource, source: Source) -> Result<secret::Secret, Strin
             Err("targets created through the API cannot use a token file".to_owned())
         }
     }?;
-    match token.expose() == config::export::UNSET {
-        true => Err("it is the placeholder of an export; set its variable".to_owned()),
-        false => Ok(token),
+    if token.expose() == config::export::UNSET {
+        Err("it is the placeholder of an export; set its variable".to_owned())
+    } else {
+        Ok(token)
     }
 }
 

@@ -184,9 +184,10 @@ impl Session {
     fn lifetime(&self, now: Wall) -> Lifetime {
         let id = self.claim.split_once('.').unwrap_or_default().1;
         // An older release does not mark the ID.
-        match id.starts_with(MONTH) || self.expiry.0 - now.0 > 2 * Lifetime::Day.millis() {
-            true => Lifetime::Month,
-            false => Lifetime::Day,
+        if id.starts_with(MONTH) || self.expiry.0 - now.0 > 2 * Lifetime::Day.millis() {
+            Lifetime::Month
+        } else {
+            Lifetime::Day
         }
     }
 

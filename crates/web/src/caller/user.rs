@@ -21,9 +21,12 @@ impl User {
     /// `None` if no group has a role. Of too many groups, those with the highest roles are kept.
     pub(crate) fn new(oidc: &Oidc, name: &str, groups: &[String]) -> Option<Self> {
         let ignores_case = oidc.groups_claim == "email";
-        let is_member = |group: &&String| match ignores_case {
-            true => groups.iter().any(|it| it.eq_ignore_ascii_case(group)),
-            false => groups.contains(group),
+        let is_member = |group: &&String| {
+            if ignores_case {
+                groups.iter().any(|it| it.eq_ignore_ascii_case(group))
+            } else {
+                groups.contains(group)
+            }
         };
         let mut size = 0;
         let matching = oidc.roles.iter().map(|it| &it.0).filter(is_member);

@@ -145,9 +145,10 @@ pub(super) async fn submit(
     query: Query,
     form: Form,
 ) -> Response {
-    match settings::is_submitted(&query) {
-        true => settings::save(&viewer, &headers, form).await,
-        false => create(viewer, headers, form).await,
+    if settings::is_submitted(&query) {
+        settings::save(&viewer, &headers, form).await
+    } else {
+        create(viewer, headers, form).await
     }
 }
 

@@ -70,9 +70,10 @@ fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
         .is_some_and(|it| it.change == "removed");
     let is_back = is_deletion && restore::exists(&viewer.app.handle, entry);
     let may_restore = entry.restorable && viewer.may(writer(entry));
-    let together = match is_first && is_deletion && may_restore {
-        true => restore::deletions(&viewer.app.handle, &entry.id).len(),
-        false => 0,
+    let together = if is_first && is_deletion && may_restore {
+        restore::deletions(&viewer.app.handle, &entry.id).len()
+    } else {
+        0
     };
     let has_versions = |it: &Change| {
         it.change != "added" && (it.section == TARGETS || Section::named(&it.section).is_some())

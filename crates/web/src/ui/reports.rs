@@ -79,9 +79,10 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
     query.allow(&[&Request::ONCE[..], &["all"]].concat(), &Request::REPEATED)?;
     let shows_all = query.flag("all", false)?;
     let has_period = Request::has_period(query);
-    let query = match has_period || query.get("objective").is_some() {
-        true => query.clone(),
-        false => changed(query, "objective", OBJECTIVE),
+    let query = if has_period || query.get("objective").is_some() {
+        query.clone()
+    } else {
+        changed(query, "objective", OBJECTIVE)
     };
     let mut named = query.clone();
     let pages = viewer.app.handle.pages();

@@ -393,12 +393,11 @@ async fn a_spreadsheet_gives_the_same_report_and_target_whether_uploaded_or_past
     for is_pasted in [false, true] {
         let (handle, router) = node(private);
         let user = User::sign_in(&router, "ada-token").await;
-        let page = match is_pasted {
-            true => {
-                user.post("/new-targets", &[("list", sheet), ("action", "add")])
-                    .await
-            }
-            false => upload(&user, sheet.as_bytes()).await,
+        let page = if is_pasted {
+            user.post("/new-targets", &[("list", sheet), ("action", "add")])
+                .await
+        } else {
+            upload(&user, sheet.as_bytes()).await
         };
         assert_text(
             &page.text,

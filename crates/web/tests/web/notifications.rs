@@ -91,9 +91,12 @@ fn of_every_kind(server: &Server) -> Vec<Value> {
 #[tokio::test]
 async fn a_service_needs_only_its_url_and_a_test_keeps_the_input() {
     let (handle, _, admin) = start().await;
-    let server = Server::start(|request| match request.line.ends_with(SECRET) {
-        true => empty(200),
-        false => response(404, "text/plain", "no_service"),
+    let server = Server::start(|request| {
+        if request.line.ends_with(SECRET) {
+            empty(200)
+        } else {
+            response(404, "text/plain", "no_service")
+        }
     });
     let (form, page) = (
         "/notifications/new?kind=slack",

@@ -136,9 +136,10 @@ async fn a_module_may_have_a_proxy_and_fetch_a_token() {
         // The credentials "me" and "s3cret", and the requested grant.
         let is_known = request.header("authorization") == Some("Basic bWU6czNjcmV0");
         let grant = "grant_type=client_credentials&scope=read+write";
-        match is_known && request.body.ends_with(grant) {
-            true => json(r#"{"access_token": "t0ken", "token_type": "bearer"}"#),
-            false => json(format!("unexpected: {request:?}")),
+        if is_known && request.body.ends_with(grant) {
+            json(r#"{"access_token": "t0ken", "token_type": "bearer"}"#)
+        } else {
+            json(format!("unexpected: {request:?}"))
         }
     });
     let proxy = Server::start(|request| {

@@ -15,9 +15,10 @@ use crate::extract::{App, Authorized, NoQuery, read_json};
 use crate::problem::Problem;
 
 fn in_effect(handle: &NodeHandle) -> api::Settings {
-    let read = match handle.are_reads_closed() {
-        true => "tokens",
-        false => "open",
+    let read = if handle.are_reads_closed() {
+        "tokens"
+    } else {
+        "open"
     };
     let from_file = [READ, URL].into_iter().filter(|it| is_in_file(handle, it));
     api::Settings {

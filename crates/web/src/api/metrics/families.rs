@@ -117,9 +117,10 @@ fn state(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
 
 fn success(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let is_outage = flags.is_outage();
-    let passed = match flags.is_overall() {
-        true => (row.state() == State::Up || is_outage).then_some(!is_outage),
-        false => last_conclusive(&scrape.handle, row).map(|result| result == CheckResult::Passed),
+    let passed = if flags.is_overall() {
+        (row.state() == State::Up || is_outage).then_some(!is_outage)
+    } else {
+        last_conclusive(&scrape.handle, row).map(|result| result == CheckResult::Passed)
     };
     if let Some(passed) = passed.filter(|passed| !passed && is_outage || !flags.is_stale()) {
         out.sample("probe_success", &[("target", name)], u8::from(passed));
@@ -141,9 +142,10 @@ fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<CheckResult> {
 
 fn duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let handle = &*scrape.handle;
-    let latency = match flags.is_overall() {
-        true => latency::last_known(handle, row),
-        false => handle.statistics.last(row.slot).map(|it| it.latency),
+    let latency = if flags.is_overall() {
+        latency::last_known(handle, row)
+    } else {
+        handle.statistics.last(row.slot).map(|it| it.latency)
     };
     if let Some(latency) = latency {
         let labels = [("target", name)];
@@ -174,14 +176,13 @@ fn expiry(
     out: &mut Writer,
 ) {
     let handle = &*scrape.handle;
-    let at = match flags.is_overall() {
-        true => {
-            let zones = scrape.overview.view.zone_rows(row);
-            zones
-                .filter_map(|(_, row)| latency::expiry(handle, row)?.time_of(asset))
-                .min()
-        }
-        false => (handle.statistics.expiry(row.slot)).and_then(|it| it.time_of(asset)),
+    let at = if flags.is_overall() {
+        let zones = scrape.overview.view.zone_rows(row);
+        zones
+            .filter_map(|(_, row)| latency::expiry(handle, row)?.time_of(asset))
+            .min()
+    } else {
+        (handle.statistics.expiry(row.slot)).and_then(|it| it.time_of(asset))
     };
     if let Some(at) = at {
         out.sample(metric, &[("target", name)], at.0.div_euclid(1_000));
@@ -190,13 +191,14 @@ fn expiry(
 
 fn tls_fallback(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let fallback = |row: &Row| scrape.handle.statistics.tls_fallback(row.slot);
-    let found = match flags.is_overall() {
-        true => scrape
+    let found = if flags.is_overall() {
+        scrape
             .overview
             .view
             .zone_rows(row)
-            .find_map(|it| fallback(it.1)),
-        false => fallback(row),
+            .find_map(|it| fallback(it.1))
+    } else {
+        fallback(row)
     };
     if let Some(tls) = found {
         let labels = [

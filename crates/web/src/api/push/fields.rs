@@ -109,9 +109,10 @@ impl Fields {
             at = NAMES.len();
         }
         self.key.clear();
-        match at == NAMES.len() {
-            true => self.values[at].extend(b"\n"),
-            false => self.values[at] = Excerpt::default(),
+        if at == NAMES.len() {
+            self.values[at].extend(b"\n");
+        } else {
+            self.values[at] = Excerpt::default();
         }
         self.current = Some(at);
     }

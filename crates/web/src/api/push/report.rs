@@ -126,10 +126,11 @@ impl Report {
     fn words(&self, query: &Parameters, is_well: bool, cause: Option<String>) -> String {
         let message = self.mask(self.values(query, "msg").join("\n"));
         let is_structured = self.fields.is_structured();
-        let output = match is_structured && !self.fields.has_stray_text {
-            true => self.fields.get("output").unwrap_or_default(),
+        let output = if is_structured && !self.fields.has_stray_text {
+            self.fields.get("output").unwrap_or_default()
+        } else {
             // Without its zero bytes, a UTF-16 log is readable and its token can be masked.
-            false => String::from_utf8_lossy(self.text.bytes()).replace('\0', ""),
+            String::from_utf8_lossy(self.text.bytes()).replace('\0', "")
         };
         let text = format!("{message}\n{}", self.mask(output));
         let first = summary(if is_structured { &message } else { &text });

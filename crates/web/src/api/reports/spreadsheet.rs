@@ -95,9 +95,10 @@ pub(super) fn incidents(report: &Report) -> Response {
             String::new(),
             it.title.clone().unwrap_or_default(),
             // An empty cell would mean that the outage counts.
-            match it.reason.is_empty() {
-                true => true.to_string(),
-                false => it.reason.clone(),
+            if it.reason.is_empty() {
+                true.to_string()
+            } else {
+                it.reason.clone()
             },
             seconds(0),
         ]

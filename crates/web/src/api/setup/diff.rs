@@ -72,9 +72,10 @@ pub(crate) async fn diff(
         };
         drop(body);
         let files: Vec<_> = files.into_iter().map(|it| (it.name, it.text)).collect();
-        match files.is_empty() {
-            true => Problem::bad_request("'files' must not be empty").into_response(),
-            false => Json(compare(&handle, &files).0).into_response(),
+        if files.is_empty() {
+            Problem::bad_request("'files' must not be empty").into_response()
+        } else {
+            Json(compare(&handle, &files).0).into_response()
         }
     };
     let failed = |_| {

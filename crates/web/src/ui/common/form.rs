@@ -136,9 +136,10 @@ impl Form {
 
     /// The status of a page that shows this form.
     pub(crate) fn status(&self) -> StatusCode {
-        self.status.unwrap_or(match self.is_valid() {
-            true => StatusCode::OK,
-            false => StatusCode::UNPROCESSABLE_ENTITY,
+        self.status.unwrap_or(if self.is_valid() {
+            StatusCode::OK
+        } else {
+            StatusCode::UNPROCESSABLE_ENTITY
         })
     }
 

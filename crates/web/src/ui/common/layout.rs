@@ -31,9 +31,10 @@ impl Frame<'_> {
     pub(crate) fn render(&self, content: &Markup, is_fragment: bool) -> Markup {
         let viewer = self.viewer;
         let may_read = self.viewer.may(Role::Read);
-        let down = match may_read {
-            true => viewer.app.overview(Freshness::ThisView).outages(),
-            false => 0,
+        let down = if may_read {
+            viewer.app.overview(Freshness::ThisView).outages()
+        } else {
+            0
         };
         let has_banners = may_read && (self.is_live || navigation::lists(&viewer.path));
         let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };

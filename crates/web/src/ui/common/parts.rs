@@ -18,9 +18,10 @@ pub(crate) fn state(state: State) -> Markup {
 
 /// Like [`state`], but an unconfirmed outage is styled as an outage.
 pub(crate) fn status(status: &Status) -> Markup {
-    match status.is_unconfirmed() {
-        true => sign(look(status), "unconfirmed"),
-        false => state(status.state),
+    if status.is_unconfirmed() {
+        sign(look(status), "unconfirmed")
+    } else {
+        state(status.state)
     }
 }
 
@@ -35,9 +36,10 @@ fn sign(look: &str, word: &str) -> Markup {
 
 /// The state whose colour and shape a status has.
 pub(crate) fn look(status: &Status) -> &'static str {
-    match status.is_unconfirmed() {
-        true => State::Down.name(),
-        false => status.state.name(),
+    if status.is_unconfirmed() {
+        State::Down.name()
+    } else {
+        status.state.name()
     }
 }
 

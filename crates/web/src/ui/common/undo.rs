@@ -33,9 +33,10 @@ pub(crate) fn noun(section: &str) -> (String, bool) {
 
 /// The banner that offers to undo the viewer's latest deletion, if it is recent.
 pub(crate) fn banner(viewer: &Viewer) -> Markup {
-    let deleted = match viewer.caller.session.is_some() && viewer.may(Role::Operate) {
-        true => restore::offered(&viewer.app.handle, viewer.author()),
-        false => Vec::new(),
+    let deleted = if viewer.caller.session.is_some() && viewer.may(Role::Operate) {
+        restore::offered(&viewer.app.handle, viewer.author())
+    } else {
+        Vec::new()
     };
     let latest = deleted
         .first()

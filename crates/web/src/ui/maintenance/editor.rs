@@ -191,9 +191,10 @@ pub(in crate::ui) async fn save(viewer: Viewer, form: Form) -> Response {
 async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Problem> {
     let handle = &*viewer.app.handle;
     let original = form.raw(ORIGINAL).to_owned();
-    let name = match form.raw(NAME.name) == original {
-        true => original.clone(),
-        false => form.get(NAME.name).to_owned(),
+    let name = if form.raw(NAME.name) == original {
+        original.clone()
+    } else {
+        form.get(NAME.name).to_owned()
     };
     let Some((mut settings, window)) = read(form, &name) else {
         return Ok(None);

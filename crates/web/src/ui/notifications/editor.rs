@@ -239,13 +239,14 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
             form.fail(MATCH.name, "each line must have the form 'label: value'");
             continue;
         };
-        let values = match values.contains(',') {
-            true => values
+        let values = if values.contains(',') {
+            values
                 .split(',')
                 .filter(|it| !it.trim().is_empty())
                 .map(text)
-                .collect(),
-            false => text(values),
+                .collect()
+        } else {
+            text(values)
         };
         document.set(form, MATCH, &["match", key.trim()], &values);
     }

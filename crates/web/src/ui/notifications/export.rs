@@ -19,10 +19,12 @@ pub(super) fn show(name: &str, settings: &Value) -> Markup {
             entry.insert(key.clone(), value.clone());
             continue;
         }
-        let variable = match *key == kind {
-            true if value.is_object() => name.to_owned(),
-            true => format!("{name}_secret"),
-            false => format!("{name}_{key}"),
+        let variable = if *key != kind {
+            format!("{name}_{key}")
+        } else if value.is_object() {
+            name.to_owned()
+        } else {
+            format!("{name}_secret")
         };
         entry.insert(key.clone(), with_variables(&variable, value));
     }

@@ -142,9 +142,10 @@ impl<'a> Found<'a> {
                 return self.lowest(range, key);
             }
         };
-        let first = match order.is_reversed {
-            true => self.count() - range.end,
-            false => range.start,
+        let first = if order.is_reversed {
+            self.count() - range.end
+        } else {
+            range.start
         };
         let mut page = Vec::from_iter(rows.skip(first).take(range.len()).map(|it| it.0.clone()));
         if order.is_reversed {

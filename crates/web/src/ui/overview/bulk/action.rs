@@ -132,9 +132,10 @@ impl Action {
             let is_listed =
                 self == Self::Delete && published::listing(editor.handle(), &batch[0]).is_some();
             let write = async move { (self.write(&editor, role, &batch, duration).await, batch) };
-            match is_listed {
-                true => results.push(write.await),
-                false => drop(writes.spawn(submission::inherit(write))),
+            if is_listed {
+                results.push(write.await);
+            } else {
+                drop(writes.spawn(submission::inherit(write)));
             }
         }
         results.extend(writes.join_all().await);

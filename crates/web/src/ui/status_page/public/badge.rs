@@ -46,13 +46,14 @@ fn figure(page: &StatusPage, service: &Summary) -> (String, &'static str) {
     };
     let text = words::percent(page, percent);
     let colour = uptime(Some(percent)).1;
-    match service.month.coverage.matters() {
+    if service.month.coverage.matters() {
         // Incomplete data can show an outage, but not that there was none.
-        true => (
+        (
             page.strings.fill(Text::Incomplete, &[("uptime", &text)]),
             if colour == GREEN { GREY } else { colour },
-        ),
-        false => (text, colour),
+        )
+    } else {
+        (text, colour)
     }
 }
 

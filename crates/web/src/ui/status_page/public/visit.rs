@@ -245,9 +245,10 @@ fn image(image: Option<&Logo>, query: Option<&str>) -> Response {
 /// A file whose URL has its hash.
 fn versioned((kind, body): (&'static str, Bytes), hash: u64, query: Option<&str>) -> Response {
     // Behind a load balancer, the page may come from a node that already has another version.
-    let caching = match query == Some(&*format!("v={hash}")) {
-        true => "public, max-age=31536000, immutable",
-        false => "no-store",
+    let caching = if query == Some(&*format!("v={hash}")) {
+        "public, max-age=31536000, immutable"
+    } else {
+        "no-store"
     };
     let headers = [
         (header::CONTENT_TYPE, kind),

@@ -93,18 +93,21 @@ impl Plot {
         let own = Samples::of(shown, window);
         let until = window.uptime.until.0;
         let of_zones = Vec::from_iter(zones.iter().map(|it| (it.name, Samples::of(it, window))));
-        let lines = match own.checks.is_empty() {
-            _ if shown.details.row.definition.probe.is_push() => Vec::new(),
-            _ if !zones.is_empty() => Vec::from_iter(
+        let lines = if shown.details.row.definition.probe.is_push() {
+            Vec::new()
+        } else if !zones.is_empty() {
+            Vec::from_iter(
                 (0..)
                     .zip(&of_zones)
                     .map(|(at, (name, it))| it.line(name, format!("line{}", at % COLOURS), 50)),
-            ),
-            true => vec![
+            )
+        } else if own.checks.is_empty() {
+            vec![
                 own.line("Median", "line0".into(), 50),
                 own.line("95th percentile", "line0 faint".into(), 95),
-            ],
-            false => vec![own.line("Response time", "line0".into(), 50)],
+            ]
+        } else {
+            vec![own.line("Response time", "line0".into(), 50)]
         };
         let outages = outages(incidents, shown.details.row.zone(), until);
         // Within an hour, the strip can show each outage at its exact time.
@@ -114,9 +117,10 @@ impl Plot {
             .iter()
             .filter_map(|line| Some(line.points.first().or(line.dots.first())?.0));
         let first = points.chain(strip.first().map(|span| span.from)).min();
-        let from = match window.is_fitted {
-            true => first.unwrap_or(until).min(until - WIDTH_MIN_MS),
-            false => window.uptime.from.0,
+        let from = if window.is_fitted {
+            first.unwrap_or(until).min(until - WIDTH_MIN_MS)
+        } else {
+            window.uptime.from.0
         };
         let planned = maintenance.iter().map(|it| {
             let text = format!("Maintenance: {}", it.title());
@@ -182,9 +186,10 @@ impl<'a> Samples<'a> {
         let ring = window.uptime.ring;
         let interval = whole_millis(row.definition.interval);
         // The checks of a heartbeat only evaluate its deadline.
-        let checks = match ring == Ring::Minutes && !row.definition.probe.is_push() {
-            true => &recent[recent.partition_point(|it| it.at < window.uptime.from)..],
-            false => &[],
+        let checks = if ring == Ring::Minutes && !row.definition.probe.is_push() {
+            &recent[recent.partition_point(|it| it.at < window.uptime.from)..]
+        } else {
+            &[]
         };
         let end = checks.first().map_or(window.uptime.until, |it| it.at).0;
         let periods = source.history.periods(&window.uptime);

@@ -77,9 +77,12 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
         text,
         is_suspect: reason == kind && detail.is_none_or(|it| it.starts_with(&start.to_string())),
     };
-    let range = |&(from, to): &(u16, u16)| match from == to {
-        true => from.to_string(),
-        false => format!("{from}-{to}"),
+    let range = |&(from, to): &(u16, u16)| {
+        if from == to {
+            from.to_string()
+        } else {
+            format!("{from}-{to}")
+        }
     };
     let ranges = match &*expect.status {
         [] => "200-299".to_owned(),

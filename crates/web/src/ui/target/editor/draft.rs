@@ -24,9 +24,10 @@ pub(super) const FILE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Like [`TIMEOUT`], for an existing target. One that has the default of the API keeps that.
 pub(super) fn automatic_timeout(current: &Definition) -> Duration {
     let is_checked = !current.probe.is_push();
-    match is_checked && current.timeout == FILE_TIMEOUT && current.interval > FILE_TIMEOUT {
-        true => FILE_TIMEOUT,
-        false => TIMEOUT,
+    if is_checked && current.timeout == FILE_TIMEOUT && current.interval > FILE_TIMEOUT {
+        FILE_TIMEOUT
+    } else {
+        TIMEOUT
     }
 }
 
@@ -59,9 +60,10 @@ pub(super) fn fill(definition: &Definition) -> Result<Form, Problem> {
 /// The keys of a target, without its name, its title, its secrets and the values that an empty field stands for.
 pub(super) fn keys_of(definition: &Definition) -> Value {
     let mut keys = target_to_json(definition);
-    let timeout = match definition.probe.is_push() {
-        true => definition.interval.min(FILE_TIMEOUT),
-        false => definition.interval.min(automatic_timeout(definition)),
+    let timeout = if definition.probe.is_push() {
+        definition.interval.min(FILE_TIMEOUT)
+    } else {
+        definition.interval.min(automatic_timeout(definition))
     };
     let implied: [(&[&str], Value); 8] = [
         (&["name"], keys["name"].clone()),

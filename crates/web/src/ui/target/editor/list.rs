@@ -96,9 +96,10 @@ async fn read(
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
     let denied = hosts::restricted(&guard, &definitions).await.into_iter();
     let denied = Vec::from_iter(denied.map(|(at, why)| (list.targets[at].line, why)));
-    match denied.is_empty() {
-        true => Ok((list, definitions)),
-        false => Err(denied),
+    if denied.is_empty() {
+        Ok((list, definitions))
+    } else {
+        Err(denied)
     }
 }
 

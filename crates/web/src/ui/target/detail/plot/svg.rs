@@ -74,9 +74,10 @@ fn round_up(value: f64) -> f64 {
 
 fn milliseconds(value: f64) -> String {
     let value = (value * 10.0).round() / 10.0;
-    match value >= 1_000.0 {
-        true => format!("{} s", value / 1_000.0),
-        false => format!("{value} ms"),
+    if value >= 1_000.0 {
+        format!("{} s", value / 1_000.0)
+    } else {
+        format!("{value} ms")
     }
 }
 
