@@ -138,6 +138,7 @@ pub(crate) async fn item(
     if old == new {
         return;
     }
+
     let actual = [old, new].map(|it| comparable(section, it.cloned().unwrap_or_default()));
     let shown = actual.each_ref().map(|it| match it {
         Value::Null => Value::Null,
@@ -156,12 +157,14 @@ pub(crate) async fn item(
         }
     });
     let keys = diff::settings(actual.each_ref(), shown.each_ref());
+
     let mut version = old.cloned();
     if let (Some(version), None, STATUS_PAGES) = (&mut version, new, section) {
         let view = handle.view.load();
         let shown = view.notices.iter().filter(|it| is_on(before, name, it));
         version[SHOWN_NOTICES] = shown.map(|it| &*it.id).collect();
     }
+
     let entry = entry(section, name, kind(old, new), keys, by);
     log(handle, (section, name), entry, version.as_ref()).await;
 }

@@ -118,6 +118,7 @@ fn describe(
     let audience = caller.audience();
     let excerpt = incident.excerpt().filter(|_| caller.reads_internal_notes());
     let end = incident.ended.map_or(now, |(at, _)| at);
+
     let code = |seen: &Observation| match incident.kind {
         IncidentKind::Outage => seen.reason.code(),
         IncidentKind::Gap => Reason::Unchecked.code(),
@@ -125,6 +126,7 @@ fn describe(
             Reason::Unreachable.code()
         }
     };
+
     let observations = incident
         .observations
         .iter()
@@ -153,6 +155,7 @@ fn describe(
                 by: it.by.to_string(),
                 comment: it.comment.to_string(),
             });
+
     let zones = incident.zones.iter();
     let mut described = api::Incident {
         id: format_cursor(incident),
@@ -176,6 +179,7 @@ fn describe(
         note: None,
         exclusion: None,
     };
+
     if caller.reads_internal_notes() {
         described.note = notes::get(items, &described);
         described.exclusion = exclusions::get(items, &described);

@@ -106,6 +106,7 @@ impl Section {
             Value::Object(fields) => fields,
             _ => serde_json::Map::new(),
         };
+
         let running = handle.applied.running.load();
         let stored = handle.items.load();
         let in_files = running
@@ -121,6 +122,7 @@ impl Section {
                 .and_then(|it| it.error.map(show)),
             ..api::Item::default()
         });
+
         let in_api = stored
             .section(self.key)
             .filter(|(name, _)| is_wanted(name))
@@ -136,10 +138,12 @@ impl Section {
                     .and_then(|it| Some(show(it.as_ref().err()?.as_str().into()))),
                 warnings: Vec::new(),
             });
+
         let mut all = Vec::from_iter(in_files.chain(in_api));
         // The sort is stable, so the file's item stays.
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all.dedup_by(|a, b| a.name == b.name);
+
         for item in &mut all {
             remove_login(self.key, item.settings.get_mut("url"));
         }

@@ -98,10 +98,12 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     if let Some(page) = &request.page {
         return page::compute(handle, request, page);
     }
+
     let view = handle.view.load_full();
     let now = handle.clock.wall();
     let range = request.range;
     let rows = request.present(&view);
+
     // A node whose disk has stalled still shows which targets there are, and marks them.
     let status = handle.history.with_ledger(|it| it.status());
     let status = status.unwrap_or_else(|_| Status {
@@ -109,6 +111,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
         silent: vec![Arc::clone(&handle.identity.name)],
         ..Status::default()
     });
+
     let mut timelines = read(handle, request, &status, &rows)?;
     let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
     silent.extend(Conversion::add_pending(
@@ -125,6 +128,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
             thousands(Timelines::RECORDS_MAX)
         )));
     }
+
     if range.until > now.0 {
         // The ledger lists a new target a moment later.
         for row in &rows {
@@ -133,6 +137,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
             }
         }
     }
+
     let incidents = outages(handle, &view, range);
     let mut draft = Draft::new(request, &incidents, now);
     let mut unseen = request.targets.clone();
@@ -153,11 +158,13 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
             )));
         }
     }
+
     for name in unseen {
         let row = view.get(&name).ok_or_else(|| Error::no_target(&name))?;
         let profile = Some(Profile::of(row)).filter(|it| request.selects(it));
         profile.iter().for_each(|it| draft.add_unborn(it));
     }
+
     Ok(draft.finish(&status, &silent))
 }
 

@@ -64,6 +64,7 @@ pub fn with_reading(
     let reading = if is_here { reading } else { &nothing };
     let checked_at = handle.checked_at(row, now);
     let mut order = order(handle, row).into_iter();
+
     Target {
         name: row.name().into(),
         title: row.own_title().map(String::from),

@@ -190,11 +190,13 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     if handle.generated_token.get().is_none() {
         return;
     }
+
     let are_configured = || credentials::are_configured(handle, &handle.items.load());
     // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
     if may_log_link && !are_configured() && handle.view.load().cluster_view().is_some() {
         wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
     }
+
     let generated = || {
         let tokens = Tokens::of(handle);
         tokens.unnamed().filter(|it| {
@@ -211,12 +213,14 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
              older release; configure the cluster's credentials on this node too"
         );
     };
+
     if !may_log_link || are_configured() {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "sign_in_hint",
             "to sign in, run `roundsman sign-in` on this machine"
         );
     }
+
     let token = if has_peer(handle) {
         wait_for_turn(handle).await;
         for_browsers(handle, token).await

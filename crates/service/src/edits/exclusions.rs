@@ -25,6 +25,7 @@ impl Editor {
                 "'reason' must be one line of 1 to {REASON_MAX} characters"
             )]));
         }
+
         let span = downtime(incident).ok_or_else(|| {
             Error::conflict(
                 "this incident is no downtime; only the outage of a whole target counts",
@@ -36,6 +37,7 @@ impl Editor {
             ));
         }
         compat::require(handle, Feature::Exclusions, "excluding an outage")?;
+
         self.delete_expired().await?;
         let items = handle.items.load_full();
         let old = stored(&items, incident).pop();
@@ -46,6 +48,7 @@ impl Editor {
             );
             return Err(Error::new(ErrorKind::Full, detail));
         }
+
         let name = old
             .as_ref()
             .map_or_else(|| key(incident, 0), |(name, ..)| name.to_string());
@@ -56,6 +59,7 @@ impl Editor {
             reason: reason.to_owned(),
         };
         EXCLUSIONS.put(handle, &name, exclusion, self.by()).await?;
+
         let old = old.map(|(.., exclusion)| exclusion.reason);
         self.log(incident, old.as_deref(), Some(reason)).await;
         Ok(())

@@ -110,6 +110,7 @@ impl Export<'_> {
                 all.into_iter().map(escape).collect()
             }
         };
+
         let ranges = Vec::from_iter(own.allow_targets.iter().map(ToString::to_string));
         let usual = config::Config::default().node.retention_months;
         let node = json!({
@@ -127,6 +128,7 @@ impl Export<'_> {
             "per_target": (!own.metrics.per_target).then_some(false),
             "labels": texts(own.metrics.labels.iter().map(|it| &**it).collect()),
         });
+
         let sections = [
             ("node", without_nulls(node)),
             ("api", without_nulls(api)),

@@ -76,6 +76,7 @@ pub async fn import(
         );
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
+
     // A part of the import would leave pages that a repeat after the upgrade cannot complete.
     if request.items.iter().any(names_sinks) {
         compat::require(

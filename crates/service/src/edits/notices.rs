@@ -48,6 +48,7 @@ pub fn validate(
         let error = format!("'title' must be one line of 1 to {TITLE_MAX} characters");
         errors.push(("title", error));
     }
+
     let text = draft.text.trim().replace("\r\n", "\n").replace('\r', "\n");
     if text.is_empty() {
         errors.push(("text", "'text' must not be empty".to_owned()));
@@ -55,6 +56,7 @@ pub fn validate(
         let error = format!("'text' has {} bytes (limit: {TEXT_MAX})", text.len());
         errors.push(("text", error));
     }
+
     let progress = match &draft.state {
         Some(state) => Progress::ALL.into_iter().find(|p| p.name() == &**state),
         None => Some(notice.map(|n| n.latest().progress).unwrap_or_default()),
@@ -63,6 +65,7 @@ pub fn validate(
         let states = one_of(&Progress::ALL.map(Progress::name));
         errors.push(("state", format!("'state' must be {states}")));
     }
+
     let impact = draft.impact.as_ref().and_then(|name| {
         let impact = Impact::ALL.into_iter().find(|it| it.name() == &**name);
         let error = || {
@@ -77,8 +80,10 @@ pub fn validate(
         errors.extend(impact.is_none().then(error));
         impact
     });
+
     let is_resolved = progress == Some(Progress::Resolved);
     let times = times::validate(draft, notice, is_resolved, handle.clock.wall(), &mut errors);
+
     let pages = pages(draft, handle, notice).unwrap_or_else(|error| {
         errors.push(("pages", error));
         Vec::new()
@@ -89,9 +94,11 @@ pub fn validate(
         errors.extend(error.map(|error| ("services", error)));
         names.into_iter().map(Arc::from).collect::<Vec<Arc<str>>>()
     });
+
     if !errors.is_empty() {
         return Err(errors);
     }
+
     let unique = || (u128::from_be_bytes(submission::unique("update")) as u64).max(1);
     // An unchanged field is left out, so that it cannot undo a concurrent change.
     Ok(Update {
@@ -224,6 +231,7 @@ pub async fn post(
     if find(handle, &id).is_ok_and(|it| it.update(update.id).is_some()) {
         return Ok(id);
     }
+
     if update
         .services
         .as_ref()
@@ -231,6 +239,7 @@ pub async fn post(
     {
         record_services(handle).await;
     }
+
     let state = update.progress.name();
     let by = Arc::clone(&update.by);
     let change = Change::Post(Arc::clone(&id), Box::new(update));

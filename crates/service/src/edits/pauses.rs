@@ -52,10 +52,12 @@ pub async fn pause(
             "the author or the comment is too long (limit: 4 KiB)",
         ));
     }
+
     let view = handle.view.load_full();
     if let Some(selector) = selectors.iter().find(|of| rows(&view, of).next().is_none()) {
         return Err(no_match(selector));
     }
+
     let since = handle.clock.wall();
     let until = duration.map(|it| Wall(since.0.saturating_add_unsigned(it.as_secs() * 1_000)));
     let pause = Box::new(Pause {
@@ -66,6 +68,7 @@ pub async fn pause(
         comment: comment.into(),
         except: BTreeSet::new(),
     });
+
     let request = |reply| NodeRequest::Pause(selectors.clone(), pause, reply);
     let answer = handle.call(request).await?;
     let Answer::Replaced(version) = answer.map_err(|why| Error::conflict(why.join("; ")))? else {
@@ -76,6 +79,7 @@ pub async fn pause(
             format!("too many pauses (limit: {all}, of which {by_label} by label); resume some"),
         ));
     };
+
     let targets = describe(&selectors);
     let until = until.map(rfc3339);
     tracing::info!(
@@ -88,6 +92,7 @@ pub async fn pause(
     );
     let details = json!({ "until": until, "comment": Some(comment).filter(|it| !it.is_empty()) });
     change_log::pause(handle, (&selectors, describe_one), Some(details), by).await;
+
     let mut result = outcome(handle, &selectors, version).await;
     result.until = Some(until.map(api::Time::from));
     Ok(result)

@@ -97,6 +97,7 @@ pub async fn all(
     let mut errors = Vec::new();
     let mut warnings = Vec::new();
     let mut targets = Vec::new();
+
     for entry in entries {
         let (section, name, _) = subject(entry);
         let done = match (version(handle, caller, entry), Section::named(section)) {
@@ -113,6 +114,7 @@ pub async fn all(
         };
         errors.extend(done.err());
     }
+
     let mut defined = Vec::new();
     for batch in targets.chunks(BATCH) {
         let mut tasks = JoinSet::new();
@@ -123,6 +125,7 @@ pub async fn all(
             let pause = version.pause.clone();
             tasks.spawn(async move { (at, target(&editor, &name, &settings, pause).await) });
         }
+
         let mut results = tasks.join_all().await;
         results.sort_by_key(|it| it.0);
         for (at, result) in results {
@@ -132,6 +135,7 @@ pub async fn all(
             }
         }
     }
+
     let places = Vec::from_iter(defined.iter().flat_map(|it| &it.0.places));
     warnings.extend(pages::restore_places(editor, &places).await);
     warnings.extend(defined.into_iter().flat_map(|(_, warnings)| warnings));
@@ -218,6 +222,7 @@ async fn target(
             definition.title()
         ))
     })?;
+
     let gone = definition
         .notify()
         .iter()
@@ -229,6 +234,7 @@ async fn target(
     };
     let mut warnings = Vec::from_iter(gone.map(warning));
     warnings.extend(super::targets::effect(handle, &definition));
+
     editor.define_with_any_sinks(definition).await?;
 
     let now = handle.clock.wall().0;

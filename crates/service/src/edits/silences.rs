@@ -225,6 +225,7 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
         };
         parse_rfc3339(text).ok_or_else(wrong)
     };
+
     let from = time("startsAt", &posted.starts_at)?;
     let until = time("endsAt", &posted.ends_at)?;
     if until <= from || until <= now {
@@ -232,17 +233,20 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
             "'endsAt' must be after 'startsAt' and in the future",
         ));
     }
+
     if is_too_long(&posted) {
         return Err(Error::malformed(
             "the silence is too large (limits: 100 matchers, 4 KiB per text)",
         ));
     }
+
     let matchers = posted.matchers.into_iter().map(Matcher::from);
     let of = Vec::from_iter(matchers.map(|it| with_names(&handle.view.load(), it)));
     if of.iter().any(|m| m.name.is_empty()) {
         return Err(Error::malformed("a matcher needs a label name"));
     }
     of.iter().try_for_each(check_pattern)?;
+
     // Matchers that all match missing labels would silence every target.
     let is_selective = |m: &Matcher| {
         let fits_nothing = if m.is_regex {
@@ -257,6 +261,7 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
             "at least one matcher must not match the empty string",
         ));
     }
+
     let board = handle.board.load();
     let id = match posted.id.filter(|id| !id.is_empty()) {
         None => {
@@ -266,6 +271,7 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
         Some(id) if board.quiet.silences.contains_key(&*id) => id.into(),
         Some(id) => return Err(Error::not_found(format!("there is no silence '{id}'"))),
     };
+
     let others = board
         .quiet
         .silences
@@ -281,6 +287,7 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
             "silences would contain {count} regular expressions (limit: {PATTERNS_MAX}); end some first"
         )));
     }
+
     Ok(Silence {
         id,
         of: of.into(),

@@ -197,6 +197,7 @@ impl Editor {
         let handle = self.handle();
         let by = self.by();
         reject_discovered(handle, name)?;
+
         // The view does not have the API's definition of a target that the file overrides.
         let view = handle.view.load_full();
         let row = view.get(name).filter(|it| it.source == Source::Api);
@@ -204,6 +205,7 @@ impl Editor {
         let old = old
             .as_deref()
             .map(|it| (it, TargetVersion::before_deletion(handle, it)));
+
         match handle.delete(name).await? {
             Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
                 tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
@@ -219,6 +221,7 @@ impl Editor {
                         .await
                     }
                 }
+
                 pauses::forget(handle, name).await;
                 if handle.view.load().get(name).is_none() {
                     pages::drop_entries(self, name).await?;

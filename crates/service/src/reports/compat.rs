@@ -123,6 +123,7 @@ impl<'a> Conversion<'a> {
         let latest = self.handle.view.load_full();
         let mut silent = Vec::new();
         let mut is_lacking = false;
+
         for rows in rows.chunks(BATCH) {
             // The latest view knows the nodes that have started since, but not a target that was deleted.
             let is_current = |row: &&Row| {
@@ -138,6 +139,7 @@ impl<'a> Conversion<'a> {
             let response = self.handle.recall((view, rows), self.plan.slices());
             let response = Handle::current().block_on(response);
             silent.extend(response.silent);
+
             let now = self.handle.clock.wall();
             let ledger = self.read_ledger(rows)?;
             for (row, history) in rows.iter().zip(&response.histories) {
@@ -156,6 +158,7 @@ impl<'a> Conversion<'a> {
                 }
             }
         }
+
         Ok((silent, is_lacking))
     }
 

@@ -100,6 +100,7 @@ impl<'a> Draft<'a> {
         let Some((.., latest)) = account.rows.last() else {
             return false;
         };
+
         let other = (!excluded.is_empty()).then(|| measured.account(request.range, row_of));
         let measured = other.as_ref().unwrap_or(&account);
         // An exclusion changes no profile, so both accounts have the same rows.
@@ -110,6 +111,7 @@ impl<'a> Draft<'a> {
         if measured.total.with != account.total.with {
             self.list_exclusions(excluded, latest);
         }
+
         let incidents = self.incidents.get(counted.name());
         let incidents = incidents.map_or(&[][..], Vec::as_slice);
         let overlapping = |span: Span| {
@@ -117,6 +119,7 @@ impl<'a> Draft<'a> {
             let rest = incidents[incidents.partition_point(is_over)..].iter();
             rest.take_while(move |it| it.began.0 < span.until)
         };
+
         // An outage that begins in a fold and outlasts it is found in both.
         let mut matched = BTreeSet::new();
         let fold_ends = BTreeSet::from_iter(account.folds.iter().map(|(span, _)| span.until));
@@ -150,6 +153,7 @@ impl<'a> Draft<'a> {
             let down = if down == span.length() { length } else { down };
             self.list(outage, incident, down);
         }
+
         for (span, profile) in account.folds {
             let is_unlisted = |it: &&Incident| {
                 let is_excluded = excluded
@@ -175,6 +179,7 @@ impl<'a> Draft<'a> {
                 self.list(outage, Some(incident), down);
             }
         }
+
         true
     }
 
@@ -271,10 +276,12 @@ impl<'a> Draft<'a> {
         );
         common.mark(Caveat::BeyondRetention, range.from < status.kept_from.0);
         common.mark(Caveat::SilentReplica, !silent.is_empty());
+
         self.exclusions
             .sort_by(|a, b| (a.0, &a.1.target).cmp(&(b.0, &b.1.target)));
         self.keep_longest();
         self.listed.sort_by_key(Listed::order);
+
         let request = self.request;
         let mut reasons = BTreeMap::new();
         let mut row = |name: Option<Arc<str>>,
@@ -301,10 +308,12 @@ impl<'a> Draft<'a> {
                 incomplete_reasons: texts.iter().map(|it| it.0.to_owned()).collect(),
             }
         };
+
         let rows = self.rows.into_iter().map(|(name, sum)| row(name, sum));
         let rows = rows.collect();
         let count = self.total.tally.with.incidents;
         let total = row(None, self.total);
+
         Report {
             from: request.dates.0.to_string(),
             to: request.dates.1.to_string(),

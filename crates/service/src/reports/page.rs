@@ -24,6 +24,7 @@ pub(super) fn compute(
 ) -> Result<Report, Error> {
     let view = handle.view.load_full();
     let now = handle.clock.wall();
+
     let names = Names::read(handle, &view, page);
     let services = names.members(request.range);
     if services.len() > ROWS_MAX {
@@ -32,6 +33,7 @@ pub(super) fn compute(
             thousands(ROWS_MAX)
         )));
     }
+
     let targets = Vec::from_iter(services.values().flat_map(BTreeMap::keys).cloned());
     let past = Past::read_blocking(handle, &view, &targets, request.range);
     let no_causes = BTreeMap::new();
@@ -52,6 +54,7 @@ pub(super) fn compute(
             draft.add_unborn(&Profile::named(name.clone()));
         }
     }
+
     let items = handle.items.load();
     let mut notices = of_page(&view.notices, page, &items, &names);
     notices.retain(|it| {
@@ -60,6 +63,7 @@ pub(super) fn compute(
         !Span { from, until }.within(request.range).is_empty()
     });
     notices.sort_by_key(|it| it.notice.started());
+
     Ok(Report {
         page: Some(ReportPage {
             name: page.id().to_owned(),

@@ -88,6 +88,7 @@ impl Request {
         let view = handle.view.load_full();
         let now = handle.clock.wall();
         let page = page(query, handle)?;
+
         let expected = "a time zone such as Europe/Berlin";
         let zone = query.parse("time_zone", expected, |name| TimeZone::get(name).ok())?;
         let zone = zone
@@ -95,18 +96,21 @@ impl Request {
             .unwrap_or(TimeZone::UTC);
         let (first, last) = dates(query, default, zone.to_datetime(timestamp(now)).date())?;
         let range = range_of((first, last), &zone)?;
+
         let by = query.parse("by", "target, group or label:NAME", |text| {
             let is_label = text.strip_prefix("label:").is_some_and(|it| !it.is_empty());
             (is_label || matches!(text, "target" | "group")).then(|| text.to_owned())
         })?;
         let expected =
             "a percentage above 0 and up to 100 with at most four decimals, such as 99.9";
+
         let filter = Filter::read(query)?;
         if filter.search.as_ref().is_some_and(|it| !it.fits_profiles()) {
             return Err(Error::malformed(
                 "a report cannot search by 'kind:' or 'state:'; search for names, groups or labels",
             ));
         }
+
         Ok(Self {
             dates: (first, last),
             zone,

@@ -66,6 +66,7 @@ pub async fn read<'a>(
         from: from.unwrap_or(now).0,
         until: now.0,
     };
+
     let mut all = Vec::with_capacity(rows.len());
     for &row in rows {
         all.push(row);
@@ -77,10 +78,12 @@ pub async fn read<'a>(
     } else {
         &[]
     };
+
     let (past, buckets) = tokio::join!(
         Past::read(handle, view, names, range),
         handle.recall((view, timed), slices)
     );
+
     let mut cells = buckets.histories.into_iter();
     let mut next = |row: &Row| History::new(&past, row, cells.next().unwrap_or_default());
     let histories = Vec::from_iter(rows.iter().map(|row| {
@@ -93,6 +96,7 @@ pub async fn read<'a>(
         histories.take_slowest();
         histories
     }));
+
     (
         histories,
         past.silent.into_iter().chain(buckets.silent).collect(),

@@ -30,6 +30,7 @@ pub fn plain(text: &str) -> String {
         out.truncate(out.trim_end().len());
         out.push_str(&"\n".repeat(count));
     };
+
     for event in parse(text) {
         match event {
             Event::Text(text) | Event::Code(text) => out.push_str(&text),
@@ -70,6 +71,7 @@ pub fn plain(text: &str) -> String {
             _ => {}
         }
     }
+
     out.trim().to_owned()
 }
 
@@ -82,6 +84,7 @@ pub fn parse(text: &str) -> Vec<Event<'static>> {
     // For each open emphasis, its delimiter if that is part of a word, as in `2*4*8` or `https://a/__init__.py`.
     let mut delimiters = Vec::new();
     let mut numbers = Vec::new();
+
     while let Some((event, range)) = parser.next() {
         let typed = source.get(range).unwrap_or_default();
         let literal = match &event {
@@ -110,10 +113,12 @@ pub fn parse(text: &str) -> Vec<Event<'static>> {
             Event::End(TagEnd::Emphasis | TagEnd::Strong) => delimiters.pop().flatten(),
             _ => None,
         };
+
         if let Some(literal) = literal {
             pending.push_str(literal);
             continue;
         }
+
         // Every text is inside a block, whose end arrives here.
         if !pending.is_empty() {
             events.push(Event::Text(unmask(&pending).into()));
@@ -123,12 +128,14 @@ pub fn parse(text: &str) -> Vec<Event<'static>> {
             events.push(Event::End(TagEnd::List(true)));
             events.push(Event::Start(Tag::List(Some(number))));
         }
+
         let mut event = event.into_static();
         if let Event::Code(text) | Event::Start(Tag::Link { dest_url: text, .. }) = &mut event {
             *text = unmask(text).into();
         }
         events.push(event);
     }
+
     events
 }
 

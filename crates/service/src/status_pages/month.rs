@@ -120,6 +120,7 @@ impl Months {
                 ..Self::default()
             };
         }
+
         let now = handle.clock.now();
         let from = self.calendar.0.first().map_or(0, |(_, start)| start.0);
         let range = Span {
@@ -130,6 +131,7 @@ impl Months {
         let max_age =
             MAX_AGE_PER_TARGET * members.values().map(BTreeMap::len).sum::<usize>() as u32;
         let exclusions = Exclusions::of(&handle.items.load());
+
         let mut old = std::mem::take(&mut self.services);
         let mut due = Vec::new();
         for (name, targets) in members {
@@ -147,9 +149,11 @@ impl Months {
                 _ => due.push((name, targets, fingerprint, max_age)),
             }
         }
+
         if due.is_empty() {
             return;
         }
+
         let handle = Arc::clone(handle);
         let view = Arc::clone(view);
         let calendar = self.calendar.clone();

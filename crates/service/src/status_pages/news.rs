@@ -45,6 +45,7 @@ pub fn announcements(
     let windows = handle.applied.windows.load();
     let next = Period::next(quiet, now).filter(Period::is_announced);
     let next = Vec::from_iter(next);
+
     let is_public = |period: &&Period<'_>| {
         let mut rows = services.values().flat_map(|it| &it.rows);
         rows.any(|row| period.covers(&row.definition()))
@@ -55,6 +56,7 @@ pub fn announcements(
         let recurring = window.filter(|it| it.once().is_none());
         recurring.is_none_or(|it| now < period.from && is_first(it, period.from, written(period)))
     };
+
     let mut all: BTreeMap<Span, Announcement> = BTreeMap::new();
     for (at, (key, names)) in maintenance::periods(quiet, services, now)
         .into_iter()
@@ -65,6 +67,7 @@ pub fn announcements(
         let own = next.iter().filter(|it| (it.from, it.until) == span);
         let own = Vec::from_iter(own.filter(is_public).copied());
         let Some(first) = own.first() else { continue };
+
         let planned = Planned {
             span,
             window: hash64(first.window.id.as_bytes()),
@@ -77,6 +80,7 @@ pub fn announcements(
             planned,
             paragraphs,
         });
+
         if is_shown {
             let names = if names.len() == services.len() && names.len() > 1 {
                 vec![page.strings.get(Text::AllServices)]
@@ -88,6 +92,7 @@ pub fn announcements(
             entry.paragraphs.push(affects);
         }
     }
+
     all.into_values().collect()
 }
 
@@ -152,12 +157,14 @@ impl PageNews {
         let items = handle.items.load_full();
         let now = handle.clock.wall();
         let quiet = Arc::clone(&handle.board.load().quiet);
+
         let is_recent = |it: &&Arc<Update>| now.0 - it.at.0 <= AGE_MAX_MS;
         let mut own = view
             .notices
             .iter()
             .filter(|it| is_on(&items, page.id(), it));
         let has_posts = own.any(|it| it.updates().iter().any(|it| is_recent(&it)));
+
         // Finding the services visits all targets.
         let services = if has_posts || !quiet.windows.is_empty() {
             services::services(handle, &view, page, now)
@@ -169,6 +176,7 @@ impl PageNews {
         } else {
             Names::default()
         };
+
         let mut posted = BTreeMap::new();
         for shown in of_page(&view.notices, page, &items, &names) {
             for update in shown.notice.updates().iter().filter(is_recent) {
@@ -189,11 +197,13 @@ impl PageNews {
                 posted.insert(id, entry);
             }
         }
+
         let mut posts = Vec::from_iter(posted.iter().map(|(&id, it)| Post {
             id,
             at: it.update.at,
         }));
         posts.sort_by_key(|it| (posted[&it.id].update.order, posted[&it.id].update.id));
+
         let announcements = announcements(handle, page, (&*quiet, &services), now);
         let periods = || announcements.iter().map(|it| it.planned).collect();
         Self {
@@ -254,6 +264,7 @@ impl PageNews {
                 )
             }
         };
+
         Bulletin {
             id: hash64(format!("{subscriber} {id}").as_bytes()),
             title: format!("[{}] {}: {topic}", page.title, strings.get(word)),

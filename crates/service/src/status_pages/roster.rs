@@ -40,6 +40,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
         let now = handle.clock.now();
         let pages = handle.pages();
         let view = handle.view.load_full();
+
         let is_same = last.placement.is_same(view.placement())
             && pages
                 .iter()
@@ -48,6 +49,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
         if is_same && now < last.due || !names::is_up_to_date(&handle) {
             continue;
         }
+
         let mut deleted = std::mem::take(&mut last.pages);
         deleted.retain(|old| pages.iter().all(|it| it.id() != old.id()));
         last = Compared {
@@ -55,6 +57,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
             placement: view.placement().clone(),
             due: now + COMPARE_EVERY + COMPARE_EACH * view.len() as u32,
         };
+
         let own = Arc::clone(&handle);
         let record = move || {
             for page in deleted {
@@ -70,6 +73,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
         if tokio::task::spawn_blocking(record).await.is_err() {
             return;
         }
+
         pause = (handle.clock.now().since(now) * PAUSE_FACTOR).clamp(LOOK_EVERY, PAUSE_MAX);
     }
 }

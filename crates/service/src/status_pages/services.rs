@@ -216,6 +216,7 @@ pub fn grouped<'a>(
             }
         }
     }
+
     let mut groups: BTreeMap<Option<&str>, Vec<(&str, &Service<'_>)>> = BTreeMap::new();
     for (name, service) in services {
         let group = listed.get(name).map(|(_, group)| *group);
@@ -223,6 +224,7 @@ pub fn grouped<'a>(
         let group = group.filter(|it| !it.is_empty()).or(service.group);
         groups.entry(group).or_default().push((*name, service));
     }
+
     let mut groups = Vec::from_iter(groups);
     for (_, members) in &mut groups {
         members.sort_by_cached_key(|(name, _)| {
@@ -238,5 +240,6 @@ pub fn grouped<'a>(
             group.map(str::to_lowercase),
         )
     });
+
     groups
 }

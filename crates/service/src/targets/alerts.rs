@@ -94,6 +94,7 @@ pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<a
             text,
         })
     };
+
     if row
         .subject(now, probes::PROBE_KINDS)
         .incident(Kind::Flapping)
@@ -102,6 +103,7 @@ pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<a
         let text = "flapping: down at least three times in ten minutes";
         add(Kind::Flapping, text.to_owned());
     }
+
     for warning in &*handle.warnings(&row.definition.name) {
         let incident = warning.incident();
         let since = rfc3339(incident.began);
@@ -127,6 +129,7 @@ pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<a
         };
         add(incident.kind, text);
     }
+
     all
 }
 

@@ -374,6 +374,7 @@ impl TargetDetails {
                 )
             }
         };
+
         why.push_str(&self.pending());
         if self.row.votes.as_ref().is_some_and(|votes| votes.contested) {
             why.push_str("; contested: most of the voting nodes can reach it");

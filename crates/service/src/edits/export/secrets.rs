@@ -73,6 +73,7 @@ impl Secrets {
         let mut found = Vec::new();
         self.find(section, &mut Vec::new(), shown, &real, &mut found);
         real["name"] = escape(name).into();
+
         // Any placeholder for a topic would be a topic that everyone can read.
         if found.iter().any(|(path, _)| *path == ["ntfy", "topic"]) {
             real["ntfy"]
@@ -84,6 +85,7 @@ impl Secrets {
                 "https://SERVER/TOPIC",
             ));
         }
+
         let lacks_only_body = matches!(&found[..], [(path, _)] if is_body(section, path));
         let mut secrets = Vec::new();
         for (path, shown) in found {
@@ -97,6 +99,7 @@ impl Secrets {
                 ));
                 continue;
             }
+
             let variable = self.variable(name, &path);
             let place = format!("'{}' of '{name}' in '{section}'", path.join("."));
             self.variables
@@ -108,9 +111,11 @@ impl Secrets {
                 defaults,
             });
         }
+
         if lacks_only_body {
             self.mark_incomplete(name, &mut real["webhook"]["url"]);
         }
+
         while !secrets.is_empty() {
             for secret in &secrets {
                 *at(&mut real, &secret.path) = secret.reference().into();

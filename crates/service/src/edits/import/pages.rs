@@ -92,6 +92,7 @@ impl Run {
             }
             self.drop_risky_host(&mut page);
         }
+
         if let Some(error) = added.iter().find_map(|it| page.collision(it)) {
             return Err(error.into());
         }
@@ -107,6 +108,7 @@ impl Run {
                 .iter()
                 .filter_map(|it| self.sink_names[&**it].clone()),
         );
+
         let changed = page.to_json();
         for key in ["targets", "groups", "match", "host", "notify"] {
             match changed.get(key) {

@@ -168,6 +168,7 @@ impl Run {
         if is_too_wide {
             item.settings["match"] = MATCH_NONE.into();
         }
+
         if item.is_confined {
             item.rename(&names.claim(name));
         } else {
@@ -193,6 +194,7 @@ impl Run {
     /// Gives each new target the node's names of its sinks.
     fn tick(&mut self, before: &Routing, routes: &[Route]) {
         let mut unnotified = BTreeMap::<&str, Vec<usize>>::new();
+
         for target in &mut self.new {
             let definition = &target.definition;
             let mut ticks = definition.notify().to_vec();
@@ -206,6 +208,7 @@ impl Run {
                     .fail(target.at, targets::unknown_sink(name).into());
                 continue;
             }
+
             if !target.has_ticks {
                 ticks.extend(before.defaults());
             }
@@ -228,6 +231,7 @@ impl Run {
             }
             target.definition = definition.clone().with_notify(ticks);
         }
+
         for (sink, positions) in unnotified {
             self.outcomes.warn_about(
                 positions,

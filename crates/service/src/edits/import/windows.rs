@@ -99,6 +99,7 @@ impl Run {
         // A window keeps no name through a rename, so its times identify it.
         let equal = Vec::from_iter(known.iter().filter(|it| it.effect == window.effect));
         let admitted = windows::admit(&parsed, self.handle.clock.wall());
+
         if !item.is_confined {
             if equal
                 .iter()
@@ -138,6 +139,7 @@ impl Run {
             self.put(&item).await?;
             saved.push(item.name.clone());
         }
+
         self.outcomes.name(item.at, &saved[0]);
         if saved != [&*window.name] {
             self.outcomes.warn(format!(

@@ -72,6 +72,7 @@ pub fn validate(
     if correction.impact.is_some() && !sets_impact(old) {
         return unset("impact");
     }
+
     let overridden = |field: &'static str| {
         Err(vec![(
             field,
@@ -84,6 +85,7 @@ pub fn validate(
     if correction.ended_at.is_some() && !decides_end(notice, old) {
         return overridden("ended_at");
     }
+
     // Unchanged services are not checked again, because they may have left the page since.
     let listed = strings(old.services.as_deref().unwrap_or_default());
     let state = correction.state.clone();
@@ -98,12 +100,14 @@ pub fn validate(
         pages: None,
     };
     let new = notices::validate(&draft, handle, Some(notice), &old.by)?;
+
     // That function leaves out the values that the notice has at present.
     let title = draft.title.map(|it| Arc::from(it.trim()));
     let present = || notice.services().to_vec();
     let services = draft.services.map(|_| new.services.unwrap_or_else(present));
     let impact = draft.impact.map(|_| new.impact.unwrap_or(notice.impact()));
     let impact = impact.filter(|it| *it != old.impact.unwrap_or_default());
+
     Ok(Update {
         impact: impact.or(old.impact),
         started: new.started.or(old.started),
@@ -136,12 +140,14 @@ pub async fn store(
         }
         None => Change::Remove(id, old.id),
     };
+
     let request = |reply| NodeRequest::ChangeNotice(change, reply);
     match handle.call(request).await? {
         Answer::NotFound => return Err(not_found(&old.id.to_string())),
         Answer::Full => return Err(too_many_open()),
         _ => {}
     }
+
     let id = &*notice.id;
     let update = old.id;
     if new.is_some() {
@@ -161,6 +167,7 @@ pub async fn store(
             "update of a notice removed"
         );
     }
+
     let values = |update: Option<&Update>| {
         let update = update.map(|it| {
             let state = it.progress.name();

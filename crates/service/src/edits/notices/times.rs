@@ -33,6 +33,7 @@ pub(super) fn validate(
     if ended.is_some() && !is_resolved {
         errors.push(("ended_at", "'ended_at' needs the state resolved".to_owned()));
     }
+
     let start = started.or(notice.map(Notice::started));
     let end = ended
         .or(notice.and_then(Notice::ended))
@@ -61,6 +62,7 @@ pub(super) fn validate(
         }
         _ => {}
     }
+
     Times { started, ended }
 }
 

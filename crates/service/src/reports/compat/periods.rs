@@ -143,6 +143,7 @@ impl Period {
         } else {
             (scheduled - unproven).min(unseen)
         };
+
         let planned_inside = share(planned, evidence.maintenance.overlap(inside), scheduled);
         let excluded_inside = (outages.overlap(inside) - down_inside).clamp(0, excluded);
         let skipped = planned.max(excluded);
@@ -160,6 +161,7 @@ impl Period {
         let observed = (seen_inside + skipped_inside).min(inside.length().max(seen_inside));
         let planned_down = excluded_inside.min(observed - seen_inside);
         let planned_up = observed - seen_inside - planned_down;
+
         let mut caveats = Caveats::default();
         let has_gap = cell.is_partial || self.is_suspect && unseen - planned > SLACK;
         caveats.mark(Caveat::Unchecked, has_gap || unproven > SLACK && !is_paused);
@@ -167,6 +169,7 @@ impl Period {
         let lacks_window = self.lacks_window(down_inside, outages, evidence);
         caveats.mark(Caveat::MissingWindow, lacks_window);
         caveats.mark(Caveat::Estimated, !is_exact);
+
         Measured {
             span: inside,
             millis: [up_inside.max(0), planned_up, planned_down, down_inside],
