@@ -52,6 +52,7 @@ pub(super) async fn admit(
     {
         is_undecided = !reads::wait(&app.handle).await;
     }
+
     let is_loading = matches!(app.handle.liveness(), Liveness::Loading(..));
     let is_catching_up = app.handle.is_catching_up();
     let tokens = Tokens::of(&app.handle);
@@ -70,6 +71,7 @@ pub(super) async fn admit(
     if is_undecided {
         caller = caller.undecided();
     }
+
     // The token may have been revoked while this node was down.
     if is_catching_up
         && caller
@@ -83,6 +85,7 @@ pub(super) async fn admit(
         }
         caller = caller.with(None);
     }
+
     let viewer = Viewer::new(app, caller, request.method(), request.uri());
     let is_page = accepts_html(&request) && !matches!(route, Route::Api(..));
     let role = required(&viewer.app.handle, route, &request);
@@ -94,6 +97,7 @@ pub(super) async fn admit(
         (request, is_correction) = ui::corrects_address(&viewer, request).await;
         is_foreign = !is_correction;
     }
+
     let mut refused = None;
     if let Some(role) = role.filter(|role| !viewer.may(*role)) {
         if is_undecided && role == Role::Read {
@@ -112,6 +116,7 @@ pub(super) async fn admit(
         }
         refused = Some(problem);
     }
+
     if is_foreign {
         let detail = "the form was submitted from another site; if the node is behind a proxy, enter \
                       the address in your browser as the public address on the Access page, or as api.url";
@@ -123,11 +128,13 @@ pub(super) async fn admit(
             Err(page) => return *page,
         };
     }
+
     request.extensions_mut().insert(viewer.caller.audience());
     request.extensions_mut().insert(viewer.caller.clone());
     if is_form {
         return once::run(viewer, role.is_some(), request, next).await;
     }
+
     let session = viewer.caller.session.as_ref();
     let session = session.filter(|_| is_read && role.is_some());
     let renewal = session.and_then(|it| it.renewal(&viewer.app.handle, request.headers()));

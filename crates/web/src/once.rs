@@ -33,10 +33,12 @@ pub(super) async fn run(
             Err(problem) => return problem.into_response(),
         }
     };
+
     let has_id = form_urlencoded::parse(&body).any(|it| it.0 == Form::ID && !it.1.is_empty());
     let path = parts.uri.path_and_query().map_or("/", |it| it.as_str());
     let submission = Submission::of(viewer.author(), path, &body);
     let request = Request::from_parts(parts, Body::from(body));
+
     let turn = has_id.then(|| viewer.app.submissions.begin(submission));
     let mut outcome = match turn.flatten() {
         None => return loading::gate(&viewer, request, next).await,
@@ -52,6 +54,7 @@ pub(super) async fn run(
             outcome
         }
     };
+
     let reply = outcome.wait_for(Option::is_some).await;
     match reply.ok().and_then(|it| Option::clone(&it)) {
         Some(reply) => response_of(reply),
@@ -78,6 +81,7 @@ async fn handle(
         };
         return (reply_of(response).await, Effect::Repeatable);
     }
+
     let is_claimed = viewer.caller.token.is_some() && node.view.load().cluster_view().is_some();
     let own = viewer.clone();
     let handler = async move {
@@ -91,6 +95,7 @@ async fn handle(
     // A task of its own, so that a panic does not leave the submission running forever.
     let response = tokio::spawn(submission.scope(handler)).await;
     let response = response.unwrap_or_else(|_| StatusCode::INTERNAL_SERVER_ERROR.into_response());
+
     let effect = effect(&response);
     let reply = reply_of(response).await;
     if effect == Effect::Done && viewer.caller.token.is_some() {
@@ -100,6 +105,7 @@ async fn handle(
         let next = if next.len() > PATH_MAX { "/" } else { next };
         submission.record(node, next, viewer.author()).await;
     }
+
     if is_claimed {
         submission.release(node);
     }

@@ -83,6 +83,7 @@ async fn accept(
         pages,
         audience,
     };
+
     let permits = Arc::new(Semaphore::new(max_connections.min(Semaphore::MAX_PERMITS)));
     let mut connections = tokio::task::JoinSet::new();
     loop {
@@ -107,6 +108,7 @@ async fn accept(
             }
         }
     }
+
     drop(listener);
     let all_ended = async { while connections.join_next().await.is_some() {} };
     if tokio::time::timeout(GRACE, all_ended).await.is_err() {

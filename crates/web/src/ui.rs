@@ -51,6 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
     use overview::first_steps;
     use status_page::{notices, page_settings, public};
     use target::{actions, detail, editor};
+
     routes! {
         GET    "/"                             READ    overview::show.layer(Extension(incidents::recent::Cache::default())),
         POST   "/selection/pause"              OPERATE bulk::submit.layer(Extension(Action::Pause)),

@@ -49,6 +49,7 @@ pub(super) async fn stream(
         .or(query.get("after"))
         .map(|id| parse_id(id).ok_or_else(|| no_id(id)));
     let after = after.transpose()?;
+
     let permit = Arc::clone(&app.streams).try_acquire_owned();
     let permit = permit.map_err(|_| {
         Problem::new(
@@ -56,6 +57,7 @@ pub(super) async fn stream(
             "too many event streams are open; close some or try again",
         )
     })?;
+
     let (sender, receiver) = mpsc::channel(AHEAD);
     let handle = Arc::clone(&app.handle);
     // Read the position before responding, so that the client misses nothing after the headers.
@@ -66,6 +68,7 @@ pub(super) async fn stream(
         let _gone = send(&handle, &caller, (position, is_new), follows, &sender).await;
         drop(permit);
     });
+
     let chunks = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
     // nginx buffers a response unless this header forbids it.
     let headers = [

@@ -70,6 +70,7 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult<Members> 
     let joining = app.handle.joining.load();
     let overview = app.overview(Freshness::ThisView);
     let joined = Some(!joining.is_alone);
+
     let Some(cluster_view) = overview.view.cluster_view() else {
         let me = Member {
             name: identity.name.to_string(),
@@ -90,6 +91,7 @@ pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult<Members> 
             join_failures: Vec::new(),
         }));
     };
+
     let items = cluster_view.members.iter().map(|it| {
         let link = MemberLink::of(&app.handle, cluster_view, it);
         member(it, link, owned(it, &overview))

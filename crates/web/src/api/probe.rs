@@ -33,6 +33,7 @@ pub(super) async fn probe(
             .with_remedy(Remedy::AddToFile)
             .into_response();
     };
+
     let query = query.unwrap_or_default();
     let parameter = |name: &str| {
         let mut pairs = form_urlencoded::parse(query.as_bytes());
@@ -49,6 +50,7 @@ pub(super) async fn probe(
         name
     };
     let target = parameter("target");
+
     let Some(mut request) = ProbeRequest::new(modules, &name, &target, &settings.allow_targets)
     else {
         return refused(format!("Unknown module {name:?}"));
@@ -71,15 +73,18 @@ pub(super) async fn probe(
                  one of them"
         ));
     }
+
     request.hostname = hostname;
     request.timeout = match timeout(&module, &headers) {
         Ok(timeout) => timeout,
         Err(problem) => return (StatusCode::INTERNAL_SERVER_ERROR, problem).into_response(),
     };
+
     let Some(found) = app.handle.exporter.probe(request).await else {
         let busy = "too many probes are running";
         return (StatusCode::SERVICE_UNAVAILABLE, busy).into_response();
     };
+
     if parameter("debug") == "true" {
         return (
             [(header::CONTENT_TYPE, "text/plain")],

@@ -72,6 +72,7 @@ pub(super) async fn push(
         }
         Some(_) | None => {}
     }
+
     let report = Report::new(given);
     let warnings = match query.get("suffix") {
         Some("start" | "log") => progress(handle, &name, &query, body, report).await?,
@@ -86,6 +87,7 @@ pub(super) async fn push(
             .await?
         }
     };
+
     if is_healthchecks {
         let text = warnings
             .iter()

@@ -23,6 +23,7 @@ pub(crate) fn routes() -> Vec<Route> {
     let pages = Extension(NAMED_PAGES);
     let tokens = Extension(Arc::<push::kuma::TokenCache>::default());
     let uptimes = Extension(Arc::<metrics::UptimeCache>::default());
+
     routes! {
         GET    "/v1/targets"                   READ    targets::list => list_targets,
         GET    "/v1/targets/{name}"            READ    targets::one => get_target,

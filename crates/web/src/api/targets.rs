@@ -40,11 +40,13 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
     query.allow(&known, &Filter::REPEATED)?;
     let page = Page::read(&query)?;
     let filter = Filter::read(&query)?;
+
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;
     let view = handle.view.load_full();
     let (rows, next) = page.of(handle, &view, &filter);
     latency::refresh(handle, &view, &rows, latency_timeout(&query)).await;
+
     let now = handle.clock.now();
     let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
     let overview = app.overview(Freshness::Recent);
@@ -67,6 +69,7 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
             .collect(),
         next,
     };
+
     // `Json` makes a call for each token, which is a fifth of the cost of a long list.
     let mut body = Vec::with_capacity(512 * (rows.len() + 1));
     serde_json::to_writer(&mut body, &list).expect("all keys are strings");

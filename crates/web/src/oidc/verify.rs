@@ -37,6 +37,7 @@ pub(super) fn id_token(
     // so checking `iat` or `nbf` would only lock users out of a node whose clock is behind.
     checked["iat"] = 0.into();
     let token: CoreIdToken = excerpt(&jwt, checked)?;
+
     let verified = with_any_key(metadata, |keys| {
         token.claims(
             &verifier(oidc, metadata, keys),
@@ -55,6 +56,7 @@ pub(super) fn id_token(
         )),
         other => other,
     })?;
+
     // Further audiences are harmless if the token was issued to this client.
     let is_ours = match verified.authorized_party() {
         Some(party) => party.as_str() == oidc.client_id,

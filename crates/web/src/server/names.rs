@@ -34,6 +34,7 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
         usize::MAX
     };
     let readings = Vec::from_iter(readings.take(most));
+
     let existing = readings.iter().find_map(|&(before, name, after)| {
         let names = [
             name.to_owned(),
@@ -50,11 +51,13 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
         let exists = |name: &String| is_target(&percent_decode_str(name).decode_utf8_lossy());
         Some((before, names.find(exists)?, after))
     });
+
     let first = readings.first().filter(|(_, name, _)| !name.ends_with('/'));
     let first = first.map(|&(before, name, after)| (before, with_scheme(name), after));
     let Some((before, name, after)) = existing.or(first).filter(|it| it.1.contains('/')) else {
         return uri;
     };
+
     let query = uri.query().map(|query| format!("?{query}"));
     let name = name.replace('/', "%2F");
     let query = query.unwrap_or_default();

@@ -192,6 +192,7 @@ async fn invitation(
             Ok(link) => link,
             Err(problem) => return viewer.error(&problem),
         };
+
     let is_loopback = ["//localhost:", "//127.", "//[::1]"]
         .iter()
         .any(|it| url.contains(it));
@@ -200,6 +201,7 @@ async fn invitation(
     let browser = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
     let browser = browser.and_then(origin_of);
     let other_origin = browser.filter(|it| origin_of(&url).as_ref() != Some(it));
+
     let address = html! { a href="/access#access-settings" { "public address" } };
     let content = html! {
         p { "Copy what you need now, because this page is shown only once." }

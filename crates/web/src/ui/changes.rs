@@ -80,6 +80,7 @@ fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
     };
     let is_lost =
         entry.source == "api" && !entry.restorable && entry.changes.iter().any(has_versions);
+
     let by =
         html! { b { @if entry.by.is_empty() { "Node " (entry.node) } @else { (entry.by) } } " " };
     html! {
@@ -242,6 +243,7 @@ fn finish(
             &content,
         ));
     }
+
     let change = entries.first().and_then(|it| it.changes.first());
     let path = match change.map(|it| (&*it.section, it.name.as_deref().unwrap_or_default())) {
         Some((TARGETS, name)) if entries.len() == 1 => &parts::target_path(name),

@@ -41,6 +41,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         Ok(read) => read,
         Err(why) => return bad_request(&viewer, "Invalid filter", &why),
     };
+
     let search = async |part: Part| {
         if only.is_none_or(|only| only == part) {
             Page::find(&viewer, selection.clone(), part).await
@@ -53,6 +54,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
         (Ok(ongoing), Ok(past)) => (ongoing, past),
         (Err(why), _) | (_, Err(why)) => return viewer.error(&why),
     };
+
     let card = |id: &str, title: &str, found: &Page| {
         html! {
             @if !found.entries.is_empty() || found.next.is_some() {
@@ -66,6 +68,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
             }
         }
     };
+
     let is_empty = ongoing.entries.is_empty() && past.entries.is_empty() && past.next.is_none();
     let is_fragment = query.get("fragment").is_some();
     let is_front = only.is_none() && !is_filtered(&query);
@@ -78,6 +81,7 @@ pub(super) async fn index(viewer: Viewer, query: Query) -> Response {
     };
     let offers_sign_in =
         key.is_none() && viewer.caller.token.is_none() && !ongoing.entries.is_empty();
+
     let content = html! {
         header.page {
             h1 { "Incidents" }

@@ -116,12 +116,14 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     if let Err(problem) = query.allow(&["fragment", "tested"], &[]) {
         return viewer.error(&problem);
     }
+
     let app = &viewer.app;
     let sinks = listed(&viewer.app.handle, viewer.audience());
     let filters = sinks.iter().map(|it| it.filter.clone()).collect();
     let survey = app.survey.get(&app.handle, filters).await;
     let is_tested = |it: &&Listed| query.get("tested") == Some(&*it.filter.name);
     let may_add = viewer.may(Role::Admin);
+
     let content = html! {
         header.page {
             h1 { "Notifications" }
@@ -223,6 +225,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     if sink.kind == SWITCH {
         return html! { "Called regularly, unless another notification is failing" };
     }
+
     let filter = &sink.filter;
     let wants = sink.filter.subscriptions;
     let pages = handle.pages();
@@ -232,6 +235,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     if !wants.has_alerts() {
         return html! { "No alerts" (of_pages) };
     }
+
     let states = [
         ("down", wants.down),
         ("unknown", wants.unknown),
@@ -275,10 +279,12 @@ fn state(
 ) -> (Markup, Option<String>) {
     let name = &sink.filter.name;
     let board = handle.board.load();
+
     let own = handle.applied.deliveries.of(name);
     let records = handle.bulletin_records(name);
     let published = records.iter().filter_map(|it| it.delivered).max();
     let delivered = (own.delivered.max(published)).max(survey.notified.get(name).copied());
+
     let unpublished = records.iter().find_map(|it| it.failure());
     let unpublished = unpublished.map(|(since, why)| {
         let why = why.show_error(audience);
@@ -299,6 +305,7 @@ fn state(
         }),
     };
     let failing = failing.or(unpublished);
+
     let now = handle.clock.wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
     let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };

@@ -43,6 +43,7 @@ pub(super) async fn show(
         Ok(options) => options,
         Err(why) => return bad_request(&viewer, "Invalid query", &why),
     };
+
     let handle = &*viewer.app.handle;
     let fleet = Fleet::of(&viewer.app).await;
     let view = &*fleet.overview.view;
@@ -51,12 +52,14 @@ pub(super) async fn show(
     if is_unsortable {
         options.order = Order::default();
     }
+
     let order = options.order;
     let page = options.page;
     let seen = options.given("wall").to_owned();
     let read = move |found: &Found<'_>| (Shown::of(found, order, page), wall::show(found, &seen));
     let reads_all = order != Order::default() || page > 1;
     let (shown, wall) = fleet.find(&options.filter, reads_all, read).await;
+
     let rows: Vec<&Row> = shown.rows.iter().collect();
     let (incidents, (), (histories, _)) = tokio::join!(
         recent::show(&viewer, &cache),
@@ -69,6 +72,7 @@ pub(super) async fn show(
             ResponseTimes::Omitted
         )
     );
+
     let table = html! {
         div data-live="list" {
             @if is_unsortable {

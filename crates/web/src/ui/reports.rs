@@ -84,12 +84,14 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
     } else {
         changed(query, "objective", OBJECTIVE)
     };
+
     let mut named = query.clone();
     let pages = viewer.app.handle.pages();
     let page = pages
         .iter()
         .find(|it| it.id() == query.get("page").unwrap_or(DEFAULT));
     let logo = page.and_then(|it| it.logo.clone());
+
     let render = move |report: &Report| {
         if !has_period {
             named = changed(&named, "month", report.from.get(..7).unwrap_or_default());
@@ -118,6 +120,7 @@ async fn load(viewer: &Viewer, query: &Parameters) -> Result<Shown, Problem> {
             markup,
         }
     };
+
     Ok(generate(
         &viewer.app,
         &viewer.caller,
@@ -167,10 +170,12 @@ fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
     let by = query.get("by").unwrap_or("target");
     let labels = sample.iter().flat_map(|row| row.labels()).map(|it| it.0);
     let labels = BTreeSet::from_iter(labels.chain(by.strip_prefix("label:")));
+
     let zones = jiff::tz::db().available().map(|name| name.to_string());
     let zones = zones.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase));
     let page = query.get("page");
     let is_open = has_error || FOLDED.iter().any(|name| query.get(name).is_some());
+
     html! {
         form.report method="get" action="/reports" aria-label="Choose a report" {
             div.main {

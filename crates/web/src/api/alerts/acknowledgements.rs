@@ -52,6 +52,7 @@ pub(crate) async fn post(
     let request: AcknowledgementRequest = read_json(body, "acknowledgement").await?;
     let names = resolve(handle, &request.names);
     let found = find(handle, query_of(&request, &names)?).await?;
+
     let is_open = |name: &str| found.items.iter().any(|it| *it.id.name == *name);
     let closed: Vec<_> = names
         .iter()
@@ -83,6 +84,7 @@ pub(crate) async fn post(
         .items
         .into_iter()
         .partition(|it| !it.is_acknowledged || names.contains(&it.id.name));
+
     acknowledge(
         handle,
         &new,
@@ -90,6 +92,7 @@ pub(crate) async fn post(
         &request.why,
     )
     .await?;
+
     Ok(Json(Acknowledged {
         items: new.iter().map(describe).collect(),
         already_acknowledged: old.len(),

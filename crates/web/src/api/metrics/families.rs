@@ -312,6 +312,7 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         })
     });
     out.single(name, "gauge", help, u64::from(is_in_effect));
+
     let name = "roundsman_members";
     out.family(name, "gauge", "Members by state, including this node.");
     for state in MemberState::ALL {
@@ -325,6 +326,7 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         };
         out.sample(name, &[("state", state.name())], members);
     }
+
     let ways = [("datagram", Way::Datagram), ("stream", Way::Stream)];
     let lanes = ways.map(|(kind, way)| (kind, meters.traffic.of(way)));
     let name = "roundsman_gossip_bytes_total";
@@ -334,6 +336,7 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         out.sample(name, &sample("in"), lane.bytes_in.get());
         out.sample(name, &sample("out"), lane.bytes_out.get());
     }
+
     let name = "roundsman_gossip_messages_total";
     out.family(name, "counter", "Messages exchanged with other nodes.");
     for (kind, lane) in lanes {
@@ -341,6 +344,7 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
         out.sample(name, &sample("in"), lane.messages_in.get());
         out.sample(name, &sample("out"), lane.messages_out.get());
     }
+
     let mut dropped = |name, help, reasons: &[Reason], way| {
         out.family(name, "counter", help);
         for &reason in reasons {
@@ -348,12 +352,14 @@ fn cluster(meters: &Meters, view: &View, out: &mut Writer) {
             out.sample(name, &[("reason", reason.name())], count);
         }
     };
+
     let name = "roundsman_datagrams_dropped_total";
     let help = "Dropped datagrams, by reason.";
     dropped(name, help, &Reason::OF_DATAGRAMS, Way::Datagram);
     let name = "roundsman_streams_dropped_total";
     let help = "Dropped connections and stream messages between nodes, by reason.";
     dropped(name, help, &Reason::OF_STREAMS, Way::Stream);
+
     let name = "roundsman_cluster_ignored_total";
     let help = "Messages from other members that this node ignored, by reason.";
     let counts = meters.ignored.iter().map(|meter| meter.get());

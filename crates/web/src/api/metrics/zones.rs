@@ -97,6 +97,7 @@ pub(super) async fn fetch(
     let rows: Vec<&Row> = view.zone_checks(None).collect();
     let began = handle.clock.now();
     let is_late = || handle.clock.now().since(began) > TIMEOUT;
+
     let latencies = async {
         for rows in rows.chunks(BATCH) {
             // Late responses still reach the cache, for the next scrape.
@@ -108,17 +109,20 @@ pub(super) async fn fetch(
             latency::refresh(handle, view, rows, timeout).await;
         }
     };
+
     let uptimes = async {
         let mut cached = cache.0.lock().await;
         let keys = rows.iter().map(|row| name_of(row.name()));
         *cached = keys
             .filter_map(|key| Some((key, *cached.get(&key)?)))
             .collect();
+
         let read_at = |row: &Row| cached.get(&name_of(row.name())).map(|(at, _)| *at);
         let max_age = MAX_AGE_PER_CHECK * rows.len() as u32;
         let mut due = rows.clone();
         due.retain(|row| read_at(row).is_none_or(|at| began.since(at) >= max_age));
         due.sort_by_cached_key(|row| read_at(row));
+
         for rows in due.chunks(BATCH) {
             if is_late() {
                 break;
@@ -133,6 +137,7 @@ pub(super) async fn fetch(
         }
         cached.clone()
     };
+
     tokio::join!(latencies, uptimes).1
 }
 

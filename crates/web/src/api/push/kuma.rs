@@ -32,6 +32,7 @@ pub(crate) async fn push(
         let msg = Some(why.to_owned());
         Ok((StatusCode::NOT_FOUND, Json(KumaResponse { ok: false, msg })))
     };
+
     let index = tokens.get(&app.handle).await;
     let name = match index.targets.get(&hash(&token)) {
         None if token.contains('/') => {
@@ -43,6 +44,7 @@ pub(crate) async fn push(
         Some(None) => return refused("several targets have this token; use /v1/push/NAME"),
         Some(Some(name)) => name,
     };
+
     let is_up = query.get("status").is_none_or(|it| it == "up");
     let known = ["msg", "ping"].map(|key| (key, query.get(key).unwrap_or_default()));
     let own = Serializer::new(String::new())

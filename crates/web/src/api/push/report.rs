@@ -46,6 +46,7 @@ impl Report {
                 format!("unknown parameter '{key}'; use status, exit, msg, ping, rid or token")
             })
             .collect();
+
         // Jobs that were written for Gatus report their result in this parameter.
         let is_true = |value: &str| ["true", "1", "yes"].contains(&&*value.to_lowercase());
         let mut is_well = query.all("success").all(is_true);
@@ -75,12 +76,14 @@ impl Report {
                 }
             }
         }
+
         let ping = self.values(query, "ping").pop();
         let millis = ping.as_ref().and_then(|ping| ping.parse::<f64>().ok());
         let took = millis.and_then(|millis| Duration::try_from_secs_f64(millis / 1e3).ok());
         if ping.is_some() && took.is_none() {
             warnings.push("invalid 'ping' was ignored; use a number of milliseconds".to_owned());
         }
+
         let words = self.words(query, is_well, cause).into();
         (
             Heartbeat {

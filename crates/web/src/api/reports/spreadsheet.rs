@@ -67,6 +67,7 @@ fn line(report: &Report, by: &str, row: &ReportRow) -> Vec<String> {
 pub(super) fn incidents(report: &Report) -> Response {
     let names = "target began ended time_zone duration_seconds in_maintenance reason error title not_counted downtime_seconds";
     let names = Vec::from_iter(names.split(' ').map(String::from));
+
     let lines = report.incidents.iter().map(|it| {
         vec![
             it.target.clone(),
@@ -82,6 +83,7 @@ pub(super) fn incidents(report: &Report) -> Response {
             seconds(it.down_ms),
         ]
     });
+
     let excluded = report.exclusions.iter().map(|it| {
         vec![
             it.target.clone(),
@@ -103,6 +105,7 @@ pub(super) fn incidents(report: &Report) -> Response {
             seconds(0),
         ]
     });
+
     let omission = report.omission();
     let in_error = |text: String| {
         let cell = |name: &String| {
@@ -115,6 +118,7 @@ pub(super) fn incidents(report: &Report) -> Response {
         Vec::from_iter(names.iter().map(cell))
     };
     let omission = omission.map(in_error);
+
     download(
         "incidents",
         report,

@@ -92,6 +92,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         node: handle.identity.name.to_string(),
         ..ConfigDiff::default()
     });
+
     let env = |name: &str| process_env(name).filter(|_| running.file.outline.is_public(name));
     // Errors would quote the content of any other file.
     let is_own = |path: &str| {
@@ -109,6 +110,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
             return report;
         }
     };
+
     let config = &new.config;
     let view = handle.view.load_full();
     let mut errors = Vec::new();
@@ -135,8 +137,10 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     report.status_page(handle, &running, config);
     report.replaced_files(handle, config);
     report.targets(handle, &running, &view, &new);
+
     report.0.warnings =
         service::edits::effects::of_config(handle, &view, config, &report.0.changes);
+
     let variables = config.outline.variables(&TARGET_SECTIONS);
     let variables = variables.filter_map(|name| Some((name.to_owned(), env(name)?)));
     report.0.variables = variables.collect();
@@ -213,11 +217,13 @@ impl Report {
         if is_omitted && !own.has(section) {
             return;
         }
+
         let current = running.sections.get(section).cloned().unwrap_or_default();
         let comparable =
             |items: &[Item]| BTreeSet::from_iter(items.iter().map(diff::without_image));
         let [old, new] = [&current.items[..], config.shared.items(section)].map(comparable);
         let mut removed: Vec<&Item> = old.difference(&new).collect();
+
         let before = self.0.changes.len();
         for item in new.difference(&old) {
             let at = removed.iter().position(|old| old.name == item.name);
@@ -229,12 +235,14 @@ impl Report {
                 },
             });
         }
+
         // An edit does not remove the items of unrelated files.
         removed.retain(|item| !current.unrelated.contains(&item.name));
         let removed = removed
             .iter()
             .map(|it| change(section, Some(&it.name), "removed"));
         self.0.changes.extend(removed);
+
         if self.0.changes.len() == before {
             return;
         }
@@ -319,8 +327,10 @@ impl Report {
             }
             return;
         }
+
         let unknown = new.stand_ins_in(&TARGET_SECTIONS);
         self.0.unknown_variables = unknown.map(str::to_owned).collect();
+
         let before = self.0.changes.len();
         for target in &new.config.targets {
             match target_change(handle, view.get(&target.name), target) {
@@ -328,6 +338,7 @@ impl Report {
                 None => self.0.unchanged += 1,
             }
         }
+
         let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
         let removed = in_file().filter(|row| !names.contains(row.name()));
         self.0.changes.extend(removed.map(|row| Change {
@@ -335,6 +346,7 @@ impl Report {
             collision: row.shadowed().then(|| "restores_api".into()),
             ..change("targets", Some(row.name()), "removed")
         }));
+
         let is_read = running.targets_written.is_some() && written == running.file.targets_written;
         if self.0.changes.len() > before && is_read {
             self.needs_force("targets");

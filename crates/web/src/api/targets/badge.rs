@@ -25,6 +25,7 @@ pub(crate) async fn badge(
     let over = over(&query)?;
     let row = handle.view.load().get(&name).cloned();
     let row = row.ok_or_else(|| Problem::no_target(&name))?;
+
     let what = query.get("show").unwrap_or("state");
     let wall = handle.clock.wall();
     let is_maintained = || handle.is_maintained(&row, wall);
@@ -34,6 +35,7 @@ pub(crate) async fn badge(
         Impact::None
     };
     let is_down = row.is_outage() && !is_maintained();
+
     let (text, colour) = match what {
         "state" if impact == Impact::Outage && !is_down => {
             (health::State::Down.name().to_owned(), RED)
@@ -72,6 +74,7 @@ pub(crate) async fn badge(
             )));
         }
     };
+
     // Visitors may know a public target only by another name, and its title may be internal.
     let page = handle.status_page.load();
     let is_internal = public_name(&page, &row).is_some_and(|it| it != row.title());

@@ -96,6 +96,7 @@ pub(crate) async fn explain(
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
+
     // The owners are queried at the same time, so that their timeouts do not add up.
     let fetch = |(zone, row): (_, &Row)| {
         let handle = Arc::clone(&app.handle);
@@ -110,12 +111,14 @@ pub(crate) async fn explain(
         (zone, task)
     };
     let tasks: Vec<_> = view.zone_rows(row).map(fetch).collect();
+
     let probed: Vec<&Row> = view.zone_rows(row).map(|(_, row)| row).collect();
     let latencies = latency::refresh(handle, &view, &probed, latency::TIMEOUT);
     let (result, ()) = tokio::join!(handle.owner_stats(&name), latencies);
     let mut details = TargetDetails::new(handle, &name, result?, audience)
         .ok_or_else(|| Problem::no_target(&name))?;
     restore_messages(&app, &name, &mut details.changes).await;
+
     let mut zones = Vec::new();
     for (zone, task) in tasks {
         if let Ok(Some(details)) = task.await {
@@ -124,6 +127,7 @@ pub(crate) async fn explain(
             zones.push(ZoneExplanation { zone, checks });
         }
     }
+
     let row = &details.row;
     Ok(Json(api::Explanation {
         target: targets::with_reading(handle, row, &details.reading, details.now, audience),

@@ -119,6 +119,7 @@ async fn write(editor: &Editor, form: &mut Form) -> Result<Option<String>, Probl
     let handle = editor.handle();
     let before = stored(handle);
     let mut after = stored(handle);
+
     let is_closed = !form.get(READ.name).is_empty();
     if is_closed == form.get(WAS_READ).is_empty() {
         after.insert(
@@ -126,6 +127,7 @@ async fn write(editor: &Editor, form: &mut Form) -> Result<Option<String>, Probl
             if is_closed { "tokens" } else { "open" }.into(),
         );
     }
+
     let current = handle.url().unwrap_or_default();
     // A script may leave the field out.
     let is_outdated = form.has(WAS_URL) && form.get(WAS_URL) != &*current;
@@ -150,6 +152,7 @@ async fn write(editor: &Editor, form: &mut Form) -> Result<Option<String>, Probl
             }
         },
     }
+
     if after != before {
         editor.put_item(SETTINGS, NAME, after.into()).await?;
     }

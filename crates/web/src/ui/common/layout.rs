@@ -38,6 +38,7 @@ impl Frame<'_> {
         };
         let has_banners = may_read && (self.is_live || navigation::lists(&viewer.path));
         let banners = html! { @if has_banners { (banners::show(&viewer.app.handle, viewer.audience(), &undo::banner(viewer))) } };
+
         if is_fragment {
             return html! { (title(down, self.title)) (icon(down)) (stamp(viewer, down)) (banners) (content) };
         }

@@ -155,6 +155,7 @@ impl Picker {
         let others = others.filter(|it| !ticked.contains(it));
         let mut all = Vec::from_iter(ticked.iter().copied().chain(others));
         all.sort_by_cached_key(|it| (!ticked.contains(it), options.label(it).to_lowercase()));
+
         let Field { name, label, .. } = self.field;
         let search = self.search(form);
         let noun = label.to_lowercase();

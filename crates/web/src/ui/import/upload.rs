@@ -110,6 +110,7 @@ async fn receive(
     if length > BODY_MAX {
         return Err(too_large());
     }
+
     // The parser buffers whatever is not the content of a part, without a limit.
     let in_memory = AtomicUsize::new(0);
     let pieces = body.timeout(IDLE_MAX).map(|piece| {

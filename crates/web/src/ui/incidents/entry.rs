@@ -88,6 +88,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
     let path = (kind == IncidentKind::Uplink).then_some(&it.error);
     let id = (&it.kind, &it.target, &it.zone, path, began.0);
     let id = base::hash64(format!("{id:?}").as_bytes());
+
     let clock = |at: &Time| {
         if format::between(began, wall(at)) < SAME_DAY {
             html! { time datetime=(at) data-as="clock" { (&format::moment(wall(at))[11..]) } }
@@ -95,6 +96,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
             parts::moment(wall(at))
         }
     };
+
     let later = it.observations.iter().skip(1).map(|seen| {
         html! { (clock(&seen.at)) " " span.lines { (seen.error) } @if !seen.votes.is_empty() { div.quiet { (votes(seen)) } } }
     });
@@ -126,6 +128,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
             @if !ack.comment.is_empty() { ": " (ack.comment) }
         }
     });
+
     let is_cluster = viewer.app.handle.view.load().cluster_view().is_some();
     let first = it.observations.first();
     html! {

@@ -141,10 +141,12 @@ fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
         .max();
     let began = wall(&oldest.began_at);
     let (detailed, others) = incidents.split_at(incidents.len().min(DETAILED_MAX));
+
     // The ID keeps an entry expanded during updates. A group that is recovering is in both lists.
     let part = if ended.is_some() { "past" } else { "ongoing" };
     let unnotified = format!("{:x}", base::hash64(oldest.id.as_bytes()));
     let id = format!("{part}-{}", keys(oldest).next().unwrap_or(&unnotified));
+
     html! {
         li.outage.together .ongoing[ended.is_none()] id=(id) {
             details {

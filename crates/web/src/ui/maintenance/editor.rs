@@ -202,6 +202,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     if let Err(problem) = windows::admit(&window, handle.clock.wall()) {
         form.reject(schedule::last_field(&window), &problem);
     }
+
     let previous = editable(handle, &original).ok();
     let previous = previous.as_ref().map(|it| &it.settings);
     if let Some(stored) = previous
@@ -210,6 +211,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     {
         untouched::restore(&mut settings, &opened, stored, &schedule::KEYS);
     }
+
     let is_coverage_new = previous.is_none_or(|it| it.get("match") != settings.get("match"));
     if is_coverage_new && form.get(ANYWAY.name).is_empty() {
         let overview = viewer.app.overview(Freshness::ThisView);
@@ -220,6 +222,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
             form.set(UNMATCHED, "true");
         }
     }
+
     let editor = viewer.edit().await;
     if !original.is_empty() && !is_unchanged(viewer, &original, form)? {
         return Ok(None);
@@ -233,6 +236,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     if !form.is_valid() {
         return Ok(None);
     }
+
     if name != original || previous != Some(&settings) {
         editor.put_item(WINDOWS, &name, settings).await?;
     }

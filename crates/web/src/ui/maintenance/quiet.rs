@@ -72,6 +72,7 @@ pub(super) fn pauses(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
     let view = handle.view.load();
     let now = handle.clock.wall();
+
     let row = |selector: &Selector, pause: &Pause| {
         let (title, field, value) = match selector {
             Selector::Name(name) => (coverage::target(handle, name), "target", name.to_string()),
@@ -97,6 +98,7 @@ pub(super) fn pauses(viewer: &Viewer) -> Markup {
             }
         }
     };
+
     let rows = view
         .pauses()
         .iter()

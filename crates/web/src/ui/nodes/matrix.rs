@@ -77,6 +77,7 @@ fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
     let mut pairs = 0;
     let mut broken = 0;
     let mut is_relayed = false;
+
     for from in from.members {
         for to in to.members.iter().filter(|to| to.name != from.name) {
             pairs += 1;
@@ -91,6 +92,7 @@ fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
             }
         }
     }
+
     times.sort_unstable();
     let routes = Vec::from_iter(routes);
     let look = match () {
@@ -100,6 +102,7 @@ fn cell(from: &Party<'_>, to: &Party<'_>, reports: &Reports) -> Markup {
         () if is_relayed || broken > 0 => "indirect",
         () => "direct",
     };
+
     html! {
         td class=(look) {
             @match look {

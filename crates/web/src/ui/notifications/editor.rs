@@ -224,15 +224,18 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
             }
         }
     }
+
     for setting in settings(service) {
         document.add(form, setting);
     }
     document.add(form, &UNCHECKED);
+
     document.labels.name(coverage::SCOPE, &["match"]);
     document.labels.name(STATES, &["states"]);
     if !form.get(coverage::SCOPE.name).is_empty() {
         coverage::read(form, &mut document);
     }
+
     let labels = form.get(MATCH.name).to_owned();
     for label in labels.lines().filter(|it| !it.trim().is_empty()) {
         let Some((key, values)) = label.split_once(':').or_else(|| label.split_once('=')) else {
@@ -250,10 +253,12 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
         };
         document.set(form, MATCH, &["match", key.trim()], &values);
     }
+
     let states = Vec::from_iter(form.checked(STATE).map(text));
     if !states.is_empty() {
         document.set(form, STATES, &["states"], &states.into());
     }
+
     document.labels.name(HOURS, &["hours"]);
     let ranges = form
         .get(HOURS.name)
@@ -263,6 +268,7 @@ fn read(form: &mut Form, service: &Service) -> Option<Document> {
     if !ranges.is_empty() {
         document.set(form, HOURS, &["hours"], &ranges.into());
     }
+
     shorten(&mut document.root);
     form.is_valid().then_some(document)
 }
@@ -275,6 +281,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
     if picker::is_search(&form) {
         return page(viewer, (service, edited), &form, &html! {});
     }
+
     if form.get("action") == "preview" {
         let name = edited.unwrap_or(form.get(NAME.name)).to_owned();
         let result = message::preview(viewer, (service.kind, name), &mut form, REST).await;
@@ -282,6 +289,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
         *response.status_mut() = form.status();
         return response;
     }
+
     let (result, status) = match apply(viewer, (service, edited), &mut form).await {
         Ok(Applied::Saved(sink)) => return warnings::saved(viewer, &sink, &back(&form)),
         Ok(Applied::Invalid) => (html! {}, form.status()),
@@ -308,6 +316,7 @@ async fn submit(viewer: &Viewer, kind: &str, mut edited: Option<&str>, mut form:
             (result, page_status(&problem))
         }
     };
+
     let mut response = page(viewer, (service, edited), &form, &result);
     *response.status_mut() = status;
     response
@@ -375,6 +384,7 @@ async fn apply(
         let taken = format!("a notification named '{name}' already exists; choose another name");
         form.reject(NAME.name, Problem::conflict(taken));
     }
+
     let Some(document) = read(form, service) else {
         return Ok(Applied::Invalid);
     };
@@ -385,6 +395,7 @@ async fn apply(
             return Ok(Applied::Invalid);
         }
     };
+
     if form.get("action") != "test" {
         if edited.is_some() && sink.sink.matches_none {
             let ticks = Ticks::of(handle, &name).await;
@@ -404,6 +415,7 @@ async fn apply(
         }
         return Ok(Applied::Saved(Box::new(sink)));
     }
+
     drop(editor);
     sinks::check_addresses(handle, &sink).await?;
     let caveats = sink.warnings();
@@ -469,6 +481,7 @@ fn page(
             format!("{PATH}/new?kind={}", service.kind),
         ),
     };
+
     let is_set = |field: &Field| !form.get(field.name).is_empty();
     let is_open = [
         MATCH,
@@ -485,6 +498,7 @@ fn page(
     let has_hidden = service
         .settings()
         .any(|it| form.get(it.field.name).contains(HIDDEN));
+
     let fields = html! {
         (form.alert())
         (result)
@@ -539,6 +553,7 @@ fn page(
             a.button href=(back(form)) { "Cancel" }
         }
     };
+
     let saved = edited.and_then(|name| editable(viewer, name).ok());
     let content = html! {
         (viewer.form(&action, &fields))

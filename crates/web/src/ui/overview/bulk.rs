@@ -113,6 +113,7 @@ async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Respo
     let options = ListOptions::read(Parameters::read(form.get("filter")).by(viewer.audience()))?;
     let duration = (action == Action::Silence).then(|| pauses::duration(form.get("duration")));
     let duration = duration.transpose()?.unwrap_or_default();
+
     let mut report = Report::default();
     let rows = selected(viewer, form, &options, &mut report).await?;
     let names = action.eligible(&rows, viewer.caller.role(), &mut report);
@@ -143,6 +144,7 @@ async fn apply(viewer: &Viewer, action: Action, form: &mut Form) -> Result<Respo
         Action::Pause | Action::Resume => Effect::Switched,
         Action::Silence | Action::Acknowledge | Action::Change | Action::Delete => Effect::Done,
     };
+
     if report.skipped.is_empty() && report.warning.is_none() {
         let done = format!("{}-{}", action.name(), report.done);
         return Ok(effect.of(viewer.redirect(&options.address(&[("done", Some(&done))]))));

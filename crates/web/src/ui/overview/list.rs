@@ -130,6 +130,7 @@ fn line(
         Some(CheckResult::Inconclusive(inconclusive)) => Some(inconclusive.description()),
         _ => None,
     };
+
     let status = handle.status(row, now);
     let has_checks = status.state != State::Paused && !row.awaits_first_heartbeat();
     let recent = if has_checks {
@@ -138,6 +139,7 @@ fn line(
         Recent::default()
     };
     let is_failing = status.state == State::Up && recent.marks().ends_with(&[Mark::Failed]);
+
     html! {
         tr data-key=(name) class=(parts::look(&status)) {
             @if may_select { td.pick { (bulk::checkbox(row)) } }

@@ -26,10 +26,12 @@ pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
         rows.sort_by(|a, b| a.by_uptime(b));
     }
     rows.truncate(limit);
+
     let mut listed = Vec::from_iter(report.incidents.iter().enumerate());
     listed.sort_by_key(|(_, it)| Reverse(it.duration_ms));
     listed.truncate(limit);
     listed.sort_by_key(|(position, _)| *position);
+
     let cut = |all: usize, which: &str| {
         html! {
             @if let Some(more) = more.filter(|_| all > limit) {
@@ -37,6 +39,7 @@ pub(super) fn sections(report: &Report, more: Option<&str>) -> Markup {
             }
         }
     };
+
     html! {
         (summary(report))
         section.card.report #figures {
@@ -154,6 +157,7 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
     let has_objective = report.objective_percent.is_some();
     let shared = report.shared_reasons();
     let uptime = |figures: &ReportFigures| report.uptime(figures);
+
     let line = |name: &str, row: &ReportRow| {
         let figures = &row.without_maintenance;
         let is_missed = figures.objective_met == Some(false);
@@ -185,6 +189,7 @@ fn table(report: &Report, rows: &[&ReportRow]) -> Markup {
             }
         }
     };
+
     let total = format!(
         "Total of {}",
         format::count(

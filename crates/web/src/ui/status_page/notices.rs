@@ -451,6 +451,7 @@ async fn publish(
     let pages = Vec::from_iter(form.checked(PAGE).map(str::to_owned));
     // Where there is a choice, a notice must not become public because no page was ticked.
     let has_choice = !pages.is_empty() || !handle.named_pages.load().is_empty();
+
     let draft = api::NoticeDraft {
         pages: (notice.is_none() && has_choice).then_some(pages),
         title: Some(form.get(TITLE.name).to_owned()),
@@ -461,6 +462,7 @@ async fn publish(
         ended_at: times::read(form, times::ENDED, None),
         services: Some(form.checked(SERVICE).map(str::to_owned).collect()),
     };
+
     match notices::validate(&draft, handle, notice, viewer.author()) {
         Ok(_) if form.has("preview") => {
             form.focus(TEXT.name);

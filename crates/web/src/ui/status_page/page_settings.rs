@@ -111,6 +111,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
     if picker::is_search(&form) {
         return page(&viewer, &subject, &form, false);
     }
+
     let (section, name) = subject.item();
     if form.has("preview") {
         let settings = fields::read(handle, &subject, &mut form, &viewer.as_author());
@@ -121,6 +122,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
             _ => page(&viewer, &subject, &form, false),
         };
     }
+
     let write = async |form: &mut Form| {
         let editor = viewer.edit().await;
         if matches!(subject, Subject::New(_)) && section.get(handle, name).is_ok() {
@@ -128,6 +130,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
             return Ok(None);
         }
         section.reject_from_file(handle, name)?;
+
         if form.revision() != revision(&viewer, &subject) {
             if matches!(subject, Subject::Named(_)) && section.get(handle, name).is_err() {
                 form.reject_deleted(StatusCode::CONFLICT, name);
@@ -138,6 +141,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
             }
             return Ok(None);
         }
+
         if matches!(subject, Subject::New(_)) && form.raw("password") == HIDDEN {
             form.fail(
                 "password",
@@ -145,6 +149,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
             );
             return Ok(None);
         }
+
         let Some(mut settings) = fields::read(handle, &subject, form, &viewer.as_author()) else {
             return Ok(None);
         };
@@ -158,6 +163,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
             _ => format!("{PATH}?name={name}&saved=1"),
         }))
     };
+
     let page = |form: &Form| {
         let subject = Subject::of(form);
         let address = match &subject {
@@ -167,6 +173,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, mut form: Form) -> Response {
         };
         page(&viewer.at(address), &subject, form, false)
     };
+
     viewer.submit(form, write, page).await
 }
 
@@ -236,6 +243,7 @@ fn settings(viewer: &Viewer, subject: &Subject, page: Option<&StatusPage>, form:
         && page.is_some_and(|it| it.logo.is_some())
         && !has_key("logo")
         && !has_key("logo_file");
+
     let deletion = html! {
         input type="hidden" name="name" value=(name);
         p { "Visitors can no longer open the page. Its targets are kept." }

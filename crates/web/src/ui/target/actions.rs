@@ -58,6 +58,7 @@ pub(super) async fn show(viewer: &Viewer, row: &OpenRow, incidents: &[Incident])
     let acknowledge = acknowledge_button(viewer, row, incidents).await;
     let path = target_path(row.name());
     let name = encode_segment(row.name());
+
     html! {
         section.actions aria-label="Actions" {
             @if viewer.may(Role::Operate) {

@@ -57,6 +57,7 @@ pub(in crate::ui) async fn show(
         let content = html! { (parts::no_target(&view, &name, parts::target_path)) p { a href="/" { "All targets" } } };
         return viewer.page(StatusCode::NOT_FOUND, "Not found", &content);
     };
+
     let has_zones = view.zone_rows(row).count() > usize::from(view.cluster_view().is_none());
     let zone = match selected(&view, &name, &query) {
         // No link can select the only zone, or one without a name.
@@ -65,6 +66,7 @@ pub(in crate::ui) async fn show(
             .or_else(|| shown.zone()),
         Err(why) => return bad_request(&viewer, "Invalid zone", &why),
     };
+
     // The longest window of each ring holds the others.
     let windows = [0, 2, 4, 5].map(|at| Uptime::WINDOWS[at].1);
     let rows = [row];
@@ -81,6 +83,7 @@ pub(in crate::ui) async fn show(
         latency::refresh(handle, &view, &probed, latency::TIMEOUT),
         find(&viewer.app, &viewer.caller, selection, Part::All),
     );
+
     let Some(details) = details.first() else {
         return not_found(&viewer, &format!("There is no target “{name}”."));
     };
@@ -88,6 +91,7 @@ pub(in crate::ui) async fn show(
         Ok(found) => found,
         Err(why) => return viewer.error(&why),
     };
+
     let history = &histories[0];
     let sources = history.zones.iter().filter_map(|(zone, _, history)| {
         Some(plot::Source {
@@ -105,12 +109,14 @@ pub(in crate::ui) async fn show(
     if let Some(chosen) = sources.iter().find(|it| it.details.row.zone() == zone) {
         (shown, sources) = (*chosen, Vec::new());
     }
+
     let window = uptime::Window::choose(query.get("over"), &shown);
     let maintenance = notes::windows(handle, &details.row, details.wall);
     let plot = plot::Plot::new(&shown, &sources, &window, &found.items, &maintenance);
     let actions = actions::show(&viewer, &details.row, &found.items).await;
     let push = details.row.definition.probe.push();
     let is_fragment = query.get("fragment").is_some();
+
     let content = html! {
         div data-live="head" {
             p.back { a href="/" data-back { "← All targets" } }
@@ -139,6 +145,7 @@ pub(in crate::ui) async fn show(
         link rel="stylesheet" href=(assets::CHART_STYLE.path());
         script type="module" src=(assets::TARGET.path()) {}
     };
+
     let mut response = viewer.live_page(row.title(), &content, is_fragment);
     if push.is_some() && !is_fragment {
         // The heartbeat URL has the token.

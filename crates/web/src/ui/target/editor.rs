@@ -216,10 +216,12 @@ async fn act(
     let Some(mut definition) = read(viewer, current, form) else {
         return Ok(None);
     };
+
     if form.get("action") == "test" {
         *result = trial::run(&viewer.app, definition).await?;
         return Ok(None);
     }
+
     titles::resolve_dependencies(&handle.view.load(), &mut definition);
     check_dependencies(viewer, &definition, current, form);
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
@@ -228,6 +230,7 @@ async fn act(
     if !matches!(current.map(Probe::of), Some(Probe::Push(push)) if push.token.is_none()) {
         definition = draft::with_token(definition);
     }
+
     // Another form may have been saved during the lookups. The lock is held until the view shows this one.
     let editor = viewer.edit().await;
     let name = Arc::clone(&definition.name);
@@ -238,6 +241,7 @@ async fn act(
     if !form.is_valid() {
         return Ok(None);
     }
+
     let Some(current) = current else {
         editor.define_target(definition).await?;
         return Ok(Some(name));

@@ -62,6 +62,7 @@ impl Form {
         let bytes = bytes.unwrap_or_default();
         let pairs = bytes.chunks_exact(2 * HASH_BYTES);
         let initial: HashMap<_, _> = pairs.map(|it| it.split_at(HASH_BYTES)).collect();
+
         let names = BTreeSet::from_iter(self.values.keys().chain(saved.values.keys()).cloned());
         let mut changes = Vec::new();
         for name in names
@@ -90,9 +91,11 @@ impl Form {
                 new: new.to_owned(),
             });
         }
+
         for name in [REVISION, INITIAL] {
             self.set(name, saved.get(name));
         }
+
         // The user must see the fields that need a decision.
         changes.sort_by_key(|it| it.old.is_some());
         self.conflict = Some(Conflict(changes));

@@ -122,6 +122,7 @@ impl Action {
         if self == Self::Acknowledge {
             keep_unacknowledged(&viewer.app.handle, &mut names, report).await;
         }
+
         let role = viewer.caller.role();
         let mut writes = JoinSet::new();
         let mut results = Vec::new();

@@ -94,10 +94,12 @@ impl Change {
         document.set(form, GROUP.field, &["tcp"], &"example.org:1".into());
         document.add(form, &GROUP);
         document.add(form, &INTERVAL);
+
         let labels = form.get(LABELS.name).to_owned();
         for (name, value) in document::labels(&labels) {
             document.set(form, LABELS, &["labels", name], &document::text(value));
         }
+
         let removed = items(form, REMOVED);
         if removed.iter().any(|it| it.contains('=')) {
             form.fail(
@@ -105,15 +107,18 @@ impl Change {
                 "enter only the names of the labels, such as team",
             );
         }
+
         let sample = parse_target_node("sample", document.root.clone(), &|_| None);
         let sample = sample
             .map_err(|errors| document.fail_all(form, &errors))
             .ok()?;
+
         let is_given = |field: Field| !form.get(field.name).is_empty();
         let is_ungrouped = is_given(UNGROUP);
         let has_interval = is_given(INTERVAL.field);
         let ticked = Vec::from_iter(form.checked(TICK_PREFIX).map(Arc::<str>::from));
         let unticked = Vec::from_iter(form.checked(UNTICK_PREFIX).map(Arc::<str>::from));
+
         if ticked.is_empty()
             && unticked.is_empty()
             && ![GROUP.field, UNGROUP, LABELS, REMOVED, INTERVAL.field]
@@ -134,6 +139,7 @@ impl Change {
                 format!("'{name}' is also selected above; clear one"),
             );
         }
+
         form.is_valid().then(|| Self {
             group: (is_ungrouped || sample.group.is_some()).then_some(sample.group),
             labels: sample.labels,

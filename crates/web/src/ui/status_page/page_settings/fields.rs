@@ -200,6 +200,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
     let stored = saved(handle, subject).1.unwrap_or_default();
     let groups = Groups::of(&view, &stored, form);
     let search = TARGETS.search(form);
+
     let labelled = view.rows(None).filter_map(|row| {
         let name = public_name(&by_label, row)?;
         let is_listed = search.finds(&[row.name(), row.title()]) || groups.is_edited(row.name());
@@ -210,15 +211,18 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
             )
         })
     });
+
     let mut options =
         Options::of_targets(&view, &search, |row| public_name(&by_label, row).is_none());
     options.fixed = labelled.take(LISTED_MAX).collect();
     options.has_more |= options.fixed.len() == LISTED_MAX;
+
     // Their rows have no such fields, but their entries must survive a save.
     let overridden = options
         .fixed
         .iter()
         .flat_map(|(target, _)| [TARGETS.prefix, NAME].map(|prefix| format!("{prefix}{target}")));
+
     let public_name = |target: &str| {
         let name = format!("{NAME}{target}");
         html! {
@@ -230,6 +234,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
             (groups.field(target))
         }
     };
+
     html! {
         @for name in overridden.filter(|it| !form.raw(it).is_empty()) {
             input type="hidden" name=(name) value=(form.raw(&name));
@@ -291,6 +296,7 @@ pub(super) fn read(
         form.fail(NEW_NAME.name, error);
         return None;
     }
+
     for setting in settings(subject) {
         match form.raw(setting.field.name) {
             // Spaces may be part of a password.
@@ -307,6 +313,7 @@ pub(super) fn read(
             _ => document.add(form, &setting),
         }
     }
+
     let targets = targets(handle, form);
     let lines = form
         .get(GROUPS.name)
@@ -322,6 +329,7 @@ pub(super) fn read(
             document.set(form, field, &[field.name], &values.into());
         }
     }
+
     let parse =
         |document: &Document| config::items::parse(section.key, name, document.root.clone());
     if !form.get(groups::KEPT).is_empty()
@@ -336,6 +344,7 @@ pub(super) fn read(
             document.set(form, TARGETS.field, &[GROUPS.name], &values.into());
         }
     }
+
     match parse(&document) {
         Ok(Resolved::Page(page)) => {
             reject_unknown_names(handle, subject, form, &page);
@@ -409,6 +418,7 @@ fn reject_unknown_names(
             format!("there is no target '{name}'; correct or remove it"),
         );
     }
+
     let mut unknown = BTreeSet::from_iter(page.groups.iter().flat_map(|it| &it.1).map(|it| &**it));
     let known = before.groups.iter().flat_map(|it| &it.1).map(|it| &**it);
     // An absent target has an entry, but no row.
@@ -424,6 +434,7 @@ fn reject_unknown_names(
     for name in known.chain(shown.flatten()) {
         unknown.remove(name);
     }
+
     if let Some(name) = unknown.first() {
         let is_text = !form.get(GROUPS.name).is_empty();
         form.fail(

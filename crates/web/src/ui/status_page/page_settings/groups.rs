@@ -135,11 +135,13 @@ impl<'a> Groups<'a> {
             .iter()
             .filter_map(|it| Some((service(self.view, new, it.0)?, it.1.as_str())));
         let mut wanted = BTreeMap::from_iter(wanted);
+
         // A search drops the row of a target that is no longer ticked.
         let removed = self.page.targets.keys().map(|it| &**it);
         let removed = removed.filter(|it| service(self.view, new, it).is_none());
         let former = rows.iter().map(|it| it.0.as_str()).chain(removed);
         let former = BTreeSet::from_iter(former.filter_map(|it| service(self.view, self.page, it)));
+
         let mut groups: Vec<(&str, Vec<&str>)> = Vec::new();
         for (group, services) in &self.page.groups {
             let mut kept =
@@ -155,6 +157,7 @@ impl<'a> Groups<'a> {
             }
         }
         self.sort(&mut groups, form);
+
         let ungrouped = BTreeSet::from_iter(
             wanted
                 .iter()
@@ -167,6 +170,7 @@ impl<'a> Groups<'a> {
                 None => groups.push((group, vec![service])),
             }
         }
+
         let shown =
             BTreeSet::from_iter(self.view.rows(None).filter_map(|row| public_name(new, row)));
         for (group, mut sorted) in order.changes(form) {
@@ -196,6 +200,7 @@ impl<'a> Groups<'a> {
                 }
             }
         }
+
         groups.retain(|(name, services)| !name.is_empty() || !services.is_empty());
         let entry = |(name, services): (&str, Vec<&str>)| {
             let mut entry = json!({});

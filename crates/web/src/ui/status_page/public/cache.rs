@@ -261,6 +261,7 @@ impl Cache {
         let now = handle.clock.wall();
         let sources = Sources::of(handle, page);
         let began = handle.clock.now();
+
         let mut services = services::services(handle, &view, page, now);
         let names = services::names(handle, page, &services);
         self.months
@@ -268,6 +269,7 @@ impl Cache {
             .await;
         let notices = notices::of_page(&sources.notices, page, &sources.items, &names);
         services::apply_notices(&mut services, &notices);
+
         if !self.names.has_same_names(&names) || !self.sources.is(&sources) {
             let recent = notices::recent(&sources.notices, page, &sources.items, &names);
             let style = theme::stylesheet(page);
@@ -275,10 +277,12 @@ impl Cache {
             self.incidents = incidents::sections(page, &recent);
             (self.feed, self.style) = (None, (style.into(), hash));
         }
+
         let announcements = news::announcements(handle, page, (&*sources.quiet, &services), now);
         if announcements != self.announcements {
             (self.feed, self.announcements) = (None, announcements);
         }
+
         let summaries = services.iter().map(|(name, service)| {
             let summary = Summary {
                 sign: service.sign(),
@@ -288,6 +292,7 @@ impl Cache {
             ((*name).to_owned(), summary)
         });
         self.services = summaries.collect();
+
         let headline = Headline::of(&services, &notices);
         self.overview = Page {
             config: page,
@@ -301,10 +306,12 @@ impl Cache {
             now,
         }
         .render();
+
         self.documents.clear();
         self.sign = headline.sign;
         self.names = names;
         self.rendered = now;
+
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
         self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
         // A maintenance window starts and ends on time.

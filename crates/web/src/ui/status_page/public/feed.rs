@@ -28,6 +28,7 @@ pub(super) fn render(
         .as_ref()
         .map_or("feed.atom".to_owned(), |url| format!("{url}/feed.atom"));
     let title = printable(&page.title);
+
     let announcements = announcements.iter().filter(|it| !it.paragraphs.is_empty());
     let updated = notices.iter().map(|it| it.notice.updated());
     let updated = updated.chain(announcements.clone().map(announced_at)).max();
@@ -35,6 +36,7 @@ pub(super) fn render(
         Some(name) => format!("{title}\n{name}"),
         None => title.clone(),
     };
+
     html! {
         (PreEscaped("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n"))
         feed xmlns="http://www.w3.org/2005/Atom" {

@@ -41,11 +41,13 @@ impl<'a> Headline<'a> {
             .map(|it| it.notice.impact())
             .max()
             .unwrap_or_default();
+
         let named = |condition: Condition| {
             let all = services.iter();
             let matching = all.filter(|(_, service)| service.condition == condition);
             Vec::from_iter(matching.map(|(name, _)| *name))
         };
+
         let mut checked = services
             .values()
             .filter(|it| it.condition != Condition::Paused);
@@ -57,6 +59,7 @@ impl<'a> Headline<'a> {
         } else {
             (Sign::PARTIAL_OUTAGE, Text::HeadlinePartialOutage)
         };
+
         let cause = |(sign, text): (Sign, Text), condition: Condition| {
             let names = named(condition);
             let is_noticed = match condition {
@@ -71,6 +74,7 @@ impl<'a> Headline<'a> {
             text,
             names: Vec::new(),
         };
+
         cause(outage, Condition::Down)
             .or_else(|| {
                 cause(

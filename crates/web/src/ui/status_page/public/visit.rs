@@ -160,11 +160,13 @@ impl Visit {
         if self.file == File::Icon {
             return image(page.icon.as_ref().or(page.logo.as_ref()), query);
         }
+
         let app = &*pages.app;
         let state = pages.of(page);
         let Some(mut cache) = state.current(&app.handle, &self.page).await else {
             return unavailable();
         };
+
         let options = || Parameters::read(query.unwrap_or_default());
         match &self.file {
             File::Page { has_slash } => {

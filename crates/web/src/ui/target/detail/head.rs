@@ -23,6 +23,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
         parts::look(&details.shown)
     };
     let why = details.remark(&rfc3339(details.shown.since));
+
     html! {
         header.who {
             h1 {

@@ -23,6 +23,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
         Some(host) => format!("{scheme}://{host}"),
         None => handle.page().to_string(),
     };
+
     // A program that reads pages with an API token may log them, so only a browser gets the secret.
     let may_see = viewer.may(Role::Admin) && viewer.caller.session.is_some();
     let token = match &push.token {
@@ -31,6 +32,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
         }
         _ => None,
     };
+
     let segment = token
         .as_deref()
         .map_or_else(|| "TOKEN".to_owned(), encode_segment);
@@ -41,6 +43,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
     let short = format!("{base}/api/push/{segment}");
     let is_short = token.is_some() && has_own_token(&handle.view.load(), row, push);
     let url = if is_short { &short } else { &named };
+
     html! {
         // A proxy may have replaced the Host header, so the script prefers the browser's origin.
         section.card #heartbeat aria-label="Heartbeat URL" data-origin=[handle.url().is_none().then_some(&base)] {
@@ -101,11 +104,13 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
         let wait = calendar.due_after(push, from)?.checked_add(push.grace)?;
         Some(Wall(from.0.checked_add(wait.as_millis().try_into().ok()?)?))
     };
+
     let age = details.heartbeat_age.filter(|_| !is_waiting);
     let ago = |age: Duration| Some(Wall(now.0 - i64::try_from(age.as_millis()).ok()?));
     let job = details.job.clone().unwrap_or_default();
     let received = age.and_then(ago);
     let started = job.running.and_then(ago);
+
     let from = if is_waiting {
         Some(row.status.since)
     } else {
@@ -121,12 +126,14 @@ pub(super) fn last_run(details: &TargetDetails, push: &Push) -> Markup {
     let finish = started.map(|at| Wall(at.0.saturating_add(grace)));
     let due = due.into_iter().chain(finish).min();
     let due = due.filter(|due| *due > now && row.state() != State::Paused);
+
     let result = reading.last.map(|it| it.result);
     let took = job.took.unwrap_or_else(|| reading.phases.total());
     let failure = job
         .failure
         .filter(|_| result != Some(CheckResult::Failed(Reason::Reported)));
     let message = last_detail(reading, details.audience).filter(|_| !is_waiting);
+
     html! {
         section.card #run aria-label="Last run" {
             h2 { "Last run" }

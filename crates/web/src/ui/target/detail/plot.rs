@@ -93,6 +93,7 @@ impl Plot {
         let own = Samples::of(shown, window);
         let until = window.uptime.until.0;
         let of_zones = Vec::from_iter(zones.iter().map(|it| (it.name, Samples::of(it, window))));
+
         let lines = if shown.details.row.definition.probe.is_push() {
             Vec::new()
         } else if !zones.is_empty() {
@@ -109,10 +110,12 @@ impl Plot {
         } else {
             vec![own.line("Response time", "line0".into(), 50)]
         };
+
         let outages = outages(incidents, shown.details.row.zone(), until);
         // Within an hour, the strip can show each outage at its exact time.
         let is_exact = |it: &&Span| it.class == "failing" && window.uptime.ring == Ring::Minutes;
         let strip = own.strip(until, &Vec::from_iter(outages.iter().filter(is_exact)));
+
         let points = lines
             .iter()
             .filter_map(|line| Some(line.points.first().or(line.dots.first())?.0));
@@ -122,6 +125,7 @@ impl Plot {
         } else {
             window.uptime.from.0
         };
+
         let planned = maintenance.iter().map(|it| {
             let text = format!("Maintenance: {}", it.title());
             Span::new((it.from.0, it.until.0), "planned", text)
@@ -130,6 +134,7 @@ impl Plot {
         shades.extend(excluded(shown, window, maintenance));
         shades.extend(outages);
         shades.retain(|span| span.until > from && span.from < until);
+
         Self {
             from,
             until,
@@ -266,6 +271,7 @@ impl<'a> Samples<'a> {
                 spans.insert(0, whole);
                 spans
             });
+
         let checks = self.checks.iter().enumerate().map(|(at, check)| {
             let next = self.checks.get(at + 1).map_or(now, |next| next.at.0);
             let (class, text) = match check.result {

@@ -29,6 +29,7 @@ pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audienc
         CheckResult::Passed | CheckResult::Inconclusive(_) => Reason::None,
     };
     let is_passed = last.result == CheckResult::Passed;
+
     let ordered = ordered(expect, reason, reading, audience);
     let first = ordered.iter().position(|rule| rule.is_suspect);
     let is_certain = ordered.iter().filter(|rule| rule.is_suspect).count() == 1;
@@ -38,6 +39,7 @@ pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audienc
         Some(first) if at == first && is_certain => Some(false),
         _ => None,
     };
+
     let mut all = Vec::from_iter((0..).zip(ordered).map(|(at, it)| (it.text, result(at))));
     all.extend(expect.cert_valid_for.map(|span| {
         let result = match reason {
@@ -53,6 +55,7 @@ pub(super) fn list(definition: &Definition, reading: &Reading, audience: Audienc
         let text = format!("response within {}", format::exact(span));
         (text, is_passed.then_some(true))
     }));
+
     html! {
         @if all.len() > 1 || !expect.status.is_empty() {
             ul.rules aria-label="Rules" {
@@ -77,6 +80,7 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
         text,
         is_suspect: reason == kind && detail.is_none_or(|it| it.starts_with(&start.to_string())),
     };
+
     let range = |&(from, to): &(u16, u16)| {
         if from == to {
             from.to_string()
@@ -94,6 +98,7 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
         status,
         Detail::Expected(""),
     )];
+
     for header in &expect.headers {
         let test = match &header.condition {
             HeaderCondition::Present => "is present".to_owned(),
@@ -108,6 +113,7 @@ fn ordered(expect: &Expect, reason: Reason, reading: &Reading, audience: Audienc
             Detail::Other(&start),
         ));
     }
+
     all.extend(expect.body.iter().map(|body| match body {
         BodyRule::Matches(pattern) => rule(
             format!("body matches {pattern}"),

@@ -59,11 +59,13 @@ pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
     let all = all(shown);
     let age = age(shown);
     let uptime = &window.uptime;
+
     // Windows that are longer than the target's life all have the same figure. The first week of a year may be
     // only partly known.
     let is_lived = |at: usize| Uptime::WINDOWS[at].1 * 97 <= age * 100;
     let (lived, longer): (Vec<usize>, Vec<usize>) =
         (0..all.len()).partition(|at| *at <= window.default.max(window.index) || is_lived(*at));
+
     let windows = |indexes: &[usize]| {
         html! {
             @if !indexes.is_empty() {
@@ -79,6 +81,7 @@ pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
             }
         }
     };
+
     let unseen = (uptime.unseen()).saturating_sub(format::between(uptime.from, plot.begins()));
     html! {
         section.card.months aria-label="Uptime" {

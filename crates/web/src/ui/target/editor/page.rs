@@ -48,6 +48,7 @@ pub(super) fn show(
             "/".to_owned(),
         ),
     };
+
     let mut names = fields::all()
         .map(|it| it.field.name)
         .chain([ADDRESS.name, SETTINGS.name]);
@@ -61,6 +62,7 @@ pub(super) fn show(
         .as_ref()
         .is_some_and(|it| draft::automatic_timeout(it) == draft::FILE_TIMEOUT);
     let timeout = if is_short { "2s" } else { "10s" };
+
     let target = match current {
         // The ticks of a submitted form must agree with its review.
         Some(current) if form.has(Form::TOKEN) => Arc::new(Definition {
@@ -74,6 +76,7 @@ pub(super) fn show(
         Some(current) => current,
         None => outline(form).into(),
     };
+
     let fields = html! {
         (form.alert())
         (result)
@@ -124,6 +127,7 @@ pub(super) fn show(
             a.button href=(back) { "Cancel" }
         }
     };
+
     let content = html! {
         div.editor { (viewer.form(&action, &fields)) }
         script defer src=(assets::EDITOR.path()) {}
@@ -227,6 +231,7 @@ fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
     let rows = view
         .rows(None)
         .step_by(view.len().div_ceil(SUGGESTIONS_MAX).max(1));
+
     let values: BTreeSet<String> = match field {
         "group" => {
             let overview = viewer.app.overview(Freshness::Recent);

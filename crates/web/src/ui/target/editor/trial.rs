@@ -30,6 +30,7 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
             "a push target waits for heartbeats, so there is no check to test",
         ));
     }
+
     let is_member = app.handle.view.load().cluster_view().is_some();
     let elsewhere = definition
         .node()
@@ -39,14 +40,17 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
             "only node {node} checks this target; open that node's web UI to test it"
         )));
     }
+
     let permit = Arc::clone(&app.trials).try_acquire_owned().map_err(|_| {
         let limit = Service::TRIALS_MAX;
         let detail = format!("too many tests are running (limit: {limit}); try again");
         Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
     })?;
+
     let settings = app.handle.settings.load_full();
     let labels = fields::labels(probes::kind_of(definition.probe.tag()));
     let is_shortened = definition.timeout > TIMEOUT_MAX;
+
     let (reply, outcome) = oneshot::channel();
     // A probe's future is not `Send`. The thread keeps the permit even if the client disconnects.
     let thread = std::thread::Builder::new().name("trial".into());
@@ -57,6 +61,7 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
     });
     started.map_err(cannot_run)?;
     let outcome = outcome.await.map_err(cannot_run)??;
+
     Ok(show(
         &app.handle.identity.name,
         &outcome,

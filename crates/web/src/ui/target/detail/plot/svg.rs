@@ -21,6 +21,7 @@ pub(super) fn draw(plot: &Plot) -> Markup {
     let x = |at: i64| {
         (at.clamp(plot.from, plot.from + length) - plot.from) as f64 * 100.0 / length as f64
     };
+
     let values = plot
         .lines
         .iter()
@@ -28,6 +29,7 @@ pub(super) fn draw(plot: &Plot) -> Markup {
     let highest = values.filter_map(|point| point.1).fold(0.0, f64::max);
     let step = round_up(highest.max(0.4) / 4.0);
     let count = (highest / step).ceil().max(1.0);
+
     let rect = |span: &Span, class: &str, y: f64, height: f64| {
         let width = (x(span.until) - x(span.from)).max(0.15);
         html! {
@@ -35,6 +37,7 @@ pub(super) fn draw(plot: &Plot) -> Markup {
                 y=(format!("{y:.1}")) height=(format!("{height:.1}")) { title { (span.text) } }
         }
     };
+
     html! {
         svg height=(height + STRIP + 26.0) role="img" aria-label="Uptime and response time, in UTC" {
             @for span in &plot.shades { (rect(span, &format!("shade {}", span.class), 0.0, height)) }
