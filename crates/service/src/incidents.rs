@@ -56,6 +56,7 @@ pub async fn find(
     // Each search holds a copy of the journal's index, and a full journal takes too long for a request thread.
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let overview = service.overview(Freshness::ThisView);
+
     let run = move || {
         let _permit = permit;
         let (found, next) = search(&handle.journal(), &overview.view, selection, part);
@@ -71,6 +72,7 @@ pub async fn find(
             ),
         }
     };
+
     let found = tokio::task::spawn_blocking(run).await;
     found.map_err(|why| Error::new(ErrorKind::Internal, why.to_string()))
 }

@@ -210,6 +210,7 @@ pub(crate) async fn store(
         );
         return Err(Error::new(ErrorKind::TooLarge, detail));
     }
+
     let id = ItemId {
         section: section.into(),
         name: name.into(),

@@ -53,10 +53,12 @@ pub async fn generate<T: Send + 'static>(
     let handle = Arc::clone(&service.handle);
     let request = Request::read(caller, query, default, &handle)?;
     let is_latest = default == DefaultMonth::Latest && !Request::has_period(query);
+
     let turn = tokio::time::timeout(WAIT, Arc::clone(&service.reports).acquire_owned()).await;
     let busy = "the node is busy with other reports; try again later";
     let turn = turn.map_err(|_| Error::unavailable(busy.to_owned()))?;
     let search = Arc::clone(&service.searches).acquire_owned().await;
+
     let done = tokio::task::spawn_blocking(move || {
         // Held here, because a computation continues after its client has disconnected.
         let _permits = (turn, search);
@@ -66,6 +68,7 @@ pub async fn generate<T: Send + 'static>(
         }
         Ok::<_, Error>(render(&report))
     });
+
     let failed = |why: &dyn Display| Error::new(ErrorKind::Internal, why.to_string());
     done.await.map_err(|why| failed(&why))?
 }
@@ -182,6 +185,7 @@ fn read(
         }
         Ok::<_, Error>(bytes)
     };
+
     let mut timelines = Timelines::default();
     let months = status.months_of(request.range);
     if request.is_filtered() {
@@ -190,6 +194,7 @@ fn read(
         }
         rows.iter().for_each(|row| timelines.include(row.name()));
     }
+
     rows.iter().for_each(|row| timelines.describe(row));
     for month in months {
         timelines.add_month(*month, &chunks(*month)?, &status.marks);

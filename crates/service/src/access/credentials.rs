@@ -108,6 +108,7 @@ pub(super) async fn reconcile(handle: &NodeHandle) {
     let me = (handle.view.load().members().iter())
         .find(|it| *it.name == *name)
         .cloned();
+
     if let Some(me) = me
         && (!is_accurate || !is_current(&items, &me, INCARNATIONS_MAX / 2))
     {
@@ -118,6 +119,7 @@ pub(super) async fn reconcile(handle: &NodeHandle) {
         };
         declare(handle, &items, name, declaration).await;
     }
+
     if !handle.is_ready() {
         return;
     }

@@ -123,6 +123,7 @@ async fn keep_declared(handle: Arc<NodeHandle>) {
 async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
     until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
     until(|| !handle.awaits_peers.load(Relaxed)).await;
+
     let mut logged = None;
     let mut last_access = Instant::now();
     loop {
@@ -151,6 +152,7 @@ async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
             logged = None;
             last_access = Instant::now();
         }
+
         tokio::time::sleep(DECLARE_EVERY).await;
     }
 }

@@ -166,6 +166,7 @@ impl Link {
         let _lock = service.editing.lock().await;
         self.reject_used(handle)?;
         delete_expired(handle).await;
+
         let items = handle.items.load_full();
         let name = &token.name;
         if USED_LINKS
@@ -180,6 +181,7 @@ impl Link {
             );
             return Err(Error::new(ErrorKind::Busy, detail));
         }
+
         let record = UsedLink {
             expiry: self.expiry.0,
             form: Some(form()),

@@ -27,6 +27,7 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
         source: source.into(),
         ..api::Token::default()
     };
+
     let local = tokens.local().chain(tokens.reader());
     let local = local.map(|token| {
         if tokens.is_generated(&token) {
@@ -35,6 +36,7 @@ pub fn list(handle: &NodeHandle) -> Vec<api::Token> {
             describe(&token, "file")
         }
     });
+
     // A shadowed token is listed, because other nodes may accept it.
     let stored = TOKENS.items(&tokens.items).filter_map(|(name, item)| {
         Some(api::Token {

@@ -74,9 +74,11 @@ pub async fn find(handle: &NodeHandle, query: AlertQuery) -> Result<OpenAlerts, 
             .collect(),
         AlertQuery::Key(_) | AlertQuery::Notified => BTreeSet::new(),
     };
+
     let mut found = handle
         .call(|reply| NodeRequest::OpenAlerts(query, reply))
         .await?;
+
     // A node without sinks tracks no alerts, but its outages can be acknowledged too.
     let tracked = found
         .items

@@ -56,6 +56,7 @@ pub async fn find(
         .trim()
         .to_lowercase();
     let after = query.get("after").map(String::from);
+
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let found = tokio::task::spawn_blocking(move || {
         let _permit = permit;
@@ -78,6 +79,7 @@ pub async fn find(
             items: page,
         }
     });
+
     let failed = |_| Error::new(ErrorKind::Internal, "cannot read the change log");
     found.await.map_err(failed)
 }

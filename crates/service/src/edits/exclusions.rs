@@ -113,6 +113,7 @@ impl Editor {
                 "an outage counts again"
             ),
         }
+
         let values = |reason: &str| -> Value { json!({ "began_at": began_at, "reason": reason }) };
         let subject = (change_log::EXCLUSIONS, target, incident.title.as_deref());
         change_log::event(

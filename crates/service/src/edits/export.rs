@@ -54,6 +54,7 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
         secrets: Secrets::new(has_secrets),
         omitted: omissions::list(handle),
     };
+
     let mut parts = export.settings();
     for section in [ALERTS, MAINTENANCE, STATUS_PAGE, STATUS_PAGES, DISCOVER] {
         let items = export.items(section);
@@ -64,12 +65,14 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
     }
     parts.push(export.targets(&handle.view.load_full()));
     let body = parts.join("\n");
+
     let mut lines = vec![FIRST_LINE.to_owned(), PURPOSE.to_owned()];
     let omitted = export.omitted.iter().chain(&export.secrets.omitted);
     lines.extend(omitted.map(|it| format!("{EXPORT_OMITTED}{it}")));
     let warnings = warnings(&body).into_iter().chain(export.secrets.warning());
     lines.extend(warnings.map(|it| format!("{EXPORT_WARNING}{it}")));
     lines.extend(export.secrets.variables.iter().map(|it| format!("  {it}")));
+
     let ends_comment =
         |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}' | '\u{feff}');
     let comment = lines
@@ -160,6 +163,7 @@ impl Export<'_> {
         let running = self.handle.applied.running.load();
         let stored = self.handle.items.load();
         let mut all = std::collections::BTreeMap::new();
+
         for (name, item) in stored.section(section) {
             let mut real = item.settings.clone();
             // This is the form that a page has once it is in a file.
@@ -171,6 +175,7 @@ impl Export<'_> {
             }
             all.insert(Arc::clone(name), (without_secrets(section, &real), real));
         }
+
         for item in running.items(section, &stored) {
             let mut forms =
                 [false, true].map(|revealed| running.file.shared.written(section, item, revealed));
@@ -184,6 +189,7 @@ impl Export<'_> {
                 self.note_overridden(section, &item.name);
             }
         }
+
         let export = |(name, (shown, real)): (Arc<str>, (Value, Value))| match section {
             STATUS_PAGE => {
                 let mut page = self.secrets.item(section, &name, &shown, real);
@@ -227,6 +233,7 @@ impl Export<'_> {
             if row.shadowed() {
                 self.note_overridden("targets", row.name());
             }
+
             let shown = target_to_json(&definition);
             let real = target_with_secrets(&definition);
             let mut target = self.secrets.item("targets", row.name(), &shown, real);
@@ -237,6 +244,7 @@ impl Export<'_> {
                 text.extend(["  ", line, "\n"]);
             }
         }
+
         self.note_pauses(view);
         if text.is_empty() {
             "targets: []\n".to_owned()

@@ -191,6 +191,7 @@ impl Run {
         let has_targets = items.iter().any(|item| item.section == TARGETS);
         let mut others = Vec::new();
         let mut taken = HashSet::new();
+
         for (at, item) in items.into_iter().enumerate() {
             let settings = Value::from(item.settings.0);
             let name = if item.section == STATUS_PAGE {

@@ -42,6 +42,7 @@ impl Editor {
         let by = self.by();
         section.reject_from_file(handle, name)?;
         compat::require_item(handle, section, name, &settings)?;
+
         let Admitted {
             mut settings,
             warnings,
@@ -59,6 +60,7 @@ impl Editor {
         }
 
         let answer = store(handle, section.key, name, Some((&settings, by))).await?;
+
         tracing::info!(
             target: "roundsman_agent::web::api::items", event = "item_defined",
             section = section.key,

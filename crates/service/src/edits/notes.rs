@@ -18,12 +18,14 @@ impl Editor {
         let handle = self.handle();
         let by = self.by();
         let items = handle.items.load_full();
+
         let text = text.trim();
         if text.chars().count() > CHARACTERS_MAX {
             let limit = thousands(CHARACTERS_MAX);
             let detail = format!("the note is too long (limit: {limit} characters); shorten it");
             return Err(Error::new(ErrorKind::Invalid, detail));
         }
+
         let own = stored(&items, incident);
         if text.is_empty() {
             for (name, _) in own {
@@ -31,6 +33,7 @@ impl Editor {
             }
             return Ok(());
         }
+
         let key = own
             .first()
             .map_or_else(|| key(incident, 0), |it| it.0.to_string());
@@ -39,6 +42,7 @@ impl Editor {
         for (name, _) in others.into_iter().skip(NOTES.limit - 1) {
             NOTES.delete(handle, name).await?;
         }
+
         let text = text.to_owned();
         NOTES.put(handle, &key, Note { text }, by).await
     }

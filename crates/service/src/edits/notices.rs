@@ -161,6 +161,7 @@ fn services_error(
             "'services' has {count} names (limit: {SERVICES_MAX})"
         ));
     }
+
     let view = handle.view.load();
     let mut unknown = names.clone();
     let all = handle.pages();
@@ -174,6 +175,7 @@ fn services_error(
     for name in notice.into_iter().flat_map(Notice::services) {
         unknown.remove(&**name);
     }
+
     let name = quote(unknown.first()?);
     let place = match pages {
         [DEFAULT] => "/status",

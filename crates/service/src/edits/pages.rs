@@ -99,12 +99,14 @@ pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<St
             warnings.push(format!("the status page '{name}' no longer exists"));
             continue;
         };
+
         let mut page = StatusPage::clone(page);
         let mut settings = item.settings.clone();
         let own = places.iter().filter(|it| (&it.section, &it.page) == key);
         page.targets
             .extend(own.map(|it| (it.target.as_str().into(), it.name.as_deref().map(Arc::from))));
         settings["targets"] = page.to_json()["targets"].take();
+
         let parsed = config::items::parse(section, name, config::items::node_of(&settings));
         let error = match parsed {
             Ok(_) => store(handle, section, name, Some((&settings, by)))
@@ -116,6 +118,7 @@ pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<St
         warnings
             .extend(error.map(|why| format!("the status page '{name}' was not updated: {why}")));
     }
+
     warnings
 }
 
@@ -152,8 +155,10 @@ impl Editor {
             section.get(handle, item)?;
         }
         section.reject_from_file(handle, item)?;
+
         sink["alerts"] = false.into();
         self.put_item(SINKS, name, sink).await?;
+
         let stored = handle.items.load().get(section.key, item).cloned();
         let mut settings = stored.map_or_else(|| serde_json::json!({}), |it| it.settings.clone());
         let mut names = match settings["notify"].take() {

@@ -161,6 +161,7 @@ impl Editor {
             let none = || format!("no pause applies to {}", describe(selectors));
             return Err(Error::conflict(cause.unwrap_or_else(none)));
         };
+
         let targets = describe(selectors);
         tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by = self.by(), "targets resumed");
 

@@ -154,6 +154,7 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
              settings outside a config file can be restored",
         ));
     };
+
     if !caller.may(role) {
         let detail = format!("restoring '{name}' requires the role '{}'", role.name());
         return Err(Error::new(ErrorKind::Forbidden, detail));
@@ -166,6 +167,7 @@ fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Res
             Ok(version)
         };
     }
+
     // The version before an edit also brings back what a later deletion has removed.
     let latest = items.latest_change(Subject::new(section, name));
     let deleted = latest.filter(|it| !is_deletion && it.is_deletion());

@@ -54,6 +54,7 @@ pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Erro
         };
         after.insert(key.clone(), value);
     }
+
     for key in [READ, URL] {
         // Other nodes may still use a stored value, so it can be kept.
         let is_changed = after.get(key) != before.get(key) && after.contains_key(key);
@@ -64,6 +65,7 @@ pub(super) fn admit(handle: &NodeHandle, settings: &Value) -> Result<Value, Erro
             )));
         }
     }
+
     let is_new = |(key, value): (&String, &Value)| before.get(key) != Some(value);
     if after.iter().any(is_new) {
         compat::require(handle, Feature::AccessSettings, "this setting")?;
@@ -87,6 +89,7 @@ pub fn address(handle: &NodeHandle, text: &str) -> Result<String, String> {
         "the public address must be an http:// or https:// URL with only a host and a simple path, \
          such as https://checks.example.org",
     )?;
+
     let is_wildcard = match url.host() {
         Some(Host::Ipv4(ip)) => ip.is_unspecified(),
         Some(Host::Ipv6(ip)) => ip.is_unspecified(),
@@ -95,6 +98,7 @@ pub fn address(handle: &NodeHandle, text: &str) -> Result<String, String> {
     if is_wildcard {
         return Err("a wildcard address leads nowhere; use a host name".to_owned());
     }
+
     let url = url.as_str().trim_end_matches('/');
     if base_url(url) != url {
         return Err(format!(

@@ -132,6 +132,7 @@ pub async fn silence_targets(
             )
         },
     };
+
     let posted = PostedSilence {
         id: None,
         matchers: vec![api::Matcher::from(&matcher)],

@@ -67,9 +67,11 @@ pub async fn trial(service: &Service, sink: SinkConfig) -> Result<(), Error> {
             let detail = format!("too many tests are running (limit: {limit}); try again");
             Error::new(ErrorKind::Busy, detail)
         })?;
+
     let name = Arc::clone(&sink.sink.name);
     let origin = service.handle.origin();
     let guard = service.handle.sink_guard();
+
     // A template blocks while it is rendered. The thread keeps the permit even if the client disconnects.
     let answer = spawn_blocking(move || {
         let _permit = permit;
@@ -82,6 +84,7 @@ pub async fn trial(service: &Service, sink: SinkConfig) -> Result<(), Error> {
             answer
                 .unwrap_or_else(|_| Answer::Lost(format!("no response within {timeout:?}").into()))
         };
+
         let test = test_message(&sink.sink.name, origin.now);
         let answer = send(&test);
         if sink.channel.keeps_open() && matches!(answer, Answer::Delivered | Answer::Lost(_)) {
@@ -89,6 +92,7 @@ pub async fn trial(service: &Service, sink: SinkConfig) -> Result<(), Error> {
         }
         answer
     });
+
     let panicked = |_| Answer::Lost("internal error; see the log".into());
     delivered(&name, answer.await.unwrap_or_else(panicked))
 }

@@ -33,6 +33,7 @@ pub async fn put(
         Some(_) => Editor::begin(service, author).await,
         None => Editor::without_lock(service, author),
     };
+
     let handle = &service.handle;
     let mut definition = parse(&handle.view.load(), name, body, &keys)?;
     // A client that does not know `notify` must not cut a target off from its sinks.
@@ -111,11 +112,13 @@ impl Editor {
         let handle = self.handle();
         let by = self.by();
         let name = &*Arc::clone(&definition.name);
+
         reject_reserved_label(&definition)?;
         reject_program(&definition).map_err(|error| Error::refused(vec![error]))?;
         reject_discovered(handle, name)?;
         titles::admit(&handle.view.load(), &definition)?;
         titles::resolve_dependencies(&handle.view.load(), &mut definition);
+
         let old = handle.view.load().get(name).map(Row::definition);
         assign_node(handle, &mut definition);
         let answer = handle
@@ -134,6 +137,7 @@ impl Editor {
                 unreachable!("not a response to a put")
             }
         };
+
         tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
         let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
         change_log::target(handle, old, Some(&definition), by).await;

@@ -78,10 +78,12 @@ impl Editor {
             "'{name}' is not a one-time window from the API that is in progress; reload the list"
         ))
     })?;
+
         let mut settings = item.settings.clone();
         settings.as_object_mut().and_then(|it| it.remove("for"));
         settings["end"] = rfc3339(now).into();
         store(handle, MAINTENANCE, name, Some((&settings, by))).await?;
+
         tracing::info!(
             target: "roundsman_agent::web::api::windows", event = "item_defined",
             section = MAINTENANCE,

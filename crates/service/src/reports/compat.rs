@@ -94,6 +94,7 @@ impl<'a> Conversion<'a> {
         if is_empty || needed.is_empty() {
             return Ok(None);
         }
+
         let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);
         let extent = plan.extent().widened(SLACK);
         let windows = handle.applied.windows.load_full();
@@ -211,6 +212,7 @@ impl<'a> Conversion<'a> {
             checked_at,
             lag_ms,
         };
+
         let evidence = Evidence {
             history: &recorded.subtract_from(history),
             older: self.older,
@@ -299,6 +301,7 @@ fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
     if !status.is_first || !status.silent.is_empty() || !handle.history.is_ready() {
         return Ok(());
     }
+
     let view = handle.view.load_full();
     let (zones, targets): (Vec<&Row>, Vec<&Row>) =
         view.all_rows().partition(|it| it.zone().is_some());
@@ -333,6 +336,7 @@ fn convert_rows(
     if keys.is_empty() {
         return Ok(false);
     }
+
     let store = |records| {
         let stored = handle.history.with_ledger(|it| it.add_converted(records));
         stored.map_err(unreadable)
@@ -348,6 +352,7 @@ fn convert_rows(
             }
         }
     }
+
     store([(Month::UNDATED, keys.into_iter().map(done).collect())].into())?;
     Ok(true)
 }
@@ -362,6 +367,7 @@ fn by_month(
     let handle = conversion.handle;
     let end = conversion.plan.range.until;
     let is_first = || handle.history.with_ledger(|it| it.status().is_first);
+
     while handle.is_ready() && is_first().map_err(unreadable)? {
         let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
         let (silent, is_lacking) = conversion.convert(rows, |record| {
@@ -374,6 +380,7 @@ fn by_month(
                 months.entry(Month(month)).or_default().push(record.clone());
             }
         })?;
+
         // After a full stop, the replicas of some targets may not have started yet.
         let view = handle.view.load_full();
         let totals = handle.history.totals();

@@ -352,6 +352,7 @@ impl Listed<'_> {
                 error.chars().take(CAUSE_MAX).collect()
             },
         );
+
         ReportIncident {
             target: outage.profile.name.to_string(),
             title: outage.profile.title.as_deref().map(str::to_owned),

@@ -46,6 +46,7 @@ impl Past {
         if names.is_empty() {
             return Self::default();
         }
+
         let mut timelines = Timelines::default();
         let rows = Vec::from_iter(names.iter().filter_map(|name| view.find(name)));
         names.iter().for_each(|name| timelines.include(name));
@@ -53,6 +54,7 @@ impl Past {
         let Ok(status) = handle.history.read(range, &mut timelines) else {
             return Self::unreadable(handle);
         };
+
         let mut silent = BTreeSet::from_iter(status.silent.iter().cloned());
         let converted =
             Conversion::add_pending(handle, view, &status, range, &rows, &mut timelines);
@@ -62,6 +64,7 @@ impl Past {
             silent.insert(Arc::clone(&handle.identity.name));
         }
         silent.extend(converted.into_iter().flatten());
+
         let exclusions = Exclusions::of(&handle.items.load());
         Self {
             timelines,

@@ -200,6 +200,7 @@ fn page(query: &Parameters, handle: &NodeHandle) -> Result<Option<Arc<StatusPage
             "'{key}' does not apply to the report of a status page; remove it"
         )));
     }
+
     let pages = handle.pages();
     let Some(page) = pages.iter().find(|page| page.id() == name) else {
         let known = Vec::from_iter(pages.iter().map(|page| page.id()));
@@ -251,6 +252,7 @@ fn dates(query: &Parameters, default: DefaultMonth, today: Date) -> Result<(Date
         }
         (Some(_), ..) => return refuse("'month' conflicts with 'from' and 'to'; remove one"),
     };
+
     if first > today {
         return refuse(&format!(
             "the range begins on {first}, which is in the future; choose {today} or earlier"

@@ -64,6 +64,7 @@ impl Month {
         range: Span,
     ) -> Self {
         let members = past.members(targets);
+
         // The service's outages are those of all its targets, so the least observed one counts.
         let parts = members
             .iter()
@@ -76,6 +77,7 @@ impl Month {
         let coverage = parts
             .map(|tally| Coverage::of(&tally))
             .fold(known, Coverage::worse);
+
         let course = Course::of_service(name, &members);
         let days = calendar
             .spans()

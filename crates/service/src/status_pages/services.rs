@@ -154,6 +154,7 @@ pub fn services<'a>(
             State::Up => Condition::Up,
             State::Unknown | State::Down => Condition::Unknown,
         };
+
         let service = services.entry(name).or_default();
         service.rows.push(row);
         service.group = service.group.or_else(|| public_group(row));
@@ -164,6 +165,7 @@ pub fn services<'a>(
             service.down_since = Some(service.down_since.map_or(since, |other| other.min(since)));
         }
     }
+
     services
 }
 

@@ -45,6 +45,7 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
             return;
         };
         driver = returned;
+
         for (subscriber, bulletin, reached) in due {
             let handle = Arc::clone(&handle);
             deliveries.spawn(async move {
@@ -52,6 +53,7 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
                 (subscriber, answer)
             });
         }
+
         let now = handle.clock.now();
         let deadlines = driver.running.values().filter_map(Subscription::deadline);
         let wait = deadlines.fold(now + LOOK_EVERY, Time::min).since(now);
@@ -132,6 +134,7 @@ impl Driver {
             let mut unreadable = pages.iter().filter(|it| it.access == Access::Unavailable);
             !all.contains_key(it) && unreadable.all(|page| *page.id() != *it.page)
         };
+
         self.running.retain(|it, _| {
             let is_kept = self.busy.contains(it) || !has_ended(it);
             if !is_kept {
@@ -139,6 +142,7 @@ impl Driver {
             }
             is_kept
         });
+
         if handle.clock.now() >= self.sweep_at {
             let items = handle.items.load();
             let stored = items.section(SECTION).filter_map(|it| Subscriber::of(it.0));
@@ -185,6 +189,7 @@ fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Sn
     if nodes.is_empty() {
         nodes.push(Arc::clone(&handle.identity.name));
     }
+
     // Peers would not learn of a delivery that cannot be stored.
     let can_record = handle.meters.store_failing.get() == 0;
     let sink = sinks.iter().find(|it| it.sink.name == subscriber.sink);

@@ -48,6 +48,7 @@ pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
         Quieting::Acknowledgement(_) => ("acknowledgement", None),
         Quieting::Window(zone) | Quieting::UnannouncedWindow(zone) => ("window", Some(&**zone)),
     };
+
     let until = moment(silence.until, zone);
     let what = match kind {
         "acknowledgement" => format!("acknowledged by {}", silence.by),
@@ -56,6 +57,7 @@ pub fn suppression(silence: &Silence, audience: Audience) -> Suppression {
         }
         _ => format!("in {kind} {} until {until}", silence.id),
     };
+
     // Visitors do not get the author of a window from the list of windows either.
     let hides_author = kind == "window" && audience == Audience::Visitor;
 
@@ -189,6 +191,7 @@ fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<S
     subject.incident(Kind::Outage)?;
     let view = handle.view.load();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
+
     let is_in_cycle = |parent: &health::Row| {
         let mut seen = BTreeSet::new();
         let mut next = vec![parent];
@@ -205,6 +208,7 @@ fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<S
         }
         false
     };
+
     let parent = parents.find(|parent| parent.is_outage() && !is_in_cycle(parent))?;
     let name = parent.title();
     Some(Suppression {

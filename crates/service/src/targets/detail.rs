@@ -58,11 +58,13 @@ pub fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
             None => None,
         }
     };
+
     let carried = row.status.recent.iter().map(|transition| Change {
         transition: *transition,
         detail: detail(transition),
     });
     let mut changes: Vec<Change> = carried.collect();
+
     // An earlier target of the same name has other numbers or later times.
     for event in mine.iter().rev() {
         let earlier = &event.transition;
@@ -85,6 +87,7 @@ pub async fn restore_messages(service: &Service, name: &str, changes: &mut [Chan
         |it: &&mut Change| it.detail.is_none() && it.transition.reason == Reason::Reported;
     let lost = Vec::from_iter(changes.iter_mut().filter(is_lost));
     let Some(first) = lost.first() else { return };
+
     let selection = Selection {
         kind: Some(IncidentKind::Outage),
         target: Some(name.into()),
@@ -101,6 +104,7 @@ pub async fn restore_messages(service: &Service, name: &str, changes: &mut [Chan
             .incidents(&handle.view.load_full(), &selection)
     });
     let incidents = search.await.unwrap_or_default();
+
     for change in lost {
         let mut all = incidents.iter().flat_map(|it| &it.observations);
         let seen = all.find(|(at, _)| *at == change.transition.at);
@@ -206,6 +210,7 @@ impl TargetDetails {
         let owner_stats = result.as_ref().ok().filter(|_| !row.is_overall());
         let results = owner_stats.map(|owner_stats| &owner_stats.results);
         let warnings = handle.warnings(&row.definition.name);
+
         Some(Self {
             row: row.clone(),
             expires_soon: warnings.iter().any(|it| matches!(it, Warning::Expiry(..))),
@@ -244,6 +249,7 @@ impl TargetDetails {
             by: it.by.to_string(),
             at: time(it.at),
         });
+
         Checks {
             why: self.why(),
             owner: order.first().cloned(),
@@ -415,6 +421,7 @@ impl TargetDetails {
             }
             _ => String::new(),
         };
+
         if let Some(CheckResult::Inconclusive(inconclusive)) =
             self.reading.last.map(|last| last.result)
         {

@@ -90,6 +90,7 @@ impl Inventory {
         let names = handle.warned_targets();
         let warned = names.iter().filter_map(|name| view.get(name));
         let warned = warned.chain(flapping).filter(|row| row.zone().is_none());
+
         let is_failing = |row: &&Row| match handle.statistics.last(row.slot) {
             Some(last) => matches!(last.result, CheckResult::Failed(_)),
             // The results that other nodes have reported are kept by name, so they cost more.
@@ -99,6 +100,7 @@ impl Inventory {
         };
         let up = view.all_rows().filter(|row| row.state() == State::Up);
         let failing = up.filter(is_failing).filter(|row| row.zone().is_none());
+
         let unchanged = last.filter(|last| last.placement.is_same(view.placement()));
         Self {
             warned: warned.map(|row| row.name().into()).collect(),

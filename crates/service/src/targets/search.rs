@@ -111,6 +111,7 @@ impl Search {
             None => Cow::Owned(probes::safe_address(&row.definition().probe)),
         });
         let error = LazyCell::new(|| error(handle, row, self.audience).unwrap_or_default());
+
         let mentions = |text: &str| {
             contains(row.name(), text)
                 || row.own_title().is_some_and(|title| contains(title, text))
@@ -127,6 +128,7 @@ impl Search {
             Term::Stale => handle.is_stale(row, now),
             Term::Warning => has_warning(handle, row),
         };
+
         self.terms.iter().all(holds) || self.phrase.as_deref().is_some_and(mentions)
     }
 }

@@ -42,6 +42,7 @@ pub fn of_config(
         let kept = unedited(view).filter(is_kept).map(|edit| edit.new);
         config.targets.iter().cloned().chain(kept)
     };
+
     for filter in after.iter() {
         let emptied = || targets.emptied(filter, remaining());
         warnings.extend(targets.dangling(filter).or_else(emptied));

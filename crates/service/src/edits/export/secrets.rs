@@ -169,6 +169,7 @@ impl Secrets {
             }
             Value::Null | Value::Bool(_) | Value::Number(_) => return,
         };
+
         for (key, shown, real) in children {
             path.push(key);
             self.find(section, path, shown, real, found);

@@ -24,6 +24,7 @@ impl Run {
         let Some(default) = default.filter(|item| item.is_confined) else {
             return items;
         };
+
         let bare = StatusPage::default();
         if PAGES.get(&self.handle, &default.name).is_err() {
             let view = self.handle.view.load_full();
@@ -191,6 +192,7 @@ impl Run {
         let Some(host) = page.host.clone() else {
             return;
         };
+
         let view = self.handle.view.load_full();
         let new = self.new.iter().map(|it| it.definition.probe.tag());
         let mut tags = new.chain(view.rows(None).map(health::Row::probe_tag));
@@ -205,6 +207,7 @@ impl Run {
         } else {
             return;
         };
+
         page.host = None;
         self.outcomes.warn(format!(
             "the domain '{host}' of the status page at {} is not imported, because {risk} would not \

@@ -81,6 +81,7 @@ impl Run {
             differing.map(|it| it.source.at),
             "these targets already exist with other notifications, which are kept; edit them to change that",
         );
+
         let mut all = routes
             .iter()
             .filter_map(|it| it.actual.as_ref())
@@ -96,6 +97,7 @@ impl Run {
             taken: names_in_use(&self.handle, sinks.iter().any(|sink| sink.item.is_confined)),
             requested: sinks.iter().map(|it| it.item.name.clone()).collect(),
         };
+
         let mut routes = Vec::new();
         for sink in sinks {
             let at = sink.item.at;
@@ -106,6 +108,7 @@ impl Run {
                 None => self.add_sink(sink, &source, &mut names).await,
             };
             let actual = actual.map_err(|error| self.outcomes.fail(at, error)).ok();
+
             if let Some(actual) = &actual {
                 self.outcomes.name(at, &actual.name);
             }

@@ -79,6 +79,7 @@ impl Run {
                 self.new.push(source);
                 continue;
             };
+
             let current = row.definition();
             let outcome = if probes::safe_address(&current.probe)
                 == probes::safe_address(&source.definition.probe)
@@ -152,6 +153,7 @@ impl Run {
                 self.outcomes.settle(at, outcome.map_err(Into::into));
             }
         }
+
         self.keep_added();
     }
 

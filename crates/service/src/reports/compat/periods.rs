@@ -92,11 +92,13 @@ fn periods(plan: &Plan, evidence: &Evidence<'_>, life: Span) -> Vec<Period> {
     let is_doubtful = plan.is_doubtful(history);
     let mut is_gap_open = false;
     let mut periods = Vec::new();
+
     let unchecked = |index: Option<usize>| {
         let period = plan.periods.get(index?)?;
         let cell = history.get(period).copied().unwrap_or_default();
         (cell.is_empty() && !cell.has_exclusion).then(|| span_of(*period).within(life))
     };
+
     for (index, period) in plan.periods.iter().enumerate().rev() {
         let cell = history.get(period).copied().unwrap_or_default();
         let span = span_of(*period).within(life).within(evidence.older);
@@ -188,6 +190,7 @@ impl Period {
         let failing = outages.overlap(span);
         let unseen = (span.length() - cell.seen_ms().cast_signed()).max(0);
         let outside = unplanned(span, outages, evidence.maintenance);
+
         // The history's own flag also reveals the outages in windows that have since been deleted.
         let not_excluded = if cell.has_exclusion {
             down
@@ -195,6 +198,7 @@ impl Period {
             down.max(outside)
         };
         let left_out = (failing - not_excluded).clamp(0, unseen);
+
         let slack = evidence.lag_ms + SLACK;
         let mut adjacent = self.unchecked.iter().flatten();
         let is_interrupted = !cell.has_exclusion
@@ -232,17 +236,20 @@ impl Period {
         if inside == span || down == 0 {
             return (down, true);
         }
+
         let part = outages.overlap(inside);
         let whole = outages.overlap(span);
         if whole == 0 || down > whole + SLACK {
             let unexplained = share(down - whole, inside.length(), span.length());
             return ((part + unexplained).min(inside.length()), false);
         }
+
         // Stored downtime is rounded up, whereas the incidents are exact.
         let down = down.min(whole);
         if whole <= down + SLACK || part == 0 || part == whole {
             return (share(down, part, whole), true);
         }
+
         // The history counts only some of the outages on the two sides. The windows may show which.
         let rest = unplanned(span, outages, evidence.maintenance);
         let is_exact = (rest - down).abs() <= evidence.lag_ms + SLACK;

@@ -91,6 +91,7 @@ fn place(period: &Measured, outages: &Spans, windows: &Spans) -> Vec<Part> {
             rest -= spread(&mut parts, kind, phase, rest);
         }
     }
+
     let is_outage = |kind| matches!(kind, Kind::Outage | Kind::OutageInWindow);
     let has_down = |it: &Summary| it.millis[Phase::Down as usize] > 0;
     let is_guess = parts.iter().any(|it| !is_outage(it.1) && has_down(&it.2));
@@ -114,11 +115,13 @@ fn parts(period: &Measured, outages: &Spans, windows: &Spans) -> Vec<Part> {
         [false, true] => checked.until = span.from + observed,
         _ => {}
     }
+
     let spans = outages.within(span).chain(windows.within(span));
     let cuts = spans
         .chain([span, checked])
         .flat_map(|it| [it.from, it.until]);
     let cuts = Vec::from_iter(BTreeSet::from_iter(cuts));
+
     let summary = Summary {
         is_converted: true,
         caveats: period.caveats,
