@@ -223,6 +223,7 @@ fn refusal(
     let unauthorized = |detail: &str, challenge| {
         Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", challenge)
     };
+
     let has_basic = (tokens.settings.readers.as_ref()).is_some_and(|it| it.basic.is_some());
     // The browser's password dialog would hide the button for single sign-on.
     let asks_basic = has_basic && !(is_page && tokens.settings.oidc.is_some());

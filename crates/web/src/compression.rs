@@ -39,6 +39,7 @@ pub(crate) async fn apply(request: Request, next: Next) -> Response {
     let site = request.headers().get("sec-fetch-site");
     let is_own = site.is_none_or(|site| site == "same-origin" || site == "none");
     let is_wanted = is_own && request.method() == Method::GET && accepts_gzip(request.headers());
+
     let mut response = next.run(request).await;
     if response.extensions().get::<Allowed>().is_none() {
         return response;
@@ -54,6 +55,7 @@ pub(crate) async fn apply(request: Request, next: Next) -> Response {
     let Some(compressed) = compress(body).await else {
         return StatusCode::INTERNAL_SERVER_ERROR.into_response();
     };
+
     parts.headers.remove(header::CONTENT_LENGTH);
     parts
         .headers

@@ -151,6 +151,7 @@ pub(crate) async fn read_large_body(
             ),
         )
     };
+
     let bytes = tokio::time::timeout(timeout, to_bytes(body, limit))
         .await
         .map_err(too_slow)?

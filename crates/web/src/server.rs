@@ -142,6 +142,7 @@ async fn handle_connection(
     let Some(secured) = secured else {
         return serve_http(WriteTimeout::new(stream), site, handle, permit).await;
     };
+
     // A TLS handshake starts with byte 22. A letter means that the client used http://.
     let mut first = [0];
     let begun = tokio::time::timeout(HEAD_WAIT, stream.peek(&mut first)).await;
@@ -152,6 +153,7 @@ async fn handle_connection(
         let _ = stream.try_write(response.as_bytes());
         return;
     }
+
     let acceptor = TlsAcceptor::from(secured.0);
     let handshake =
         tokio::time::timeout(HEAD_WAIT, acceptor.accept(WriteTimeout::new(stream))).await;
@@ -208,6 +210,7 @@ impl Site {
                 Ok(super::harden(response).await)
             });
         }
+
         let Some(uri) = route(handle, self.audience, &request) else {
             // The web UI's 404 page would reveal the node's name and the number of outages.
             let path = request.uri().path();
@@ -218,6 +221,7 @@ impl Site {
             };
             return Box::pin(async { Ok(super::harden(response).await) });
         };
+
         *request.uri_mut() = uri;
         let path = request.uri().path();
         let is_heartbeat = path.starts_with("/v1/push/") || path.starts_with("/api/push/");
@@ -245,6 +249,7 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
             &is_target,
         )
     };
+
     let is_visitor = audience == Audience::Visitors;
     let page = handle.status_page.load();
     let page = config::public_paths::prefix(page.url.as_deref().unwrap_or_default());
@@ -261,6 +266,7 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
         }
         None => prefix::route(&handle.prefix(), request.uri(), &rejoin)?,
     };
+
     // This is judged by the final path, so no prefix can lead a visitor to another route.
     let is_public = || {
         matches!(*request.method(), Method::GET | Method::HEAD)

@@ -102,6 +102,7 @@ async fn send(
     let id = position.filter(|_| is_new).map(|id| format!("id: {id}\n"));
     let head = format!("retry: 2000\n{}\n", id.unwrap_or_default());
     reader.send(head.into()).await?;
+
     loop {
         if caller.is_revoked(handle).await {
             return Ok(());
@@ -142,6 +143,7 @@ async fn catch_up(
         let gap = format!("{id}event: gap\ndata: {body}\n\n");
         reader.send(gap.into()).await?;
     }
+
     for event in &batch.events {
         let id = Version {
             origin: batch.origin,

@@ -135,18 +135,21 @@ impl Iterator for Exposition {
             zones::live_nodes(handle, overview, &mut out);
             return Some(out.into_bytes());
         }
+
         let Some((family, rest)) = self.families.split_first() else {
             return self.next_of_zones();
         };
         if self.next == Slot(0) {
             out.family(family.name, "gauge", family.help);
         }
+
         let exports_unowned = self.exports_unowned();
         let may_occur = (family.may_occur)(&self.scrape.handle.statistics);
         let is_exported = |flags: Flags| {
             (flags.is_checked_here() || exports_unowned && flags.has_no_live_node())
                 && (may_occur || flags.is_overall())
         };
+
         // Rows are scattered in memory. Short loops let the processor load several at once.
         let rows = self.scrape.overview.rows_by_slot(self.next, &is_exported);
         let rows: Vec<(&Row, Flags)> = rows.take(ROWS).collect();
@@ -157,6 +160,7 @@ impl Iterator for Exposition {
         for &target in &targets {
             (family.write)(&self.scrape, target, &mut out);
         }
+
         self.next = Slot(targets.get(ROWS - 1).map_or(0, |(row, ..)| row.slot.0 + 1));
         if self.next == Slot(0) {
             self.families = rest;

@@ -135,12 +135,14 @@ async fn progress(
     if query.get("suffix") == Some("start") {
         submit(handle, name, Signal::Start(run_id(query))).await?;
     }
+
     let mut body = body.into_data_stream();
     let ended = tokio::time::timeout(BODY_MAX, read(&mut body, &mut report)).await;
     let message = report.message(query);
     if !message.is_empty() {
         submit(handle, name, Signal::Log(message.into())).await?;
     }
+
     let is_used = |key: &str| matches!(key, "suffix" | "token" | "msg" | "rid" | "create");
     let unused = query.keys().find(|key| !is_used(key));
     let unused = unused.map(|key| format!("'{key}' has no effect on /start and /log; remove it"));
@@ -201,6 +203,7 @@ async fn receive(
         if let Ok(is_complete) = timeout_at(began + wait, read(&mut body, report)).await {
             return is_complete;
         }
+
         let (heartbeat, _) = report.heartbeat(query);
         // The rest of the body may still report a failure, so this must not end an outage.
         let is_down = handle
@@ -212,6 +215,7 @@ async fn receive(
             drop(handle.heartbeat(name, signal(heartbeat)));
         }
     }
+
     let ended = timeout_at(began + BODY_MAX, read(&mut body, report)).await;
     ended == Ok(true)
 }
@@ -238,6 +242,7 @@ fn expected(
             handle.are_reads_closed() && is_cross_site(handle.url().as_deref(), headers);
         !is_forged && Caller::of(&Tokens::of(handle), headers).may(Role::Read)
     };
+
     let view = handle.view.load();
     let row = view.get(name);
     let definition = row.map(|row| row.definition());
@@ -258,6 +263,7 @@ fn expected(
             return Err(Problem::conflict(detail));
         }
     };
+
     let source = row.map_or(Source::Api, |row| row.source);
     match &push.token {
         Some(token) => Ok((Some(token.clone()), source)),

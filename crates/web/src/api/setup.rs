@@ -28,6 +28,7 @@ pub(super) async fn reload(
         .reload(is_forced, caller.author(&app.handle, ""))
         .await?;
     let diff = diff.map_err(|errors| Problem::invalid_config(&errors))?;
+
     let sections = diff
         .sections
         .iter()
@@ -38,6 +39,7 @@ pub(super) async fn reload(
             removed: strings(&changes.removed),
             differing: strings(&changes.differing),
         });
+
     let warnings = app.handle.config_warnings();
     let warnings = warnings.iter().filter_map(|it| it.show(query.audience()));
     let source = &app.handle.config_source;

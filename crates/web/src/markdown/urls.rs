@@ -19,6 +19,7 @@ pub(super) fn linked(text: &str) -> Markup {
             from = start + "http".len();
             continue;
         }
+
         let run = &rest[..length(rest)];
         from = start + run.len();
         let url = run.trim_end_matches(['.', ',', ';', ':', '!', '?', '\'']);
@@ -27,6 +28,7 @@ pub(super) fn linked(text: &str) -> Markup {
             done = start + url.len();
         }
     }
+
     html! {
         @for (before, url) in pieces { (before) a href=(url) rel=(REL) { (url) } }
         (&text[done..])

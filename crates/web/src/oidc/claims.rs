@@ -135,6 +135,7 @@ fn groups(claims: &Value, path: &str) -> Result<Vec<String>, NoGroups> {
             .filter(|_| *flag == true || *flag == "true");
         return Ok(vec![address.ok_or(NoGroups::UnverifiedEmail)?.to_owned()]);
     }
+
     let Some(value) = lookup(claims, path).filter(|it| !it.is_null()) else {
         let has_too_many = path == "groups" && claims["hasgroups"] == true;
         if has_too_many || claims["_claim_names"].get(path).is_some() {
@@ -144,6 +145,7 @@ fn groups(claims: &Value, path: &str) -> Result<Vec<String>, NoGroups> {
         let present = present.filter(|it| !it.1.is_null()).map(|it| it.0.clone());
         return Err(NoGroups::Absent(present.collect()));
     };
+
     let names = match value {
         Value::Array(items) => {
             let names = Vec::from_iter(items.iter().filter_map(identifier));

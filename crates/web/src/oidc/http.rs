@@ -54,6 +54,7 @@ impl<'a> Request<'a> {
         if !Oidc::is_secure(&url) {
             return Err("the provider's endpoints must use https".to_owned());
         }
+
         let (method, kind) = match self.form {
             Some(_) => (Method::POST, Some("application/x-www-form-urlencoded")),
             None => (Method::GET, None),
@@ -72,6 +73,7 @@ impl<'a> Request<'a> {
             body: self.form.unwrap_or_default().into_bytes(),
             route: oidc.route.clone(),
         };
+
         let client = HttpClient::new();
         let (head, mut body) = client.stream(&request).await?;
         let kind = head.headers.get("content-type");

@@ -33,8 +33,10 @@ pub(super) async fn discover(oidc: &Oidc) -> Result<Metadata, Failure> {
             *issuer, oidc.issuer
         )));
     }
+
     let url: String = required(&document, "jwks_uri")?;
     let key_set = Request::new("key set", &url).send(oidc).await?.json()?;
+
     let mut algorithms = usable(&document["id_token_signing_alg_values_supported"]);
     if algorithms.is_empty() {
         // The default of OpenID Connect.

@@ -72,6 +72,7 @@ impl Provider {
         let client = CoreClient::new(id, metadata.issuer.clone(), JsonWebKeySet::default())
             .set_auth_uri(metadata.authorization_endpoint.clone())
             .set_redirect_uri(redirect);
+
         let state = login.state.clone();
         let nonce = login.nonce.clone();
         let verifier = PkceCodeVerifier::new(login.verifier.clone());
@@ -84,6 +85,7 @@ impl Provider {
             .add_scopes(scopes(oidc, &metadata))
             .set_pkce_challenge(PkceCodeChallenge::from_code_verifier_sha256(&verifier))
             .url();
+
         let insecure = || Failure::provider("the authorization endpoint must use https");
         Some(url).filter(Oidc::is_secure).ok_or_else(insecure)
     }
@@ -101,6 +103,7 @@ impl Provider {
         let mut metadata = self.metadata(oidc, None).await?;
         let tokens = exchange(oidc, &metadata, &redirect_uri, login, code).await?;
         let token = token(&tokens, "id_token")?;
+
         let mut verified = verify::id_token(oidc, &metadata, token, &login.nonce);
         if let Err(ClaimsVerificationError::SignatureVerification(_)) = verified {
             // The provider may have changed its keys or its algorithm.
@@ -108,6 +111,7 @@ impl Provider {
             verified = verify::id_token(oidc, &metadata, token, &login.nonce);
         }
         let verified = verified.map_err(|why| verify::failure("ID token", &why))?;
+
         let mut claims = Claims::read(oidc, &verified);
         if claims.groups.is_err() || claims.name.is_none() {
             match user_info(oidc, &metadata, &tokens, &verified["sub"]).await {
@@ -151,6 +155,7 @@ impl Provider {
                 return last.result.clone();
             }
         }
+
         let oidc = Arc::clone(oidc);
         // A client that disconnects must not cancel the fetch, or it could start any number.
         let fetch = tokio::spawn(async move {
@@ -186,6 +191,7 @@ async fn exchange(
 ) -> Result<Value, Failure> {
     let id = oidc.client_id.as_str();
     let secret = oidc.client_secret.expose();
+
     let request = |uses_post: bool| {
         let mut request = Request::new("token request", &metadata.token_endpoint);
         let mut form = form_urlencoded::Serializer::new(String::new());
@@ -204,6 +210,7 @@ async fn exchange(
         request.form = Some(form.finish());
         request
     };
+
     let supports = |method: &str| metadata.auth_methods.iter().any(|it| it == method);
     let has_post = supports("client_secret_post");
     if !has_post || supports("client_secret_basic") {

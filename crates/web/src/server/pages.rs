@@ -27,12 +27,14 @@ pub(super) fn resolve<B>(
         let file = below(&page.path, uri.path()).unwrap_or_else(|| File::of(uri.path()));
         return Some(visit(page, file));
     }
+
     let ui = handle.prefix();
     let prefixes = [&*ui, prefix(default.url.as_deref().unwrap_or_default())];
     let shortened = prefixes.map(|prefix| shortened(prefix, uri));
     // Below the prefix of the web UI, a page must not hide one of its routes.
     let whole = shortened[0].is_none().then_some(uri);
     let mut paths = shortened.iter().flatten().chain(whole).map(Uri::path);
+
     paths.find_map(|path| {
         let mut pages = named.iter();
         let found = pages.find_map(|page| Some(visit(page, below(&page.path, path)?)));

@@ -20,9 +20,11 @@ pub(super) fn to_query(uri: &Uri, is_target: &dyn Fn(&str) -> bool) -> Option<Ur
             is_target(&percent_decode_str(&uri.path()[PUSH.len()..]).decode_utf8_lossy())
         })
     };
+
     if !whole.contains('/') || exists(whole) {
         return None;
     }
+
     let path = whole.trim_end_matches('/');
     let (rest, suffix) = match path.rsplit_once('/') {
         Some((rest, last)) if is_suffix(last) && !exists(path) => {
@@ -30,10 +32,12 @@ pub(super) fn to_query(uri: &Uri, is_target: &dyn Fn(&str) -> bool) -> Option<Ur
         }
         _ => (path, ""),
     };
+
     let parts = ["/token=", "/token%3D"]
         .iter()
         .find_map(|it| rest.rsplit_once(it));
     let (name, token) = parts.filter(|_| !exists(rest)).unwrap_or((rest, ""));
+
     // runitor encodes the path a second time.
     let once = name.replace("%25", "%");
     let name = if !exists(name) && exists(&once) {
@@ -41,6 +45,7 @@ pub(super) fn to_query(uri: &Uri, is_target: &dyn Fn(&str) -> bool) -> Option<Ur
     } else {
         name
     };
+
     let query = Serializer::new(String::new())
         .append_pair("suffix", suffix)
         .append_pair("token", &percent_decode_str(token).decode_utf8_lossy())

@@ -102,12 +102,14 @@ impl Submissions {
                 SWITCH_KEPT
             }
         };
+
         state.kept.push_back(Kept {
             submission,
             reply: reply.clone(),
             effect,
             until: Instant::now() + lifetime,
         });
+
         let size = |Kept { reply, .. }: &Kept| {
             reply.1.values().map(|it| it.len()).sum::<usize>() + reply.2.len()
         };

@@ -35,6 +35,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         Ok(found) => found,
         Err(why) => return viewer.error(&why),
     };
+
     let search = query.get("search");
     let content = html! {
         form.period method="get" action="/-/changes" role="search" aria-label="Search changes" {

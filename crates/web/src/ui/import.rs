@@ -118,6 +118,7 @@ async fn convert(viewer: &Viewer, form: &Form, file: Option<Spool>) -> Result<Co
             }
         };
         let content = choices.convert(&file).map_err(|it| refused(&it))?;
+
         if serde_json::to_vec(&content.items)
             .expect("all keys are strings")
             .len()
@@ -125,6 +126,7 @@ async fn convert(viewer: &Viewer, form: &Form, file: Option<Spool>) -> Result<Co
         {
             return Err(too_many_settings());
         }
+
         let sealed = sealed::seal(&viewer, &file)?;
         Ok(Converted {
             content,

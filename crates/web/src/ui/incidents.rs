@@ -121,11 +121,13 @@ fn read(query: &Parameters) -> Result<(Selection, Option<Part>), Problem> {
             Some(Wall(at.as_millisecond()))
         })
     };
+
     let only = query.parse("only", "'ongoing' or 'past'", |text| match text {
         "ongoing" => Some(Part::Ongoing),
         "past" => Some(Part::Past),
         _ => None,
     })?;
+
     let selection = Selection {
         kind: parse_kind(query)?,
         target: query.get("target").map(|name| Arc::from(name.trim())),
@@ -157,6 +159,7 @@ fn filter(query: &Parameters) -> Markup {
             }
         }
     };
+
     html! {
         form.period method="get" action="/incidents" role="search" aria-label="Filter incidents" {
             (field("target", "Target", "search"))

@@ -52,6 +52,7 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
     {
         sites.entry(&member.zone).or_default().push(member);
     }
+
     let reports = links::all(handle, cluster).await;
     let (seen, known) = cluster.seen_of_known();
     let joining = handle.joining.load_full();
@@ -92,6 +93,7 @@ fn node(member: &MemberView, me: &str, overview: &Overview, neighbours: usize) -
         other => ("down", other.name()),
     };
     let is_alive = member.state == MemberState::Alive;
+
     html! {
         li.brief[neighbours > matrix::NODES_MAX] data-key=(member.name) {
             div {

@@ -77,6 +77,7 @@ pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
         && sinks
             .iter()
             .any(|it| it.kind != SWITCH && it.filter.subscriptions.down);
+
     sinks.retain(|sink| {
         sink.kind != SWITCH
             && sink.error.is_none()
@@ -84,6 +85,7 @@ pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
     });
     sinks.sort_by_key(|sink| sink.filter.after);
     let (named, others) = sinks.split_at(sinks.len().min(NAMED_MAX));
+
     html! {
         @if sinks.is_empty() {
             span.recipients.nobody {
@@ -196,6 +198,7 @@ fn row(viewer: &Viewer, sink: &Listed, survey: &Survey) -> Markup {
     // The advice for a sink from a file keeps the keys of the file.
     let form_kind = if sink.is_from_file { "" } else { sink.kind };
     let label = |action: &str| format!("{action} {name}");
+
     html! {
         li id={ "sink-" (encode_target(name)) } {
             div {

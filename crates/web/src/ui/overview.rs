@@ -126,6 +126,7 @@ fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
         let word = (it.name(), it.name(), None);
         tile(word, counts.of(it), ("state", it.name()), options)
     };
+
     let unconfirmed = format!("no result, {} unconfirmed", overview.unconfirmed);
     // Stale targets count as unknown, unless they are down.
     let unknown = match overview.unconfirmed {
@@ -141,6 +142,7 @@ fn tiles(fleet: &Fleet, options: &ListOptions) -> Markup {
         ),
     };
     let warning = "Slow, flapping, down from some zones, or the certificate or domain expires soon";
+
     html! {
         nav.tiles data-live="tiles" aria-label="Targets by state" {
             (by_state(State::Down))

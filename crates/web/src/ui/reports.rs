@@ -51,6 +51,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
         Ok(shown) => (&shown.query, shown.title.as_str()),
         Err(_) => (&*query, "Uptime report"),
     };
+
     let content = html! {
         div #report data-opening[is_opening] {
             (form(&viewer, query, result.is_err()))
@@ -63,6 +64,7 @@ pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
             }
         }
     };
+
     let frame = Frame {
         viewer: &viewer,
         title,

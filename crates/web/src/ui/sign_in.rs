@@ -104,12 +104,14 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
     if problem.status() == StatusCode::GONE && viewer.caller.session.is_some() && has_role {
         return viewer.redirect("/");
     }
+
     let why = problem.detail();
     tracing::info!(
         target: "roundsman_agent::web::ui::sign_in", event = "sign_in_failed",
         why,
         "sign-in with an unusable link"
     );
+
     let remedy = match (problem.status(), kind) {
         (StatusCode::GONE | StatusCode::BAD_REQUEST, Kind::SignIn) => {
             "; get a new one as shown below"
@@ -127,6 +129,7 @@ fn unusable(viewer: &Viewer, kind: Kind, code: &str, problem: &Problem) -> Respo
         }
         _ => "",
     };
+
     let mut form = Form::default();
     form.fail("", format!("{why}{remedy}"));
     page(viewer, problem.status(), &form)
@@ -214,6 +217,7 @@ fn page(viewer: &Viewer, status: StatusCode, form: &Form) -> Response {
         p.buttons { button.primary[!has_oidc] { "Sign in" } }
     };
     let with_token = viewer.form("/sign-in", &fields);
+
     let content = html! {
         (form.alert())
         @if has_oidc {

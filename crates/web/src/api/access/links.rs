@@ -28,11 +28,13 @@ pub(crate) async fn post(
             "a sign-in link requires a valid token in the header 'Authorization: Bearer TOKEN'";
         Problem::new(StatusCode::UNAUTHORIZED, detail).with("www-authenticate", BEARER)
     })?;
+
     let posted: PostedLink = match read_body(body).await?.trim() {
         "" => PostedLink::default(),
         text => serde_json::from_str(text)
             .map_err(|why| Problem::bad_request(format!("invalid request for a link: {why}")))?,
     };
+
     let origin = origin_of(&app.handle, &headers);
     let link = match posted.name {
         None => {

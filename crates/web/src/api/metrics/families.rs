@@ -237,6 +237,7 @@ fn checks(meters: &Meters, out: &mut Writer) {
         ("skipped", meters.skipped.get()),
     ];
     out.labelled(name, "counter", help, "result", results);
+
     let name = "roundsman_check_lag_seconds";
     let help = "Delay between the scheduled and the actual start of checks.";
     out.family(name, "histogram", help);
@@ -250,6 +251,7 @@ fn checks(meters: &Meters, out: &mut Writer) {
     out.sample(bucket, &[("le", "+Inf")], count);
     out.sample("roundsman_check_lag_seconds_sum", &[], meters.lag.sum());
     out.sample("roundsman_check_lag_seconds_count", &[], count);
+
     let name = "roundsman_transitions_total";
     let help = "State changes, by new state.";
     let counts = State::ALL.map(|state| (state.name(), meters.transitions_to(state).get()));
@@ -373,6 +375,7 @@ fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
         member_views.filter_map(move |member_view| Some((&*member_view.name, link(member_view)?)))
     });
     let links: BTreeMap<&str, MemberLink> = links.collect();
+
     let name = "roundsman_link_info";
     let help =
         "1 for the transport from this node to each live member, with the relay if there is one.";
@@ -385,6 +388,7 @@ fn links(handle: &NodeHandle, view: &View, out: &mut Writer) {
             1,
         );
     }
+
     let name = "roundsman_link_rtt_seconds";
     let help = "Round-trip time from this node to each live member.";
     let times = links
@@ -397,15 +401,19 @@ fn queues(meters: &Meters, out: &mut Writer) {
     let name = "roundsman_store_dots";
     let help = "Records in the store file.";
     out.single(name, "gauge", help, meters.store_records.get());
+
     let name = "roundsman_store_origins";
     let help = "Origins in the store, one for each start of a node. Replication fails at 65,000.";
     out.single(name, "gauge", help, meters.store_origins.get());
+
     let name = "roundsman_store_failing";
     let help = "1 while the store file is not writable. Checks continue; API writes are refused.";
     out.single(name, "gauge", help, meters.store_failing.get());
+
     let name = "roundsman_store_unreadable";
     let help = "Records in the store file that this version could not read at startup.";
     out.single(name, "gauge", help, meters.store_unreadable.get());
+
     let name = "roundsman_queue_depth";
     let help = "Items in each internal queue; bytes for the streams between nodes.";
     let queues = [
@@ -418,6 +426,7 @@ fn queues(meters: &Meters, out: &mut Writer) {
     ];
     let depths = queues.map(|(queue, meter)| (queue, meter.get()));
     out.labelled(name, "gauge", help, "queue", depths);
+
     let name = "roundsman_api_connections_refused_total";
     let help = "API connections refused because the connection limit was reached.";
     out.single(name, "counter", help, meters.api_refused.get());
@@ -492,24 +501,31 @@ fn lists(meters: &Meters, out: &mut Writer) {
 fn history(handle: &NodeHandle, out: &mut Writer) {
     let meters = &handle.meters;
     let totals = handle.history.totals();
+
     let name = "roundsman_history_targets";
     let help = "Targets in this node's history file.";
     out.single(name, "gauge", help, totals.targets);
+
     let name = "roundsman_history_backlog";
     let help = "Items of history that have yet to be copied to or from peers.";
     out.single(name, "gauge", help, totals.backlog + totals.incoming);
+
     let name = "roundsman_history_failures_total";
     let help = "Reads and writes of the history file that failed or found damage.";
     out.single(name, "counter", help, totals.failures + totals.damaged);
+
     let name = "roundsman_history_damaged_blocks_total";
     let help = "Damaged or missing blocks found in the history file.";
     out.single(name, "counter", help, totals.damaged);
+
     let name = "roundsman_history_unwritten_blocks";
     let help = "Blocks of history that exist only in memory.";
     out.single(name, "gauge", help, totals.unwritten);
+
     let name = "roundsman_history_clock_offset_seconds";
     let help = "Correction of this node's clock for recording history.";
     out.single(name, "gauge", help, totals.clock_offset_ms / 1_000);
+
     let name = "roundsman_history_dropped_total";
     let help = "Batches of check results missing from the history because the disk stalled.";
     out.single(name, "counter", help, meters.history_dropped.get());

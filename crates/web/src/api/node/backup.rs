@@ -34,6 +34,7 @@ pub(crate) async fn backup(
         _ => FORMAT,
     };
     let snapshot = app.handle.call(NodeRequest::Backup).await?;
+
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));
@@ -49,6 +50,7 @@ pub(crate) async fn backup(
             }
         }
     });
+
     let pieces = ReceiverStream::new(receiver).map(Ok::<_, Infallible>);
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, Body::from_stream(pieces)).into_response())

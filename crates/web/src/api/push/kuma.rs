@@ -111,6 +111,7 @@ impl Index {
             let Some(token) = push.as_ref().and_then(|it| it.token.as_ref()) else {
                 continue;
             };
+
             if matches!(token, SecretSource::File(_)) {
                 files_read = Some(now);
             }
@@ -121,6 +122,7 @@ impl Index {
                     .or_insert_with(|| Some(row.shared_name()));
             }
         }
+
         Self {
             targets,
             placement: view.placement().clone(),

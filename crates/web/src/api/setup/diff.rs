@@ -63,6 +63,7 @@ pub(crate) async fn diff(
     let turn = TURN.acquire().await.expect("the semaphore is never closed");
     let body = read_large_body(body, BODY_MAX, BODY_TIMEOUT).await?;
     let handle = Arc::clone(&app.handle);
+
     let respond = move || {
         // The work continues if the client disconnects.
         let _turn = turn;
@@ -78,6 +79,7 @@ pub(crate) async fn diff(
             Json(compare(&handle, &files).0).into_response()
         }
     };
+
     let failed = |_| {
         let detail = "internal error while reading the config; please report this";
         Problem::new(StatusCode::INTERNAL_SERVER_ERROR, detail)
@@ -184,6 +186,7 @@ impl Report {
             keys,
             ..change(section, None, "changed")
         }));
+
         let settings = handle.settings.load();
         if let (Some(old), Some(new)) = (&settings.modules, &config.probe_modules)
             && old != new
@@ -192,6 +195,7 @@ impl Report {
                 .changes
                 .push(change("probe_modules", Some(&new.file), "changed"));
         }
+
         let restart = running.fixed.pending(&handle.identity, config);
         self.0.restart = restart.into_iter().map(String::from).collect();
         let listen = running
@@ -289,6 +293,7 @@ impl Report {
             let Some(item) = item.filter(|_| !is_known) else {
                 continue;
             };
+
             let settings = config::items::settings_of(section, item);
             let keys = page.files().into_iter().filter_map(|(key, content)| {
                 let old = match key {
@@ -371,6 +376,7 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
         .status_page
         .as_ref()
         .and_then(|page| page.logo.as_ref());
+
     if let (None, Some(new)) = (&path, inline) {
         return (current != Some(new)).then(|| KeyChange {
             key: "logo".to_owned(),
@@ -378,6 +384,7 @@ fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
             new: "(a new image)".into(),
         });
     }
+
     let differs = match (current, path.as_ref().and_then(Value::as_str)) {
         (Some(logo), Some(path)) => is_other_file(&logo.bytes, path),
         (logo, path) => logo.is_some() != path.is_some(),
@@ -406,6 +413,7 @@ fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Op
     let Some(row) = row else {
         return Some(added());
     };
+
     let old = row.definition();
     let collision = match (row.source, found_by(&old)) {
         (Source::File, _) if *old == *new => return None,
@@ -414,6 +422,7 @@ fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Op
         (Source::Api, None) => Some("overrides_api"),
         (Source::Api, Some(_)) => Some("overrides_discovered"),
     };
+
     let is_same_check = (&old.probe, old.timeout, &old.from, old.paused)
         == (&new.probe, new.timeout, &new.from, new.paused);
     Some(Change {

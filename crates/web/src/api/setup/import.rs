@@ -33,6 +33,7 @@ pub(crate) async fn post(
     let author = caller.as_author(&app.handle);
     let outcomes = import(&app.service, turn, request, origin(&headers), author).await?;
     let mut result = outcomes.result;
+
     if let Some((at, remedy)) = outcomes.remedy
         && let Some(advice) = app.handle.config_source.advice(remedy, true)
         && let Some(error) = &mut result.items[at].error

@@ -26,9 +26,11 @@ pub(crate) async fn history(
     query.allow(&["since", "zone"], &[])?;
     let expected = "an RFC 3339 time such as 2026-01-31T12:00:00Z";
     let since = query.parse("since", expected, parse_rfc3339)?;
+
     let handle = &*app.handle;
     let view = handle.view.load_full();
     let row = &selected(&view, &name, &query)?.open();
+
     let mut changes = transitions(handle, row);
     restore_messages(&app, &name, &mut changes).await;
     let transitions = changes
@@ -36,6 +38,7 @@ pub(crate) async fn history(
         .filter(|change| since.is_none_or(|since| change.transition.at >= since))
         .map(|change| change.describe(query.audience()))
         .collect();
+
     let (by, recent) = match outcomes(handle, row).await {
         Err(Missing::NoTarget) => return Err(Problem::no_target(&name)),
         Err(why) => (Err(why), Vec::new()),
@@ -46,6 +49,7 @@ pub(crate) async fn history(
         .filter(|record| since.is_none_or(|since| record.at >= since))
         .map(outcome)
         .collect();
+
     Ok(Json(History {
         target: name,
         title: row.own_title().map(String::from),

@@ -28,6 +28,7 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
                  (ORIGIN-NUMBER), not '{shown}'{why}"
         )))
     };
+
     if text.len() > LENGTH_MAX {
         return refuse("…: it is too long");
     }
@@ -36,6 +37,7 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
     let Some(version) = parse_id(&id) else {
         return refuse("");
     };
+
     let mine = fingerprint(handle);
     match parts.next() {
         Some(theirs) if mine.as_deref() != Some(theirs) => {
@@ -70,6 +72,7 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
         Reach::Behind { last, .. } => Some(last),
         Reach::Shown | Reach::Unknown => None,
     };
+
     let (members_seen, members_known) = members(&view);
     let token = token(handle, version);
     let progress = match seen {
@@ -79,6 +82,7 @@ pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> P
                 .to_owned()
         }
     };
+
     let detail = format!(
         "this node has not seen {token} within {} ms: {progress}; {members_seen} of \
              {members_known} members are reachable; retry or query another node",

@@ -55,6 +55,7 @@ fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
             _ => {}
         }
     }
+
     html! {
         @if joining.is_alone {
             (banner("down", &html! {

@@ -84,6 +84,7 @@ pub(crate) fn fill(form: &mut Form, rest: &mut Value) {
                 pairs.push((key, line(value)?));
             }
         }
+
         for (key, value) in pairs {
             let (picker, option) = match (keys.len(), key.as_str()) {
                 (1, "target") => (TARGETS, value),
@@ -157,6 +158,7 @@ pub(crate) fn read(form: &mut Form, document: &mut Document) {
             format!("no {name} are chosen; choose some, or choose all targets"),
         );
     }
+
     let mut values: BTreeMap<&str, Vec<Value>> = BTreeMap::new();
     for option in &chosen {
         let (key, value) = match key {
@@ -165,6 +167,7 @@ pub(crate) fn read(form: &mut Form, document: &mut Document) {
         };
         values.entry(key).or_default().push(picker::value(value));
     }
+
     for (key, mut all) in values {
         let value = if all.len() == 1 {
             all.remove(0)
@@ -184,6 +187,7 @@ pub(crate) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
             .iter()
             .any(|it| it.name.as_deref() == Some(name))
     };
+
     for matcher in matchers {
         let is_unknown = |value: &String| match &*matcher.name {
             "target" => view.resolve(value).is_none(),
@@ -194,6 +198,7 @@ pub(crate) fn unmatched(overview: &Overview, matchers: &[Matcher]) -> Option<Str
             return Some(format!("there is no {} '{value}'", matcher.name));
         }
     }
+
     let is_covered = |row: &health::Row| {
         let target = row.definition();
         let patterns = Patterns(notify::pattern_matches);

@@ -65,6 +65,7 @@ impl Setting {
             let is_plain = !key.contains([':', '$']) && line(&Value::from(&**key)).is_some();
             Some(format!("{key}: {}", line(value).filter(|_| is_plain)?))
         };
+
         let fits = |value: &Value| match (self.control, value) {
             (Control::Text | Control::Duration, value) => line(value),
             (Control::Template, Value::String(text)) if !text.contains('\r') => Some(text.clone()),
@@ -79,6 +80,7 @@ impl Setting {
             (Control::Flag(set), Value::Bool(given)) if set == *given => Some("on".to_owned()),
             _ => None,
         };
+
         let fits = |value: &Value| fits(value).filter(|text| !text.trim().is_empty());
         if let Some(text) = take(rest, self.keys, fits) {
             form.set(self.field.name, text);
@@ -145,6 +147,7 @@ impl Document {
             let root = reader.node(&mut errors)?;
             reader.close().map(|()| Some(root.into_owned()))
         });
+
         let mut root = node(0, Kind::Map(Vec::new()));
         match parsed.map(|root| root.filter(|root| !is_empty(root))) {
             Ok(None) => {}
@@ -155,6 +158,7 @@ impl Document {
             ),
             Err(error) => errors.push(error.at, error.message),
         }
+
         let document = Self {
             root,
             yaml,
@@ -179,6 +183,7 @@ impl Document {
             control,
         } = *setting;
         self.labels.add(*setting);
+
         let given = form.get(field.name).to_owned();
         let value = match control {
             _ if given.is_empty() => return,
@@ -203,6 +208,7 @@ impl Document {
                 return;
             }
         };
+
         self.set(form, field, keys, &value);
     }
 

@@ -39,6 +39,7 @@ impl Labels {
                 .split([',', ':', '=', '\n'])
                 .any(|it| it.trim() == text)
         };
+
         let mut done = String::new();
         let mut rest = message;
         while let Some(quotation) = Quotation::first_of(rest) {

@@ -64,10 +64,12 @@ pub(crate) async fn unpack(
         discard(body, VISITOR_TIME_MAX);
         return Ok(Request::from_parts(parts, Body::empty()));
     }
+
     let length = parts.headers.get(header::CONTENT_LENGTH);
     let length = length.and_then(|it| it.to_str().ok()?.parse().ok());
     let received = receive(viewer, &mut body, boundary, length.unwrap_or(0)).await;
     let upload = received.inspect_err(|_| discard(body, Duration::MAX))?;
+
     let start = |name| {
         let value = upload.fields.get(name).map_or("", String::as_str);
         &value[..value.floor_char_boundary(256)]
@@ -77,6 +79,7 @@ pub(crate) async fn unpack(
         .append_pair(Form::TOKEN, start(Form::TOKEN))
         .append_pair(Form::ID, start(super::ITEMS))
         .finish();
+
     let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
     parts.headers.insert(header::CONTENT_TYPE, kind);
     parts

@@ -54,6 +54,7 @@ impl Page {
         let mut entries: Vec<Vec<Incident>> = Vec::new();
         let mut by_key: BTreeMap<String, usize> = BTreeMap::new();
         let mut last = None;
+
         for incident in found.items {
             let burst = bursts.get(&incident.id).map(String::as_str);
             let known = burst
@@ -67,6 +68,7 @@ impl Page {
                     next: last,
                 };
             }
+
             if known.is_none() {
                 entries.push(Vec::new());
             }
@@ -76,6 +78,7 @@ impl Page {
             last = Some(incident.id.clone());
             entries[index].push(incident);
         }
+
         Self {
             entries,
             next: found.next,

@@ -57,6 +57,7 @@ pub(in crate::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
     .await;
     let incidents = incidents.unwrap_or_default();
     let now = viewer.app.handle.clock.wall();
+
     html! {
         div #recent-incidents data-live="recent-incidents" {
             @if !incidents.is_empty() {

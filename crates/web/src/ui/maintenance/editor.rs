@@ -86,11 +86,13 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     let item = editable(handle, name)?;
     let mut form = Form::default();
     let mut rest = item.settings.clone();
+
     form.set(ORIGINAL, name);
     form.set(NAME.name, name);
     schedule::prefill(&mut form, handle.clock.wall());
     coverage::prefill(&mut form, std::iter::empty());
     coverage::fill(&mut form, &mut rest);
+
     if let Some(window) = window_of(&item) {
         schedule::fill(&mut form, &mut rest, window, handle.clock.wall());
         rest.as_object_mut().and_then(|it| it.remove("announce"));
@@ -104,6 +106,7 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
             document::take(&mut rest, &["text"], text).unwrap_or_default(),
         );
     }
+
     form.set(YAML.name, yaml::write::block(&rest));
     form.set_revision(viewer.revision(&item.settings));
     Ok(form)
@@ -144,6 +147,7 @@ fn page(viewer: &Viewer, form: &Form, is_fresh: bool) -> Response {
         "" => ("Schedule maintenance", "new"),
         _ => ("Edit maintenance", "edit"),
     };
+
     let fields = html! {
         (form.alert())
         input type="hidden" name=(ORIGINAL) value=(form.raw(ORIGINAL)) data-fresh[is_fresh];
@@ -253,6 +257,7 @@ fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> 
     if name.is_empty() {
         form.fail(NAME.name, "this field is required");
     }
+
     document.labels.name(TEXT, &["text"]);
     schedule::read(form, &mut document);
     coverage::read(form, &mut document);
@@ -263,6 +268,7 @@ fn read(form: &mut Form, name: &str) -> Option<(Value, Box<MaintenanceWindow>)> 
         let text = document::text(form.get(TEXT.name));
         document.set(form, TEXT, &["text"], &text);
     }
+
     if !form.is_valid() {
         return None;
     }

@@ -72,6 +72,7 @@ pub(super) fn windows(viewer: &Viewer) -> Markup {
             };
             Entry::new(item, window, now)
         });
+
     let mut entries = Vec::from_iter(entries);
     entries.sort_by_key(|entry| {
         let (from, until) = entry.period.unwrap_or_default();
@@ -84,6 +85,7 @@ pub(super) fn windows(viewer: &Viewer) -> Markup {
             },
         )
     });
+
     let rows = entries.iter().map(|entry| row(viewer, entry, now));
     card(
         "windows",

@@ -25,6 +25,7 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
     let current = all
         .into_iter()
         .filter(|it| !silences::has_recovered(handle, it));
+
     let row = |silence: &Silence| {
         let is_silence = silence.kind == Quieting::Silence;
         html! {
@@ -45,6 +46,7 @@ pub(super) fn silences(viewer: &Viewer) -> Markup {
             }
         }
     };
+
     let empty = "No target is silenced. To silence one or acknowledge its outage, open its page.";
     card(
         "silences",

@@ -150,6 +150,7 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
     };
     keys.remove("zone");
     form.set(ZONE.field.name, window.zone());
+
     if let Some((from, until)) = window.once() {
         for (setting, at, own) in [(START, from, &["start"][..]), (END, until, &["end", "for"])] {
             let local = window.local_time(at);
@@ -158,6 +159,7 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
         }
         return;
     }
+
     // The user may switch to Once, whose times are in the window's zone.
     propose(form, now, |at| window.local_time(at).unwrap_or_default());
     form.set(REPEAT.name, "cron");
@@ -176,6 +178,7 @@ pub(super) fn fill(form: &mut Form, rest: &mut Value, window: &MaintenanceWindow
         }
         keys.remove("cron");
     }
+
     form.set(FOR.field.name, "");
     CRON.fill(form, rest);
     FOR.fill(form, rest);

@@ -34,6 +34,7 @@ pub(super) fn show(sites: &Sites<'_>, reports: &Reports) -> Markup {
         members,
     }));
     let by_node = sites.values().flat_map(|members| members.chunks(1));
+
     let by_node = Vec::from_iter(by_node.map(|members| Party {
         name: &members[0].name,
         site: if sites.len() > 1 {
@@ -43,6 +44,7 @@ pub(super) fn show(sites: &Sites<'_>, reports: &Reports) -> Markup {
         },
         members,
     }));
+
     let has_nodes = by_node.len() <= NODES_MAX;
     // With one site, or with one node in each, the table of nodes says the same.
     let has_sites = !has_nodes || (2..by_node.len()).contains(&sites.len());
@@ -142,6 +144,7 @@ fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
             .map(|it| it.members[0])
             .filter(|it| it.state != MemberState::Dead)
     };
+
     let mut found = Vec::new();
     let mut direct = 0;
     for (from, to) in live().flat_map(|from| live().map(move |to| (from, to))) {
@@ -152,6 +155,7 @@ fn exceptions(nodes: &[Party<'_>], reports: &Reports) -> Markup {
             None => {}
         }
     }
+
     found.sort_by_key(|(.., link)| link.map(|link| link.via.is_none()));
     let unknown = live().count() * live().count().saturating_sub(1) - direct - found.len();
     html! {

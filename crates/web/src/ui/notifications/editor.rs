@@ -196,12 +196,14 @@ fn fill(form: &mut Form, service: &Service, mut rest: Value) {
         let plain = all.iter().map(|it| line(it).filter(|it| !it.contains(',')));
         Some(plain.collect::<Option<Vec<_>>>()?.join(", "))
     };
+
     for setting in settings(service) {
         setting.fill(form, &mut rest);
     }
     UNCHECKED.fill(form, &mut rest);
     coverage::prefill(form, std::iter::empty());
     coverage::fill(form, &mut rest);
+
     let states = take(&mut rest, &["states"], values);
     for state in states.iter().flat_map(|it| it.split(", ")) {
         form.set(&format!("{STATE}{}", state.to_lowercase()), "on");
@@ -455,6 +457,7 @@ async fn save(
             return Ok(());
         }
     }
+
     editor.put_item(SINKS, name, settings).await?;
     Ok(())
 }

@@ -28,6 +28,7 @@ pub(super) fn show(name: &str, settings: &Value) -> Markup {
         };
         entry.insert(key.clone(), with_variables(&variable, value));
     }
+
     let has_variables = Some(&entry) != settings.as_object();
     entry.insert("name".to_owned(), escape(name).into());
     let text = yaml::write::block(&json!({ "alerts": [entry] }));

@@ -80,6 +80,7 @@ pub(super) async fn preview(
     for setting in settings(kind) {
         document.add(form, setting);
     }
+
     let root = document.root.clone();
     let origin = viewer.app.handle.origin();
     // As when saving, one template is rendered at a time.

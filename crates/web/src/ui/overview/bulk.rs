@@ -168,6 +168,7 @@ async fn selected(
             "{count} targets are selected, but one action is limited to {LIMIT}; narrow the search"
         ))
     };
+
     let fleet = Fleet::of(&viewer.app).await;
     if !form.get("all").is_empty() {
         return fleet.all(&options.filter, LIMIT).await.map_err(too_many);
@@ -181,6 +182,7 @@ async fn selected(
         1..=LIMIT => {}
         count => return Err(too_many(count)),
     }
+
     let mut rows = Vec::new();
     for name in form.checked(PREFIX) {
         match fleet.overview.view.get(name) {
@@ -221,6 +223,7 @@ impl Question<'_> {
                 a.button href=(self.options.address(&[])) { "Cancel" }
             }
         };
+
         let content = html! {
             (form.alert())
             @if !["", &digest].contains(&form.get("confirmed")) { p.why.unknown role="alert" { "The matching targets have changed. Confirm again." } }

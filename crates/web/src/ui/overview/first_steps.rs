@@ -72,6 +72,7 @@ pub(super) fn show(viewer: &Viewer, view: &View, headers: &HeaderMap) -> Markup 
     let is_hidden = cookies(headers).any(|(name, _)| name == COOKIE);
     // A visitor gets to the steps by signing in.
     let may_follow = viewer.may(Role::Admin) || viewer.caller.token.is_none();
+
     html! {
         div data-live="first-steps" {
             @if !done[0] {

@@ -175,6 +175,7 @@ impl<'a> Found<'a> {
         let is_lifted = move |row: &Row| {
             inventory.failing.contains(row.name()) || inventory.warned.contains(row.name())
         };
+
         let mut lifted = match &self.listed {
             Some(rows) => Vec::from_iter(
                 rows.iter()
@@ -192,6 +193,7 @@ impl<'a> Found<'a> {
             }
         };
         lifted.sort_by_key(|it| !inventory.failing.contains(it.0.name()));
+
         let ranks = |ranks: Range<usize>| ranks.flat_map(|rank| self.with_rank(Some(rank)));
         let rest = ranks(UP..RANKS).filter(move |it| rank(it.1) != UP || !is_lifted(it.0));
         Box::new(ranks(0..UP).chain(lifted).chain(rest))

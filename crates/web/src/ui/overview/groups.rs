@@ -29,6 +29,7 @@ pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
         let problems = (it.counts.down + it.unconfirmed, it.counts.unknown);
         Reverse((is_chosen(it, options), problems))
     });
+
     let hidden = groups.len().saturating_sub(SHOWN);
     groups.truncate(SHOWN);
     let needs_attention = |it: &&Group| {
@@ -36,6 +37,7 @@ pub(super) fn strip(overview: &Overview, options: &ListOptions) -> Markup {
     };
     let open = groups.partition_point(needs_attention).max(ROW);
     let (open, folded) = groups.split_at(open.min(groups.len()));
+
     html! {
         section.groups data-live="groups" aria-label="Groups" {
             @if groups.len() > 1 { ul { @for group in open { li { (one(group, options)) } } } }

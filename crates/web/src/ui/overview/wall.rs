@@ -25,6 +25,7 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
     if found.fleet.overview.view.len() <= FROM || !(1..=SQUARES).contains(&count) {
         return placeholder;
     }
+
     let letters = found
         .by_name()
         .map(|(row, flags)| match LETTERS[rank(flags)] {
@@ -38,10 +39,12 @@ pub(super) fn show(found: &Found<'_>, seen: &str) -> Markup {
     if sizes.sum::<usize>() > BYTES {
         return placeholder;
     }
+
     let version = version(&letters);
     if seen == version {
         return html! { section.wall data-live="wall" data-same {} };
     }
+
     let size = match count {
         0..=600 => "large",
         601..=2_000 => "medium",

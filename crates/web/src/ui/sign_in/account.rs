@@ -48,6 +48,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
     let handle = &*viewer.app.handle;
     let token = &session.token;
     let shown = cookies(&headers).find(|it| it.0 == COOKIE).map(|it| it.1);
+
     let button = |secret: &str, label: &str| {
         let fields = html! {
             input type="hidden" name="show" value=(secret);
@@ -55,6 +56,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
         };
         viewer.form(PATH, &fields)
     };
+
     let content = html! {
         p { "You are signed in as " b { (token.name) } ", with the role " b { (token.role.name()) } ": " (permissions(token.role)) "." }
         @if session.is_sso() {
@@ -76,6 +78,7 @@ pub(crate) async fn show(viewer: Viewer, headers: HeaderMap) -> Response {
             }
         }
     };
+
     let removal = shown.map(|_| Scope::of(handle, &headers).remove(COOKIE));
     let page = viewer.page(StatusCode::OK, "Your account", &content);
     with_cookies(Vec::from_iter(removal), page)

@@ -32,6 +32,7 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
         // A button has no input to lose.
         return refused(viewer, problem, None);
     }
+
     // Other tabs may need the key that the browser already has.
     let key = key(&request.headers).unwrap_or_else(random);
     let action = action(request);
@@ -39,6 +40,7 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
         input type="hidden" name=(FIELD) value=(seal(&key, action, body));
         p.buttons { button.primary #again { "Submit again" } }
     };
+
     let content = html! {
         p.why.unknown role="alert" { (format::sentence(reason(viewer, problem))) }
         p {
@@ -49,6 +51,7 @@ pub(crate) fn page(viewer: &Viewer, problem: &Problem, request: &Parts, body: &s
         }
         (viewer.form(action, &fields))
     };
+
     let scope = Scope::of(&viewer.app.handle, &request.headers);
     let cookie = scope.set(COOKIE, &URL_SAFE_NO_PAD.encode(key), None);
     let page = viewer.page(problem.status(), "Your input is not saved yet", &content);

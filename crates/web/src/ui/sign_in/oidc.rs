@@ -58,12 +58,14 @@ pub(crate) async fn callback(viewer: Viewer, headers: HeaderMap, query: Query) -
     let Some(oidc) = handle.settings.load().oidc.clone() else {
         return not_found(&viewer, DISABLED);
     };
+
     let state = query.get("state").unwrap_or_default();
     let Some(login) = Login::find(&oidc, handle, &headers, state) else {
         let message = "this sign-in has expired, or was not started in this browser; try again";
         let failure = Failure::new(StatusCode::BAD_REQUEST, message);
         return failed(&viewer, &failure, &[], "/");
     };
+
     let response = match confirm(&viewer, &oidc, &login, &query).await {
         Ok((user, subject)) => {
             // Only the subject is unique, and some providers let users edit their names.

@@ -111,6 +111,7 @@ pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
     let view = viewer.app.handle.view.load();
     let target = query.get("target").and_then(|name| view.resolve(name));
     let places = target.map(|row| places(handle, row)).unwrap_or_default();
+
     let ongoing = target.filter(|row| row.is_outage()).map(Row::since);
     let started = query.get("started").and_then(parse_rfc3339).or(ongoing);
     let ended = query.get("ended").and_then(parse_rfc3339);
@@ -123,6 +124,7 @@ pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
         IMPACT.name,
         target.map_or(Impact::Degraded, |_| Impact::Outage).name(),
     );
+
     for (page, service) in &places {
         form.set(&format!("{PAGE}{page}"), "on");
         form.set(&format!("{SERVICE}{service}"), "on");
@@ -142,6 +144,7 @@ pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
         }
         Some(_) => {}
     }
+
     index_page(&viewer, &form)
 }
 
@@ -258,6 +261,7 @@ fn filled(viewer: &Viewer, notice: &Notice, saved: &Update) -> Form {
         notice,
         saved.services.as_deref().unwrap_or_default(),
     );
+
     let mut form = Form::default();
     form.set(TITLE.name, title);
     form.set(STATE.name, saved.progress.name());
@@ -266,6 +270,7 @@ fn filled(viewer: &Viewer, notice: &Notice, saved: &Update) -> Form {
     for service in &services {
         form.set(&format!("{SERVICE}{service}"), "on");
     }
+
     let times = [saved.started, saved.ended].map(|at| at.map(|it| it.0));
     let values = json!([
         title,
@@ -394,6 +399,7 @@ fn editor(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
     let path = notice.map_or(PATH.to_owned(), |notice| format!("{PATH}/{}", notice.id));
     let pages = pages(viewer, notice);
     let names = Vec::from_iter(pages.iter().map(|page| page.id()));
+
     let fields = html! {
         (form.alert())
         @if notice.is_some() { (form.revision_fields()) }

@@ -174,6 +174,7 @@ async fn read_details(
             )
         })
     };
+
     let mut all = Vec::new();
     for task in Vec::from_iter(rows.iter().map(ask)) {
         all.extend(task.await.ok().flatten());

@@ -131,6 +131,7 @@ async fn submit(viewer: &Viewer, mut edited: Option<&str>, mut form: Form) -> Re
     if form.get("action") == "containers" {
         return container_choices(viewer, &form).await;
     }
+
     let mut result = html! {};
     let current = edited
         .map(|name| unchanged(viewer, name, &form))
@@ -288,6 +289,7 @@ fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Optio
         let definition = draft::read(form, &current.name, Origin::Target(current));
         return definition.map(|it| it.with_title(&title));
     }
+
     let name = match form.get(NAME.name) {
         "" => inferred_name(viewer, form),
         name => name.to_owned(),

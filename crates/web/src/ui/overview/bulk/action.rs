@@ -182,6 +182,7 @@ impl Action {
         let by = editor.by();
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
         let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),
             Self::Resume => drop(editor.resume(&all(), role).await?),

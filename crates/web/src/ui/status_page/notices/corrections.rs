@@ -80,6 +80,7 @@ fn page(viewer: &Viewer, (notice, update): (&Notice, &Update), form: &Form) -> R
         p { "The notice takes its state, title and services from the remaining updates." }
         p.buttons { button.danger { "Remove update" } }
     };
+
     let content = html! {
         p {
             "This update of " a href={ (PATH) "/" (&*notice.id) } { (notice.title()) }
@@ -113,6 +114,7 @@ async fn correct(
         ended_at: times::read(form, times::ENDED, notice.ended()),
         services: sets_services(old).then(|| form.checked(SERVICE).map(str::to_owned).collect()),
     };
+
     let handle = &*viewer.app.handle;
     let new = match validate(&correction, handle, (notice, old)) {
         Ok(new) => new,
@@ -121,6 +123,7 @@ async fn correct(
             return Ok(None);
         }
     };
+
     if form.has("preview") {
         form.focus(TEXT.name);
         return Ok(None);
@@ -128,6 +131,7 @@ async fn correct(
     if new != *old && is_stale(form, &saved(viewer, notice, old)) {
         return Ok(None);
     }
+
     store(handle, (notice, old), Some(&new), viewer.author()).await?;
     Ok(Some(format!("{PATH}/{}", notice.id)))
 }
@@ -146,6 +150,7 @@ pub(in crate::ui) async fn save(
             return index_page(&viewer, &form);
         }
     };
+
     match selected(&notice, &query) {
         Ok(update) => {
             let write = async |form: &mut Form| correct(&viewer, (&notice, update), form).await;

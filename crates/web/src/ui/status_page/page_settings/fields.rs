@@ -155,6 +155,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
     let mut form = Form::default();
     let (rest, page) = saved(handle, subject);
     let mut rest = without_secrets(subject.item().0.key, &rest);
+
     // An empty field stands for these values.
     document::take(&mut rest, DAYS.keys, |it| {
         document::line(it).filter(|it| it == "30")
@@ -162,6 +163,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
     document::take(&mut rest, EMBED.keys, |it| {
         (*it == json!([])).then(String::new)
     });
+
     for setting in settings(subject) {
         setting.fill(&mut form, &mut rest);
         if matches!(setting.control, Control::Template)
@@ -170,6 +172,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
             form.set(setting.field.name, text);
         }
     }
+
     if let Some(page) = page {
         document::take(&mut rest, &[sinks::FIELD.name], |_| Some(String::new()));
         sinks::fill(&mut form, &page);
@@ -184,6 +187,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
         document::take(&mut rest, &["groups"], |_| Some(String::new()));
         Groups::of(&handle.view.load(), &page, &form).fill(&mut form);
     }
+
     form.set(YAML.name, yaml::write::block(&rest));
     form
 }

@@ -63,6 +63,7 @@ impl Order {
             let value = form.get(&field).parse().unwrap_or(old as i64 + 1);
             html! { input type="number" name=(field) value=(value) required aria-label={ "Position of " (name) }; }
         };
+
         let has_services = self.has_services();
         let has_choice = self.listed > 1
             || has_services && self.groups.iter().any(|(_, services)| services.len() > 1);

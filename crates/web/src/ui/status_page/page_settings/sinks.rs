@@ -39,6 +39,7 @@ pub(super) fn show(handle: &NodeHandle, subject: &Subject, form: &Form) -> Marku
     sinks.retain(|it| notify::carries_bulletins(kind_of(&it.settings.clone().into())));
     let mut names = BTreeSet::from_iter(sinks.iter().map(|it| it.name.as_str()));
     names.extend(form.checked(PREFIX));
+
     let page = match subject {
         Subject::Default => Some(DEFAULT),
         Subject::Named(name) => Some(name.as_str()),

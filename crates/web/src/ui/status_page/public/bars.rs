@@ -79,6 +79,7 @@ impl<'a> Bars<'a> {
             let quiet = html! { i data-day=(date) {} };
             (date, quiet)
         });
+
         let mut notices = BTreeMap::<_, Vec<_>>::new();
         let mut general = Vec::new();
         for it in shown {
@@ -91,6 +92,7 @@ impl<'a> Bars<'a> {
                 }
             }
         }
+
         Self {
             page,
             calendar,
@@ -133,6 +135,7 @@ impl<'a> Bars<'a> {
         let mut notices = self.notices_of(name);
         let open = notices.find(|it| it.2.is_open()).map(|it| it.2);
         let first = self.calendar.0.first().map(|it| it.0.to_string());
+
         html! {
             li {
                 // Scripts read these two elements, so their classes and order stay.
@@ -168,6 +171,7 @@ impl<'a> Bars<'a> {
             *count = story.notices.len().min(LINKS_PER_DAY).min(left);
             left -= *count;
         }
+
         html! {
             @for (at, (story, (date, quiet))) in stories.iter().zip(&self.labels).enumerate() {
                 // A row is one tab stop, from which the script's arrow keys reach the other days.

@@ -64,6 +64,7 @@ impl Frame<'_> {
             };
             return document(page, "", &head, &body);
         }
+
         let base = link_base(self.page, self.has_slash);
         let head = html! {
             title { @if let Some(subject) = subject { (subject) " – " } (&*page.title) }
@@ -76,6 +77,7 @@ impl Frame<'_> {
             @if *self.topic == Topic::Overview { noscript { meta http-equiv="refresh" content="60"; } }
             script defer src={ (base) (assets::PUBLIC.path()) } {}
         };
+
         let strings = &page.strings;
         let body = html! {
             main data-offline=(strings.get(Text::HeadlineOffline)) data-unknown=(strings.get(Text::NoData)) {

@@ -151,6 +151,7 @@ impl Page<'_> {
         let strings = &self.config.strings;
         let total = self.services.len();
         let hidden = self.periods.len().saturating_sub(PERIODS_SHOWN);
+
         html! {
             @if !self.periods.is_empty() {
                 section.periods {

@@ -159,6 +159,7 @@ impl Lock<'_> {
             StatusCode::TOO_MANY_REQUESTS => strings.get(Text::TooManyAttempts),
             _ => strings.get(Text::WrongPassword),
         });
+
         let content = html! {
             main {
                 form.locked method="post" action=(address) {
@@ -178,6 +179,7 @@ impl Lock<'_> {
             link rel="icon" href={ (base) (assets::ICON.path()) };
             @if problem.is_some() { script defer src={ (base) (assets::CLOCK.path()) } {} }
         };
+
         let body = frame::document(self.page, &base, &head, &content).into_string();
         // Status 401 requires a challenge, but with Basic the browser would show its own dialog.
         let challenge = ("www-authenticate", "Form");

@@ -81,6 +81,7 @@ impl Visit {
         let is_loading = !self.settle(&app.handle).await;
         let query = request.uri().query().map(str::to_owned);
         let is_gzip = accepts_gzip(request.headers());
+
         let mut response = match (&self.file, &self.page.access) {
             (File::Asset(path), _) if is_read => {
                 return assets::response(path).unwrap_or_else(not_found);
@@ -105,6 +106,7 @@ impl Visit {
                 }
             }
         };
+
         if self.page.access != Access::Open {
             let headers = response.headers_mut();
             let private = HeaderValue::from_static("private, no-store");

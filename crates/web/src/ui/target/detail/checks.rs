@@ -81,6 +81,7 @@ fn progress(details: &TargetDetails, counters: &Explanation) -> Markup {
     } else {
         ("in a row".to_owned(), counters.failures)
     };
+
     // Show only the counter that can change the current state.
     let state = details.row.status.state;
     html! {

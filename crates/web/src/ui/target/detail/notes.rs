@@ -24,6 +24,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let now = details.wall;
     let board = handle.board.load();
     let subject = row.subject(now, probes::PROBE_KINDS);
+
     let silences = board.quiet.silences.values();
     let silences = silences.filter(|it| {
         it.covers(&subject, Kind::Outage, now, PATTERNS)
@@ -31,6 +32,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     });
     let dependency =
         suppression(handle, row, details.audience).filter(|it| it.kind == "dependency");
+
     html! {
         ul.notes aria-label="Alerts" {
             @for warning in warnings(handle, row, details.audience) {

@@ -190,12 +190,14 @@ impl<'a> Samples<'a> {
         let recent = &source.details.recent;
         let ring = window.uptime.ring;
         let interval = whole_millis(row.definition.interval);
+
         // The checks of a heartbeat only evaluate its deadline.
         let checks = if ring == Ring::Minutes && !row.definition.probe.is_push() {
             &recent[recent.partition_point(|it| it.at < window.uptime.from)..]
         } else {
             &[]
         };
+
         let end = checks.first().map_or(window.uptime.until, |it| it.at).0;
         let periods = source.history.periods(&window.uptime);
         let mut periods = Vec::from_iter(periods.filter(|it| it.figures.observed > 0));
@@ -210,6 +212,7 @@ impl<'a> Samples<'a> {
             period.span.until = end.min(period.span.until);
             period.span.length() > least
         });
+
         Self {
             periods,
             checks,

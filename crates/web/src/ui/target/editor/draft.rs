@@ -118,6 +118,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
             format!("the name cannot be set here; remove '{key}'"),
         );
     }
+
     let kind = kind(form, &document)?;
     document.labels = fields::labels(kind);
     add_address(form, &mut document, kind);
@@ -128,6 +129,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
             document.fail(form, at.line, message);
         }
     }
+
     let name = checked.map_or("unnamed", |()| name);
     let root = document.root.clone();
     // As in the API, no variable is defined.
@@ -139,6 +141,7 @@ pub(super) fn read(form: &mut Form, name: &str, origin: Origin<'_>) -> Option<De
             None => document.fail(form, error.line, error.clone()),
         }
     }
+
     let mut definition = parsed.ok().filter(|_| form.is_valid())?;
     if !document.has("timeout") && !definition.probe.is_push() {
         definition.timeout = definition.interval.min(match origin {
@@ -197,6 +200,7 @@ fn kind(form: &mut Form, document: &Document) -> Option<&'static str> {
             kind => return kind,
         },
     };
+
     form.fail(field.name, why);
     None
 }

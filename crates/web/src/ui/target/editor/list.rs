@@ -55,9 +55,11 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
             return page(&viewer, &form, &html! {});
         }
     };
+
     if form.get("action") != "add" {
         return page(&viewer, &form, &preview(&list, "will be added"));
     }
+
     let failures = add(&viewer, definitions).await;
     for problem in failures.iter().take(SHOWN) {
         form.reject("", problem);
@@ -67,6 +69,7 @@ pub(in crate::ui) async fn submit(viewer: Viewer, mut form: Form) -> Response {
         form.fail("", format!("{count} could not be added; the others are saved, and are skipped if you submit the list again"));
         return page(&viewer, &form, &html! {});
     }
+
     let content = html! {
         (preview(&list, "added"))
         p.buttons { a.button.primary #done href="/" { "All targets" } }
@@ -86,6 +89,7 @@ async fn read(
     let list = list.map_err(|errors| {
         Vec::from_iter(errors.into_iter().map(|(line, why)| (line, why.into())))
     })?;
+
     let mut definitions = Vec::new();
     for target in &list.targets {
         let failed = |why: &str| vec![(target.line, why.into())];
@@ -93,6 +97,7 @@ async fn read(
         targets::reject_reserved_label(&definition).map_err(|it| failed(it.detail()))?;
         definitions.push(definition);
     }
+
     let guard = Guard::opening(handle.settings.load().allow_targets.clone());
     let denied = hosts::restricted(&guard, &definitions).await.into_iter();
     let denied = Vec::from_iter(denied.map(|(at, why)| (list.targets[at].line, why)));

@@ -80,12 +80,14 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
         ))
         .with_remedy(Remedy::AddToFile));
     }
+
     let original = row.definition();
     let mut keys = draft::keys_of(&original);
     // In the form of a new target, an empty field would stand for a longer one.
     if draft::automatic_timeout(&original) != draft::TIMEOUT {
         keys["timeout"] = duration_text(original.timeout).into();
     }
+
     let own: [&[&str]; 6] = [
         &["paused"],
         &["labels", FOUND_BY],
@@ -99,6 +101,7 @@ pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), P
     }
     config::hide_credentials(kind, &mut keys[kind]);
     let note = unselect(handle, &original, &mut keys);
+
     let mut form = draft::form_of(kind, keys);
     form.set(NAME.name, address::unused(&view, row.title()));
     Ok((form, note))
@@ -111,6 +114,7 @@ fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Mar
         page.selection.as_ref().is_some_and(|it| it.selects(target))
     };
     pages.retain(|page| selects(page, original));
+
     let mut removed = Vec::new();
     let mut remove = |place: &[&str], text: String, without: Definition| {
         if let Some(page) = pages.iter().find(|page| !selects(page, &without)) {
@@ -118,6 +122,7 @@ fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Mar
                 .extend(take(keys, place, |_| Some(text)).map(|text| (text, page.id().to_owned())));
         }
     };
+
     if let Some(group) = &original.group {
         let without = Definition {
             group: None,
@@ -133,6 +138,7 @@ fn unselect(handle: &NodeHandle, original: &Definition, keys: &mut Value) -> Mar
         };
         remove(&["labels", key], format!("label {key}={value}"), without);
     }
+
     html! {
         @for (text, page) in removed {
             p.why.unknown role="status" {

@@ -34,6 +34,7 @@ pub(super) async fn check(
         }
         Ok(())
     };
+
     if let Ok(Err((field, why))) = tokio::time::timeout(LOOKUPS_MAX, search).await {
         let is_in_yaml = form.get(field).is_empty();
         form.fail(if is_in_yaml { SETTINGS.name } else { field }, why);
