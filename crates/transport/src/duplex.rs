@@ -130,9 +130,10 @@ async fn serve(sender: &Sender, established: Established) {
     };
     sender.route(Input::Closed(connection));
     sender.outbound.close(connection);
-    let _ = match is_read {
-        true => timeout(LINGER, writing).await,
-        false => timeout(LINGER, reading).await,
+    let _ = if is_read {
+        timeout(LINGER, writing).await
+    } else {
+        timeout(LINGER, reading).await
     };
 }
 

@@ -217,9 +217,10 @@ pub fn fresh_key() -> Secret {
 
 /// Decodes a key from base64 or hex.
 fn decoded(text: &str) -> Option<[u8; KEY]> {
-    let bytes = match text.len() == 2 * KEY {
-        true => HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok(),
-        false => STANDARD.decode(text).ok(),
+    let bytes = if text.len() == 2 * KEY {
+        HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()
+    } else {
+        STANDARD.decode(text).ok()
     };
     bytes?.try_into().ok()
 }

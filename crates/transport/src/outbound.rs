@@ -200,9 +200,10 @@ async fn run_connection(
     waiting.close();
     let reason = end.err().unwrap_or(Reason::Unreachable);
     while let Some(queued) = waiting.recv().await {
-        match is_rerouted {
-            true => drop(sender.route(Input::StreamFailed(to, queued.bytes))),
-            false => port.dropped(Way::Stream, reason, to),
+        if is_rerouted {
+            drop(sender.route(Input::StreamFailed(to, queued.bytes)));
+        } else {
+            port.dropped(Way::Stream, reason, to);
         }
     }
 }

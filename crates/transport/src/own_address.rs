@@ -40,9 +40,10 @@ impl OwnAddress {
     #[must_use]
     pub fn peers_among(&self, mut found: Vec<SocketAddr>) -> Vec<SocketAddr> {
         // One family only, or a node with addresses of both would count twice.
-        let is_ipv4 = match is_dual_stack(self.listen) {
-            true => self.advertised.is_ipv4(),
-            false => self.listen.is_ipv4(),
+        let is_ipv4 = if is_dual_stack(self.listen) {
+            self.advertised.is_ipv4()
+        } else {
+            self.listen.is_ipv4()
         };
         if found.iter().any(|address| address.is_ipv4() == is_ipv4) {
             found.retain(|address| address.is_ipv4() == is_ipv4);

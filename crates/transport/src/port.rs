@@ -89,9 +89,10 @@ impl Port {
         let cause = reason.description();
         let reason = reason.name();
         let text = format!("{what} was dropped: {cause} (logged at most once an hour)");
-        match is_expected {
-            true => tracing::debug!(event = "cluster_traffic_dropped", %peer, reason, "{text}"),
-            false => tracing::warn!(event = "cluster_traffic_dropped", %peer, reason, "{text}"),
+        if is_expected {
+            tracing::debug!(event = "cluster_traffic_dropped", %peer, reason, "{text}");
+        } else {
+            tracing::warn!(event = "cluster_traffic_dropped", %peer, reason, "{text}");
         }
     }
 

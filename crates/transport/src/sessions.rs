@@ -183,9 +183,10 @@ impl Sessions {
         let address = sent.address;
         let is_control = sent.is_control;
         self.learn(address, session);
-        match is_control {
-            true => Action::ResendControl(address, bytes),
-            false => Action::Resend(address, bytes),
+        if is_control {
+            Action::ResendControl(address, bytes)
+        } else {
+            Action::Resend(address, bytes)
         }
     }
 
