@@ -64,9 +64,10 @@ impl Guard {
 
     /// The setting that would allow a denied address.
     pub(crate) const fn setting(&self) -> &'static str {
-        match self.is_exclusive {
-            true => "allow_targets of the discovery source",
-            false => "api.allow_targets",
+        if self.is_exclusive {
+            "allow_targets of the discovery source"
+        } else {
+            "api.allow_targets"
         }
     }
 

@@ -111,9 +111,10 @@ impl HttpClient {
 
     /// Fails if the client is restricted and the TLS options name files.
     pub fn check_files(&self, tls: Option<&Tls>) -> Result<(), String> {
-        match self.is_restricted() && tls.is_some_and(Tls::reads_files) {
-            true => Err("a sink that was created through the API cannot read files".to_owned()),
-            false => Ok(()),
+        if self.is_restricted() && tls.is_some_and(Tls::reads_files) {
+            Err("a sink that was created through the API cannot read files".to_owned())
+        } else {
+            Ok(())
         }
     }
 

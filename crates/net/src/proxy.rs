@@ -150,13 +150,14 @@ impl Proxy {
         let line = response.split(|&b| b == b'\r').next().unwrap_or_default();
         let line = String::from_utf8_lossy(line);
         let status = line.split(' ').nth(1).unwrap_or_default();
-        match status.starts_with('2') {
-            true => Ok(()),
-            false => Err(refused(&format!(
+        if status.starts_with('2') {
+            Ok(())
+        } else {
+            Err(refused(&format!(
                 "the proxy {} cannot connect to {target}: {}",
                 self.name,
                 line.chars().take(100).collect::<String>().escape_debug()
-            ))),
+            )))
         }
     }
 

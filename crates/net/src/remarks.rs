@@ -53,8 +53,9 @@ impl Remarks {
 }
 
 fn shortened(text: &str) -> String {
-    match text.len() > ERROR_MAX {
-        true => format!("{}…", &text[..text.floor_char_boundary(ERROR_MAX)]),
-        false => text.to_owned(),
+    if text.len() > ERROR_MAX {
+        format!("{}…", &text[..text.floor_char_boundary(ERROR_MAX)])
+    } else {
+        text.to_owned()
     }
 }

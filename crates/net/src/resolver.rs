@@ -263,14 +263,16 @@ impl Resolver {
 
 /// A failure that affects only this name fails the check. Any other is inconclusive.
 fn probe_error(system: &SystemConfig, name: &str, failure: &LookupError) -> ProbeError {
-    let none = match system.names_servers {
-        true => "",
-        false => "; resolv.conf lists no name server",
+    let none = if system.names_servers {
+        ""
+    } else {
+        "; resolv.conf lists no name server"
     };
     ProbeError {
-        result: match failure.is_name_specific {
-            true => CheckResult::Failed(Reason::NameServer),
-            false => CheckResult::Inconclusive(InconclusiveReason::NameServer),
+        result: if failure.is_name_specific {
+            CheckResult::Failed(Reason::NameServer)
+        } else {
+            CheckResult::Inconclusive(InconclusiveReason::NameServer)
         },
         detail: Some(format!("{name}: {}{none}", failure.detail).into()),
     }

@@ -106,9 +106,10 @@ impl HttpClient {
         let stream = timeout(RESOLVE_MAX, client.to_proxy(&intercept)).await;
         let (stream, started) = (stream.map_err(silent)??, Instant::now());
         let opened = async {
-            match route::forwards_requests(&intercept, &url) {
-                true => request_tunnel(&intercept, stream, server).await,
-                false => route::tunnel(intercept, stream, url).await.map(|_| 200),
+            if route::forwards_requests(&intercept, &url) {
+                request_tunnel(&intercept, stream, server).await
+            } else {
+                route::tunnel(intercept, stream, url).await.map(|_| 200)
             }
         };
         match timeout(CONNECT, opened).await.map_err(silent)?? {
@@ -161,8 +162,9 @@ async fn attempt(address: SocketAddr) -> Connection {
             return Connection::Failed(why.into());
         }
     };
-    match started.elapsed() > PROMPT {
-        true => Connection::Slow,
-        false => prompt,
+    if started.elapsed() > PROMPT {
+        Connection::Slow
+    } else {
+        prompt
     }
 }

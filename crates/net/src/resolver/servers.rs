@@ -101,9 +101,10 @@ pub(super) async fn query_in_order(
 ) -> Result<Found, LookupError> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let count = system.servers.len();
-    let first = match system.rotate {
-        true => NEXT.fetch_add(1, Ordering::Relaxed) % count,
-        false => 0,
+    let first = if system.rotate {
+        NEXT.fetch_add(1, Ordering::Relaxed) % count
+    } else {
+        0
     };
     let mut failures = vec![String::new(); count];
     let mut is_answered = false;
@@ -158,9 +159,10 @@ fn server_timeout(
 ) -> Duration {
     let left = until.saturating_duration_since(Instant::now());
     let shares = u32::try_from(turns_left + 1).unwrap_or(u32::MAX);
-    let most = match server.is_dead() && system.servers.len() > 1 {
-        true => DEAD_SERVER_TIMEOUT,
-        false => system.timeout,
+    let most = if server.is_dead() && system.servers.len() > 1 {
+        DEAD_SERVER_TIMEOUT
+    } else {
+        system.timeout
     };
     most.min(left / shares)
 }

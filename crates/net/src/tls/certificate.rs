@@ -180,9 +180,10 @@ fn unknown_issuer(
         }
     }
     let issuer = last.issuer();
-    let remedy = match roots.are_custom {
-        true => "'tls.ca_file' does not contain that certificate",
-        false => "to trust it, add its certificate to 'tls.ca_file'",
+    let remedy = if roots.are_custom {
+        "'tls.ca_file' does not contain that certificate"
+    } else {
+        "to trust it, add its certificate to 'tls.ca_file'"
     };
     if leaf.subject() == leaf.issuer() {
         let detail = format!("{} is self-signed; {remedy}", leaf.subject());

@@ -377,12 +377,14 @@ impl ServerCertVerifier for Verifier {
         let schemes = self.algorithms.mapping.iter();
         let schemes = schemes.filter(|(scheme, _)| *scheme == signed.scheme);
         let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        match algorithms.any(|it| {
+        let is_valid = algorithms.any(|it| {
             key.verify_signature(*it, message, signed.signature())
                 .is_ok()
-        }) {
-            true => Ok(HandshakeSignatureValid::assertion()),
-            false => Err(CertificateError::BadSignature.into()),
+        });
+        if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
         }
     }
 
