@@ -80,9 +80,10 @@ impl Bulletin {
             ),
             body: String::new(),
             url: self.url.clone(),
-            urgency: match self.is_resolved {
-                true => Urgency::Recovery,
-                false => Urgency::Warning,
+            urgency: if self.is_resolved {
+                Urgency::Recovery
+            } else {
+                Urgency::Warning
             },
             is_custom: false,
         };

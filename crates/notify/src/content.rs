@@ -117,9 +117,10 @@ impl<'m> Content<'m> {
         format: Format,
     ) -> Result<Self, Failure> {
         let mut content = Self::empty(message, origin, style.has_templates());
-        let markup = match content.is_custom {
-            true => format.template_markup,
-            false => format.markup,
+        let markup = if content.is_custom {
+            format.template_markup
+        } else {
+            format.markup
         };
         let variables = || scoped_context(message, format.scope, origin, &style.zone);
         let description = Description::new(message, format.scope, content.now);

@@ -88,9 +88,10 @@ impl<'m> Description<'m> {
 
         let total = distinct(&message.items).len() + message.other_count;
         let joined = by_reason(&distinct(self.joined)).concat();
-        match joined.is_empty() {
-            true => format!("{headline}; {total} in all"),
-            false => format!("{headline}; {total} in all, also {}", names(&joined, NAMES)),
+        if joined.is_empty() {
+            format!("{headline}; {total} in all")
+        } else {
+            format!("{headline}; {total} in all, also {}", names(&joined, NAMES))
         }
     }
 
@@ -111,9 +112,10 @@ impl<'m> Description<'m> {
         let joined = fitted(self.joined, &[], self.now, zone, |text| {
             fits(&with_leading(text))
         });
-        match joined.is_empty() {
-            true => leading,
-            false => with_leading(&joined),
+        if joined.is_empty() {
+            leading
+        } else {
+            with_leading(&joined)
         }
     }
 

@@ -27,9 +27,10 @@ pub fn text(millis: u64) -> String {
     let shown = units.into_iter().filter(|(count, _)| *count > 0);
     let words = Vec::from_iter(shown.map(|(count, unit)| format!("{count}{unit}")));
 
-    match words.is_empty() {
-        true => "0s".to_owned(),
-        false => words.join(" "),
+    if words.is_empty() {
+        "0s".to_owned()
+    } else {
+        words.join(" ")
     }
 }
 

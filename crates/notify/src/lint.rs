@@ -37,9 +37,10 @@ pub(crate) fn placeholders(parser: &mut Parser<'_, '_>, node: &Node<'_>, is_temp
         Kind::Scalar { text, .. } => {
             // `$$` is an escaped dollar sign.
             let text = text.replace("$$", "_");
-            let found = match is_template {
-                true => foreign_placeholder(&text.replace("${", "$")),
-                false => foreign_placeholder(&text),
+            let found = if is_template {
+                foreign_placeholder(&text.replace("${", "$"))
+            } else {
+                foreign_placeholder(&text)
             };
             match found {
                 Some(TEMPLATE) if is_template => {}

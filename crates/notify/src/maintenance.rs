@@ -157,9 +157,10 @@ pub(crate) fn zone_name(zone: &TimeZone) -> &str {
 
 fn public_text(text: &str) -> Result<Arc<str>, String> {
     let text = text.trim();
-    match (1..=TEXT_MAX).contains(&text.chars().count()) {
-        true => Ok(text.into()),
-        false => Err(format!("'text' must have 1 to {TEXT_MAX} characters")),
+    if (1..=TEXT_MAX).contains(&text.chars().count()) {
+        Ok(text.into())
+    } else {
+        Err(format!("'text' must have 1 to {TEXT_MAX} characters"))
     }
 }
 
@@ -229,9 +230,10 @@ impl MaintenanceWindow {
             until: Wall(until.as_millisecond()),
             by: Arc::clone(&self.by),
             why: self.text.clone().unwrap_or_else(|| Self::NO_TEXT.into()),
-            kind: match self.is_announced {
-                true => Quieting::Window(self.zone().into()),
-                false => Quieting::UnannouncedWindow(self.zone().into()),
+            kind: if self.is_announced {
+                Quieting::Window(self.zone().into())
+            } else {
+                Quieting::UnannouncedWindow(self.zone().into())
             },
             updated: Wall(0),
         };

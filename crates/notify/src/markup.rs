@@ -82,9 +82,10 @@ impl Markup {
         let is_domain = || !matches!(self, Self::Discord | Self::Unknown) && tail.contains('.');
         let is_hidden_login = head.ends_with("***") && head.contains("://");
         tail.starts_with(char::is_alphanumeric)
-            && match head.ends_with(|c: char| c.is_ascii_alphanumeric()) {
-                true => !resembles_mention || is_domain(),
-                false => is_hidden_login && !is_id && !notifies_many(tail),
+            && if head.ends_with(|c: char| c.is_ascii_alphanumeric()) {
+                !resembles_mention || is_domain()
+            } else {
+                is_hidden_login && !is_id && !notifies_many(tail)
             }
     }
 }

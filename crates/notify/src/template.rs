@@ -252,11 +252,12 @@ fn on_own_thread<T: Send>(render: impl FnOnce() -> Result<T, String> + Send) -> 
 fn bounded(body: String, items: usize) -> Result<String, String> {
     let size = body.len();
     let limit = OUTPUT_MAX + items * OUTPUT_PER_ITEM;
-    match size <= limit {
-        true => Ok(body),
-        false => Err(format!(
+    if size <= limit {
+        Ok(body)
+    } else {
+        Err(format!(
             "template error: the body has {size} bytes (limit: {limit})"
-        )),
+        ))
     }
 }
 

@@ -553,12 +553,13 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             let left = Duration::from_millis(u64::try_from(item.began.0 - now.0).unwrap_or(0));
             let which = item.subject.asset_name.as_deref().filter(|it| *it != name);
             let which = which.map_or_else(String::new, |it| format!(" ({it})"));
-            match left.is_zero() {
-                true => format!("the {asset} for {name} has expired{which}"),
-                false => format!(
+            if left.is_zero() {
+                format!("the {asset} for {name} has expired{which}")
+            } else {
+                format!(
                     "the {asset} for {name} expires in {}{which}",
                     format_duration(left)
-                ),
+                )
             }
         }
     }

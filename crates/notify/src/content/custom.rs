@@ -70,9 +70,10 @@ fn fill(
     let mut shown = total;
     let mut current = whole.clone();
     loop {
-        let others = match current == whole {
-            true => String::new(),
-            false => format!("\nand {} more", total - shown),
+        let others = if current == whole {
+            String::new()
+        } else {
+            format!("\nand {} more", total - shown)
         };
         let text = |width| Some(assemble(&current, markup, width)? + &others).filter(|it| fits(it));
         let least = if shown > 1 { VALUE_MIN } else { LAST_VALUE_MIN };

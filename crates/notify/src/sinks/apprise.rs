@@ -140,17 +140,21 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
         | Answer::Later(_, why)
         | Answer::Refused(why)
         | Answer::Rejected(why)
-        | Answer::Lost(why) => match has_several {
-            true => format!("URL {number}: {why}"),
-            false => why.to_string(),
-        },
+        | Answer::Lost(why) => {
+            if has_several {
+                format!("URL {number}: {why}")
+            } else {
+                why.to_string()
+            }
+        }
     });
     let why = shortened(&Vec::from_iter(reasons).join("; "), 500)
         .to_string()
         .into();
-    match is_doubtful {
-        true => Answer::Doubtful(reached, why),
-        false => Answer::Partial(reached, why),
+    if is_doubtful {
+        Answer::Doubtful(reached, why)
+    } else {
+        Answer::Partial(reached, why)
     }
 }
 

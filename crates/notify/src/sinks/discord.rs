@@ -32,9 +32,10 @@ impl Service for Discord {
 
     fn request(&self, endpoint: &Endpoint, content: &Content<'_>) -> Option<HttpRequest> {
         // Escaped values mention nobody, so these can come only from a template's own text.
-        let mentions: &[&str] = match content.is_custom {
-            true => &["users", "roles", "everyone"],
-            false => &[],
+        let mentions: &[&str] = if content.is_custom {
+            &["users", "roles", "everyone"]
+        } else {
+            &[]
         };
         let mut request = endpoint.json(&json!({
             "content": content.joined(),

@@ -113,9 +113,10 @@ impl SinkKind for Mail {
         let split = server.rsplit_once(':');
         let split = split.and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) = split.unwrap_or((server, if is_smtps { 465 } else { 587 }));
-        let default = match is_smtps || port == 465 {
-            true => Encryption::Tls,
-            false => Encryption::StartTls,
+        let default = if is_smtps || port == 465 {
+            Encryption::Tls
+        } else {
+            Encryption::StartTls
         };
         if encryption == Some(Encryption::None) && route.tls.is_some() {
             parser.warn(UNUSED_TLS);
@@ -374,9 +375,10 @@ impl Mail {
 
     fn failure(&self, error: &Error) -> Answer {
         let why = self.describe(error).into();
-        match error.is_transient() {
-            true => Answer::Later(RETRY_AFTER, why),
-            false => Answer::Refused(why),
+        if error.is_transient() {
+            Answer::Later(RETRY_AFTER, why)
+        } else {
+            Answer::Refused(why)
         }
     }
 

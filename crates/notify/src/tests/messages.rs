@@ -259,9 +259,12 @@ fn a_template_that_fails_or_is_empty_sends_the_default_message() {
 
 #[test]
 fn markup_that_the_service_rejects_is_replaced_with_the_default_message() {
-    let server = Server::start(|request| match request.contains("parse_mode") {
-        true => response(400, "", r#"{"ok":false,"error_code":400}"#),
-        false => response(200, "", r#"{"ok":true}"#),
+    let server = Server::start(|request| {
+        if request.contains("parse_mode") {
+            response(400, "", r#"{"ok":false,"error_code":400}"#)
+        } else {
+            response(200, "", r#"{"ok":true}"#)
+        }
     });
     let keys = keys("telegram", &server, "message: { body: '<b>{{ text }}' }");
     assert_eq!(deliver(&keys, &outage()), Answer::Delivered);
