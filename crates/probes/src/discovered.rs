@@ -152,9 +152,10 @@ impl<'a> Discovered<'a> {
             own => own,
         };
         let userinfo = &self.userinfo;
-        let query = match path.contains('?') {
-            true => self.query.replacen('?', "&", 1),
-            false => self.query.clone(),
+        let query = if path.contains('?') {
+            self.query.replacen('?', "&", 1)
+        } else {
+            self.query.clone()
         };
         if userinfo.contains(['/', '?', '#']) {
             return Err("percent-encode '/', '?' and '#' in its password".to_owned());

@@ -84,10 +84,11 @@ pub fn prepare(
     let secrets = (!secrets.is_empty()).then(|| Box::new(secrets));
 
     let alerting = definition.alerting.as_deref();
-    let cert_naming_period = match has_variable_host {
+    let cert_naming_period = if has_variable_host {
         // A certificate's subject reveals the host too, and so can the destination of a redirect.
-        true => Some(Duration::ZERO),
-        false => alerting.and_then(|alerting| alerting.cert_valid_for),
+        Some(Duration::ZERO)
+    } else {
+        alerting.and_then(|alerting| alerting.cert_valid_for)
     };
     let hours = |period: Duration| {
         period

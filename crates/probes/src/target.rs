@@ -35,9 +35,10 @@ pub fn target_to_json(definition: &Definition) -> Value {
     put(&mut out, probe.kind(), probe.to_json());
     put(&mut out, "interval", duration_text(definition.interval));
     put(&mut out, "timeout", duration_text(definition.timeout));
-    let fall = match rule.of == rule.fall {
-        true => json!(rule.fall),
-        false => json!(format!("{} of {}", rule.fall, rule.of)),
+    let fall = if rule.of == rule.fall {
+        json!(rule.fall)
+    } else {
+        json!(format!("{} of {}", rule.fall, rule.of))
     };
     put(&mut out, "fall", fall);
     put(&mut out, "rise", rule.rise);

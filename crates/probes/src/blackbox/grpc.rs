@@ -66,9 +66,10 @@ fn request(probing: &Probing<'_>, module: &GrpcModule, target: &Endpoint) -> Pre
         if name.starts_with(':') || matches!(&*name, "content-type" | "te" | "user-agent") {
             return None;
         }
-        let value = match name.ends_with("-bin") {
-            true => to_base64(value.as_bytes()).replace('=', ""),
-            false => value.clone(),
+        let value = if name.ends_with("-bin") {
+            to_base64(value.as_bytes()).replace('=', "")
+        } else {
+            value.clone()
         };
         Some((name, value))
     };

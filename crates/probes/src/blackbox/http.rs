@@ -147,14 +147,18 @@ impl Client for Prober<'_> {
         let gauges = &self.probing.gauges;
         let request = &self.adapt(request, url);
         let is_tls = url.scheme() == "https";
-        let alpn = match module.no_http2 {
-            true => Alpn::Http,
-            false => Alpn::Http1And2,
+        let alpn = if module.no_http2 {
+            Alpn::Http
+        } else {
+            Alpn::Http1And2
         };
         let name = server_name(request, url);
-        let secure = || match url.host_str() == Some(&self.first_host) {
-            true => probing.secure(&module.tls, &name, alpn),
-            false => probing.secure_as(&module.tls, &name, alpn),
+        let secure = || {
+            if url.host_str() == Some(&self.first_host) {
+                probing.secure(&module.tls, &name, alpn)
+            } else {
+                probing.secure_as(&module.tls, &name, alpn)
+            }
         };
         let endpoint = Endpoint {
             host: self.resolved.as_ref().unwrap_or(&endpoint.host).clone(),
@@ -321,9 +325,10 @@ pub(super) fn check_headers(headers: &[(String, String)]) -> Result<(), String> 
     let is_invalid = |(name, value): &(String, String)| {
         name.is_empty() || [name, value].iter().any(|t| t.contains(['\r', '\n']))
     };
-    match headers.iter().any(is_invalid) {
-        true => Err("a header has an empty name or contains a line break".to_owned()),
-        false => Ok(()),
+    if headers.iter().any(is_invalid) {
+        Err("a header has an empty name or contains a line break".to_owned())
+    } else {
+        Ok(())
     }
 }
 

@@ -132,9 +132,12 @@ fn http_results_agree() {
             path => redirect(&format!("{path}x")),
         })
     };
-    let needs_cookie = route(move |request| match request.contains("Cookie: a=1") {
-        true => ok("ready"),
-        false => redirect("/"),
+    let needs_cookie = route(move |request| {
+        if request.contains("Cookie: a=1") {
+            ok("ready")
+        } else {
+            redirect("/")
+        }
     });
     let rejects_cookie = route(|request| ok(if request.contains("a=1") { "" } else { "ready" }));
     let other_host = format!("http://localhost:{}/", rejects_cookie.port());

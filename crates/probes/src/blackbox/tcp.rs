@@ -165,9 +165,10 @@ impl EntryMatcher<'_> {
     fn try_line(&mut self, entry: &QueryResponse, line: &[u8]) {
         let line = line.strip_suffix(b"\n").unwrap_or(line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
-        self.gauges.log(match self.is_private {
-            true => format!("read a line of {} bytes", line.len()),
-            false => format!("read line {:?}", String::from_utf8_lossy(line)),
+        self.gauges.log(if self.is_private {
+            format!("read a line of {} bytes", line.len())
+        } else {
+            format!("read line {:?}", String::from_utf8_lossy(line))
         });
         let subject = Subject::new(line);
         let Some(regex) = entry.expect.as_ref().filter(|regex| subject.matches(regex)) else {

@@ -224,9 +224,10 @@ fn the_chain_expiry_ignores_a_certificate_that_the_chain_does_not_need() {
 #[test]
 fn a_relative_redirect_stays_at_the_resolved_address() {
     let address = serve_at("[::1]:0", |mut stream| {
-        let reply = match read_request(&mut stream).starts_with("GET /next ") {
-            true => ok(""),
-            false => "HTTP/1.1 302 Found\r\nLocation: next\r\n\r\n".to_owned(),
+        let reply = if read_request(&mut stream).starts_with("GET /next ") {
+            ok("")
+        } else {
+            "HTTP/1.1 302 Found\r\nLocation: next\r\n\r\n".to_owned()
         };
         let _ = stream.write_all(reply.as_bytes());
     });
@@ -242,11 +243,12 @@ fn a_relative_redirect_stays_at_the_resolved_address() {
 fn redirects_follow_the_rules_of_go() {
     let address = serve(|mut stream| {
         let (request, own) = (read_request(&mut stream), stream.local_addr().unwrap());
-        let reply = match request.contains(" /next ") {
-            true => ok(&request),
-            false => format!(
+        let reply = if request.contains(" /next ") {
+            ok(&request)
+        } else {
+            format!(
                 "HTTP/1.1 301 Moved\r\nLocation: http://u:p@{own}/next\r\nContent-Length: 0\r\n\r\n"
-            ),
+            )
         };
         let _ = stream.write_all(reply.as_bytes());
     });

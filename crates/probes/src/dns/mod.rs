@@ -191,9 +191,10 @@ impl ProbeKind for Dns {
     fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
         let authority = target.authority();
         Ok(
-            match target.settings.iter().any(|(key, _)| key.text == "name") {
-                true => ("server", authority),
-                false => ("name", target.host.clone()),
+            if target.settings.iter().any(|(key, _)| key.text == "name") {
+                ("server", authority)
+            } else {
+                ("name", target.host.clone())
             },
         )
     }

@@ -66,9 +66,10 @@ fn type_name(number: u16) -> String {
 /// A whole record as blackbox_exporter formats it. Users' patterns depend on the tabs.
 pub(crate) fn zone_line(record: &Record) -> String {
     let kind = type_name(record.record_type().into());
-    let class = match kind.starts_with("TYPE") {
-        true => format!("CLASS{}", u16::from(record.dns_class)),
-        false => record.dns_class.to_string(),
+    let class = if kind.starts_with("TYPE") {
+        format!("CLASS{}", u16::from(record.dns_class))
+    } else {
+        record.dns_class.to_string()
     };
     let owner = name(record.name.iter());
     let data = present(&record.data, Style::Go);

@@ -37,9 +37,10 @@ impl Bootstrap {
                 servers.extend(zones.map(|zone| (zone, Arc::clone(&url))));
             }
         }
-        match servers.is_empty() {
-            true => Err("the response is not an RDAP bootstrap file".to_owned()),
-            false => Ok(Self(servers)),
+        if servers.is_empty() {
+            Err("the response is not an RDAP bootstrap file".to_owned())
+        } else {
+            Ok(Self(servers))
         }
     }
 }

@@ -58,9 +58,10 @@ impl Domain {
 
 fn check_url(text: &str) -> Result<(), String> {
     Check::URL.run(&config_reader::escape(text), &|_| None)?;
-    match text.contains(['@', '?', '#']) {
-        true => Err("the URL must not have credentials, a query or a fragment".to_owned()),
-        false => Ok(()),
+    if text.contains(['@', '?', '#']) {
+        Err("the URL must not have credentials, a query or a fragment".to_owned())
+    } else {
+        Ok(())
     }
 }
 
@@ -119,9 +120,10 @@ impl ProbeKind for Domain {
         if let Some(date) = &self.expires {
             put(&mut out, "expires", &**date);
         }
-        match self.has_server {
-            true => put(&mut out, "server", &*self.request.url),
-            false => put_if(&mut out, "bootstrap", &*self.request.url, IANA_BOOTSTRAP),
+        if self.has_server {
+            put(&mut out, "server", &*self.request.url);
+        } else {
+            put_if(&mut out, "bootstrap", &*self.request.url, IANA_BOOTSTRAP);
         }
         out
     }

@@ -69,12 +69,11 @@ pub(super) async fn run(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), Pr
 
 async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError> {
     let mut client = Client::new(run, domain.route);
-    let file = match domain.has_server {
-        true => None,
-        false => {
-            let file = client.bootstrap(&domain.url).await;
-            Some(file.map_err(|it| about(domain.name.registered(""), it))?.0)
-        }
+    let file = if domain.has_server {
+        None
+    } else {
+        let file = client.bootstrap(&domain.url).await;
+        Some(file.map_err(|it| about(domain.name.registered(""), it))?.0)
     };
     let (zone, server) = match &file {
         Some(file) => (file.document.find(&domain.name)).ok_or_else(|| no_server(&domain.name))?,

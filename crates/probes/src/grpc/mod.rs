@@ -68,9 +68,10 @@ impl ProbeKind for Grpc {
             return Some(Self::check(&address));
         }
         let mut fields = decoder.fields("'grpc'", node)?;
-        let check = match fields.has("tls") {
-            true => Check::ANY_PORT,
-            false => Check::ADDRESS,
+        let check = if fields.has("tls") {
+            Check::ANY_PORT
+        } else {
+            Check::ADDRESS
         };
         let at = fields.at;
         let address = fields.required_text(decoder, "address", check);

@@ -58,9 +58,10 @@ pub(super) async fn body(
     }
     let now = Instant::now();
     let halfway = now + run.until.saturating_duration_since(now) / 2;
-    let bytes_max = match response.expected_size() > response.max_body() as usize {
-        true => DOWNLOAD_BYTES_MAX,
-        false => u64::from(response.max_body()),
+    let bytes_max = if response.expected_size() > response.max_body() as usize {
+        DOWNLOAD_BYTES_MAX
+    } else {
+        u64::from(response.max_body())
     };
     while !next(response).await? {
         // If nothing arrives in the second half, the check times out.

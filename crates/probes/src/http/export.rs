@@ -70,9 +70,12 @@ pub(crate) fn reveal(http: &Http, json: &mut Value) {
 
 fn expect(expect: &Expect) -> Object {
     let mut out = Object::new();
-    let status = |&(low, high): &(u16, u16)| match low == high {
-        true => json!(low),
-        false => json!(format!("{low}-{high}")),
+    let status = |&(low, high): &(u16, u16)| {
+        if low == high {
+            json!(low)
+        } else {
+            json!(format!("{low}-{high}"))
+        }
     };
     if !expect.status.is_empty() {
         let all: Vec<Value> = expect.status.iter().map(status).collect();

@@ -303,9 +303,10 @@ impl ProbeKind for Http {
 
     fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
         let (options, http) = preparer.http(self)?;
-        let check = match self.is_dynamic() {
-            true => HttpCheck::Dynamic(Box::new(preparer.dynamic(self, http)?)),
-            false => HttpCheck::Fixed(http),
+        let check = if self.is_dynamic() {
+            HttpCheck::Dynamic(Box::new(preparer.dynamic(self, http)?))
+        } else {
+            HttpCheck::Fixed(http)
         };
         Some((options, check))
     }

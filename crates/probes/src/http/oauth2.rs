@@ -103,9 +103,12 @@ impl OAuth2 {
         if !self.scopes.is_empty() {
             put(&mut out, "scopes", json!(self.scopes));
         }
-        let shown = |(name, value): &(Box<str>, Box<str>)| match is_public_parameter(name) {
-            true => pair(name, value),
-            false => pair(name, hide(value)),
+        let shown = |(name, value): &(Box<str>, Box<str>)| {
+            if is_public_parameter(name) {
+                pair(name, value)
+            } else {
+                pair(name, hide(value))
+            }
         };
         let params = self.endpoint_params.iter().map(shown).collect();
         put_object(&mut out, "endpoint_params", params);
@@ -174,9 +177,10 @@ fn check_url(url: &str) -> Result<(), String> {
 }
 
 fn check_id(id: &str) -> Result<(), String> {
-    match id.is_empty() || id.contains(char::is_control) {
-        true => Err("'client_id' must not be empty or contain control characters".to_owned()),
-        false => Ok(()),
+    if id.is_empty() || id.contains(char::is_control) {
+        Err("'client_id' must not be empty or contain control characters".to_owned())
+    } else {
+        Ok(())
     }
 }
 

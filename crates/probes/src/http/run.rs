@@ -53,9 +53,10 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
 /// Sends the request, follows redirects if configured, and evaluates the final response.
 async fn request(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeError> {
     excerpt::forget(run);
-    let reused = match http.keep_alive {
-        true => Box::pin(keep::reuse(run, http)).await,
-        false => None,
+    let reused = if http.keep_alive {
+        Box::pin(keep::reuse(run, http)).await
+    } else {
+        None
     };
     let response = match reused {
         Some(result) => result?,

@@ -533,9 +533,12 @@ fn invalid_redirects_fail() {
 fn a_redirected_post_becomes_a_get_and_credentials_stay_with_their_host() {
     let other = Server::accepting();
     let port = other.address.port();
-    let first = Server::start(move |request| match request.starts_with("POST / ") {
-        true => redirect(302, "/same"),
-        false => redirect(302, &format!("http://localhost:{port}/other")),
+    let first = Server::start(move |request| {
+        if request.starts_with("POST / ") {
+            redirect(302, "/same")
+        } else {
+            redirect(302, &format!("http://localhost:{port}/other"))
+        }
     });
     let keys = "method: POST, body: x=1, auth: { bearer: { token: s3cret } }";
     assert_passed(&check(first.address, keys));

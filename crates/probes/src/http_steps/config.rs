@@ -137,9 +137,12 @@ fn capture(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Option<Capt
         }
         _ => {}
     }
-    let header = Check::Text(|name| match is_token(name) {
-        true => Ok(()),
-        false => Err("invalid header name; use letters, digits and '-'".to_owned()),
+    let header = Check::Text(|name| {
+        if is_token(name) {
+            Ok(())
+        } else {
+            Err("invalid header name; use letters, digits and '-'".to_owned())
+        }
     });
     let capture = Capture {
         name: name.into(),

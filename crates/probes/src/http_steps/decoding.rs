@@ -41,9 +41,10 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
             && !has(|it| !it.is_ascii_alphanumeric() && *it != b'+')
             && has(u8::is_ascii_uppercase)
             && has(u8::is_ascii_digit);
-    let spaced = match is_parameter && !is_base64 {
-        true => value.replace('+', " "),
-        false => value.clone(),
+    let spaced = if is_parameter && !is_base64 {
+        value.replace('+', " ")
+    } else {
+        value.clone()
     };
     let decoded = percent_decode_str(&spaced).decode_utf8();
     decoded.map_or(value, |it| it.into_owned()).into_bytes()

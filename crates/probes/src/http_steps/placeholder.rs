@@ -47,15 +47,16 @@ pub(super) fn check_names(
         if !found[1].is_empty() || is_supported == is_captured(name) {
             continue;
         }
-        return Err(match is_supported {
-            true => format!(
+        return Err(if is_supported {
+            format!(
                 "no earlier step captures {}; add it to 'capture', or write ((!name)) for the \
                  literal text ((name))",
                 quote(name)
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "(({name})) is supported only in 'url', 'headers', 'body' and 'auth.bearer.token'"
-            ),
+            )
         });
     }
     // Other tools use this syntax, which would be sent unchanged.
@@ -80,9 +81,10 @@ pub(super) fn check_host(
         return Err("a captured value is allowed only in the path and the query of 'url'");
     }
     let mut headers = http.headers.iter();
-    match headers.any(|(name, value)| name.eq_ignore_ascii_case("host") && value.contains('\0')) {
-        true => Err("a captured value is not allowed in the 'Host' header"),
-        false => Ok(()),
+    if headers.any(|(name, value)| name.eq_ignore_ascii_case("host") && value.contains('\0')) {
+        Err("a captured value is not allowed in the 'Host' header")
+    } else {
+        Ok(())
     }
 }
 

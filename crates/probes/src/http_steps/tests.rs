@@ -200,9 +200,10 @@ fn a_body_with_captured_values_is_not_redirected_to_another_origin() {
              - {{ name: b, url: URL, method: POST, body: {body} }}"
         );
         let outcome = check(&site, &steps);
-        match is_followed {
-            true => assert_passed(&outcome),
-            false => assert_failed(&outcome, Reason::BadRedirect, "another origin"),
+        if is_followed {
+            assert_passed(&outcome);
+        } else {
+            assert_failed(&outcome, Reason::BadRedirect, "another origin");
         }
         assert_eq!(site.requests().len(), 3);
         assert!(!other.requests().iter().any(|it| it.contains("primrose")));

@@ -159,9 +159,10 @@ pub(super) fn server_error(packet: &[u8], usual: Reason) -> ProbeError {
         INSECURE_TRANSPORT => "; set 'sslmode: require'",
         _ => "",
     };
-    let reason = match UNAVAILABLE.contains(&code) {
-        true => Reason::NotServing,
-        false => usual,
+    let reason = if UNAVAILABLE.contains(&code) {
+        Reason::NotServing
+    } else {
+        usual
     };
     ProbeError::new(reason, format!("{message} (error {code}){remedy}"))
 }

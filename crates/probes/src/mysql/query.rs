@@ -22,9 +22,10 @@ pub(super) async fn limit_time(
     is_mariadb: bool,
     timeout: Duration,
 ) -> Result<(), ProbeError> {
-    let statement = match is_mariadb {
-        true => format!("SET max_statement_time = {:.3}", timeout.as_secs_f64()),
-        false => format!("SET max_execution_time = {}", timeout.as_millis()),
+    let statement = if is_mariadb {
+        format!("SET max_statement_time = {:.3}", timeout.as_secs_f64())
+    } else {
+        format!("SET max_execution_time = {}", timeout.as_millis())
     };
     match execute(connection, &statement).await {
         // Old and compatible servers lack the variable.

@@ -81,10 +81,13 @@ fn mapping<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Sett
 
 fn tls(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Tls> {
     match node.kind {
-        Kind::Scalar { .. } => match decoder.boolean("tls", &node)? {
-            true => Some(Tls::default()),
-            false => decoder.fail(node.at, "to connect without TLS, use 'sslmode: disable'"),
-        },
+        Kind::Scalar { .. } => {
+            if decoder.boolean("tls", &node)? {
+                Some(Tls::default())
+            } else {
+                decoder.fail(node.at, "to connect without TLS, use 'sslmode: disable'")
+            }
+        }
         _ => parse_tls(decoder, node),
     }
 }

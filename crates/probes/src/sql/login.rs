@@ -43,9 +43,10 @@ impl<D: Dialect> Login<D> {
     /// Errors never quote a value, because a misplaced password may be part of any of them.
     pub(super) fn of(probe: &Settings, expand: Expand<'_>) -> Result<Self, String> {
         let server = expand(&probe.server)?;
-        let (endpoint, mut given) = match probe.is_url {
-            true => parse_url::<D>(&server)?,
-            false => (endpoint::<D>(&server)?, Parameters::default()),
+        let (endpoint, mut given) = if probe.is_url {
+            parse_url::<D>(&server)?
+        } else {
+            (endpoint::<D>(&server)?, Parameters::default())
         };
         for (name, written) in [("user", &probe.user), ("dbname", &probe.database)] {
             if let Some(written) = written {
@@ -87,9 +88,10 @@ impl<D: Dialect> Login<D> {
 
 fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Option<Tls>), String> {
     let needs_tls = probe.tls.is_some() || probe.cert_valid_for.is_some();
-    let mode = mode.unwrap_or(match needs_tls {
-        true => SslMode::Require,
-        false => SslMode::Prefer,
+    let mode = mode.unwrap_or(if needs_tls {
+        SslMode::Require
+    } else {
+        SslMode::Prefer
     });
     let name = choice_name(&SSL_MODES, mode);
     if needs_tls && mode < SslMode::Require {

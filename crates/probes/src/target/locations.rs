@@ -33,9 +33,10 @@ pub(crate) fn read(
 fn locations(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Option<Locations>> {
     if matches!(node.kind, Kind::Map(_)) {
         let fields = decoder.fields("'from'", node)?;
-        let from = match fields.has("node") {
-            true => on_node(decoder, fields),
-            false => each(decoder, fields),
+        let from = if fields.has("node") {
+            on_node(decoder, fields)
+        } else {
+            each(decoder, fields)
         };
         return from.map(Some);
     }
@@ -132,9 +133,10 @@ fn check_zone(name: &str, earlier: &[Arc<str>]) -> Result<(), String> {
             "the zone has {bytes} bytes (limit: {limit}); shorten it"
         ));
     }
-    match earlier.iter().any(|zone| **zone == *name) {
-        true => Err(format!("zone {} is listed twice; remove one", quote(name))),
-        false => Ok(()),
+    if earlier.iter().any(|zone| **zone == *name) {
+        Err(format!("zone {} is listed twice; remove one", quote(name)))
+    } else {
+        Ok(())
     }
 }
 

@@ -65,13 +65,14 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
             }
         }
     }
-    match talk.heard.is_empty() {
-        true => Ok(()),
+    if talk.heard.is_empty() {
+        Ok(())
+    } else {
         // Data received before the handshake could have been injected by an attacker.
-        false => Err(ProbeError::new(
+        Err(ProbeError::new(
             Reason::Unexpected,
             "the server sent plain text after accepting the TLS upgrade",
-        )),
+        ))
     }
 }
 

@@ -32,9 +32,10 @@ impl Budget {
         if self.used.fetch_add(bytes, Relaxed) + bytes > MEMORY_MAX {
             return Err("the CEL evaluation needs too much memory (limit: 128 MiB)");
         }
-        match Instant::now() < self.until {
-            true => Ok(()),
-            false => Err("the CEL evaluation timed out"),
+        if Instant::now() < self.until {
+            Ok(())
+        } else {
+            Err("the CEL evaluation timed out")
         }
     }
 

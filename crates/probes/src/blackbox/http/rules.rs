@@ -53,9 +53,10 @@ pub(super) async fn evaluate(
     if passed && module.has_json_rules() {
         // This value remains after a timeout.
         gauges.set("probe_failed_due_to_cel", 1.0);
-        let verdict = match is_complete {
-            true => cel::check(probing, module, &body).await,
-            false => Err("the body is incomplete".to_owned()),
+        let verdict = if is_complete {
+            cel::check(probing, module, &body).await
+        } else {
+            Err("the body is incomplete".to_owned())
         };
         passed = verdict.map_or_else(|reason| fail(&reason), |()| true);
         gauges.set("probe_failed_due_to_cel", f64::from(!passed));
@@ -63,10 +64,12 @@ pub(super) async fn evaluate(
     if !is_complete && !hop.is_unfollowed {
         passed = fail("the body is incomplete or exceeds 'body_size_limit'");
     }
-    let (name, number) = match response.is_1_1() {
-        _ if hop.is_http2 => ("HTTP/2.0", 2.0),
-        true => ("HTTP/1.1", 1.1),
-        false => ("HTTP/1.0", 1.0),
+    let (name, number) = if hop.is_http2 {
+        ("HTTP/2.0", 2.0)
+    } else if response.is_1_1() {
+        ("HTTP/1.1", 1.1)
+    } else {
+        ("HTTP/1.0", 1.0)
     };
     if !module.versions.is_empty() && !module.versions.iter().any(|valid| valid == name) {
         passed = fail(&format!("{name} is not in 'valid_http_versions'"));

@@ -246,9 +246,12 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     fields.finish(decoder, &[]);
     let mut all: Vec<HeaderCondition> = present
         .iter()
-        .map(|&(present, _)| match present {
-            true => HeaderCondition::Present,
-            false => HeaderCondition::Absent,
+        .map(|&(present, _)| {
+            if present {
+                HeaderCondition::Present
+            } else {
+                HeaderCondition::Absent
+            }
         })
         .collect();
     if let Some((false, at)) = present

@@ -28,14 +28,14 @@ static JSON_ESCAPES: LazyLock<Regex> =
 /// The text of `body` as a person would read it. White space within a text is kept.
 pub(super) fn text(body: &str) -> String {
     let body = body.trim();
-    let text = match body.starts_with('<') {
-        true if HTML.is_match(body) => {
-            let parts = INVISIBLE.split(body).map(str::trim);
-            let visible = Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n");
-            decode_html_entities(&visible).into_owned()
-        }
-        true => decode_html_entities(body).into_owned(),
-        false => JSON_ESCAPES.replace_all(body, unescaped).into_owned(),
+    let text = if !body.starts_with('<') {
+        JSON_ESCAPES.replace_all(body, unescaped).into_owned()
+    } else if HTML.is_match(body) {
+        let parts = INVISIBLE.split(body).map(str::trim);
+        let visible = Vec::from_iter(parts.filter(|part| !part.is_empty())).join("\n");
+        decode_html_entities(&visible).into_owned()
+    } else {
+        decode_html_entities(body).into_owned()
     };
     text.replace(is_unprintable, "")
 }

@@ -166,9 +166,10 @@ impl Path {
         DEADLINE.set(Some(deadline));
         let selected = self.query.query(&document.root).all();
         REGEXES.take();
-        match is_in_time() {
-            true => Ok(selected),
-            false => Err(overrun()),
+        if is_in_time() {
+            Ok(selected)
+        } else {
+            Err(overrun())
         }
     }
 }

@@ -65,9 +65,10 @@ impl Response {
     }
 
     fn start_max(&self) -> usize {
-        match self.options.body.is_stored() || self.is_unexpected() {
-            true => START_MAX,
-            false => SHORT_START_MAX,
+        if self.options.body.is_stored() || self.is_unexpected() {
+            START_MAX
+        } else {
+            SHORT_START_MAX
         }
     }
 

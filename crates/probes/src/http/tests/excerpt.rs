@@ -235,9 +235,12 @@ fn after_a_redirect_the_last_response_counts() {
 
 #[test]
 fn a_step_shows_its_own_response_without_captured_values() {
-    let site = route(|request| match request.contains("/orders") {
-        false => ok(r#"{"v": "primrose"}"#),
-        true => response(500, "", "no order primrose"),
+    let site = route(|request| {
+        if request.contains("/orders") {
+            response(500, "", "no order primrose")
+        } else {
+            ok(r#"{"v": "primrose"}"#)
+        }
     });
     let run = |second: &str| {
         let first = format!("url: 'http://{site}/', capture: {{ v: {{ json: $.v }} }}");

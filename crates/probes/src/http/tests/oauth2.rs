@@ -82,9 +82,10 @@ fn the_response_formats_of_real_providers_are_accepted_and_cached() {
 #[test]
 fn credentials_move_to_the_body_if_the_header_is_rejected_and_stay_there() {
     let tokens = Server::start(|request| {
-        match request.ends_with("&client_id=me&client_secret=plum+tree%2B7") {
-            true => token(request.number, "3600"),
-            false => response(401, "", r#"{"error": "invalid_client"}"#),
+        if request.ends_with("&client_id=me&client_secret=plum+tree%2B7") {
+            token(request.number, "3600")
+        } else {
+            response(401, "", r#"{"error": "invalid_client"}"#)
         }
     });
     let api =
