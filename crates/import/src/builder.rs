@@ -258,9 +258,10 @@ impl Builder {
 
     /// `value` in the syntax of a config file.
     fn escaped(&self, value: &Node) -> Node {
-        match self.has_variables {
-            true => value.clone(),
-            false => value.map_text(&|text| escape(text).into_owned()),
+        if self.has_variables {
+            value.clone()
+        } else {
+            value.map_text(&|text| escape(text).into_owned())
         }
     }
 }

@@ -107,9 +107,10 @@ fn decode(path: &Path, bytes: &[u8], builder: &mut Builder) -> Result<String, St
             WINDOWS_1252.decode(bytes).0
         }
     };
-    match text.contains('\0') {
-        true => Err("this is not a text file; save the spreadsheet as CSV".to_owned()),
-        false => Ok(text.into_owned()),
+    if text.contains('\0') {
+        Err("this is not a text file; save the spreadsheet as CSV".to_owned())
+    } else {
+        Ok(text.into_owned())
     }
 }
 

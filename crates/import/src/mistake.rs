@@ -58,9 +58,10 @@ impl Mistake {
     /// Like [`Self::in_text`], for a value that is compared without the quotes of JSON.
     pub(crate) fn in_value(text: &str) -> Option<Self> {
         let is_around = |quote: char| text.starts_with(quote) && text[1..].ends_with(quote);
-        match is_around('"') || is_around('\'') {
-            true => Some(Self::Syntax(text.to_owned())),
-            false => Self::in_text(text),
+        if is_around('"') || is_around('\'') {
+            Some(Self::Syntax(text.to_owned()))
+        } else {
+            Self::in_text(text)
         }
     }
 
@@ -68,9 +69,10 @@ impl Mistake {
     pub(crate) fn in_results(results: impl IntoIterator<Item = bool>) -> Option<Self> {
         let mut results = results.into_iter();
         let first = results.next()?;
-        let constant = match first {
-            true => Self::AlwaysTrue,
-            false => Self::NeverTrue,
+        let constant = if first {
+            Self::AlwaysTrue
+        } else {
+            Self::NeverTrue
         };
         results.all(|result| result == first).then_some(constant)
     }

@@ -46,9 +46,10 @@ impl Builder {
             return None;
         }
         let ranked = |key| ranked(&entries, key, old.get(key));
-        let timeouts = match self.must_keep_timeout(old) {
-            true => vec![old.get("timeout").cloned()],
-            false => ranked("timeout"),
+        let timeouts = if self.must_keep_timeout(old) {
+            vec![old.get("timeout").cloned()]
+        } else {
+            ranked("timeout")
         };
         let intervals = ranked("interval");
         let mut pairs = (intervals.iter()).flat_map(|a| timeouts.iter().map(move |b| (a, b)));

@@ -101,9 +101,10 @@ impl Keys {
 
     /// Adds `tls` with these options, or as `true` if there are none.
     pub(crate) fn put_tls(&mut self, options: Self) {
-        match options.is_empty() {
-            true => self.put("tls", Node::plain(true)),
-            false => self.put("tls", options.map()),
+        if options.is_empty() {
+            self.put("tls", Node::plain(true));
+        } else {
+            self.put("tls", options.map());
         }
     }
 

@@ -104,9 +104,12 @@ impl Builder {
                 // Without keys, no entry follows that the comment could refer to.
                 let is_alone = lists[section].1[at].keys.is_empty();
                 let members = members.iter().map(|&at| &warnings[at]);
-                comments[section][at].extend(members.map(|it| match is_alone || it.is_predicate {
-                    true => it.line(),
-                    false => it.message.to_string(),
+                comments[section][at].extend(members.map(|it| {
+                    if is_alone || it.is_predicate {
+                        it.line()
+                    } else {
+                        it.message.to_string()
+                    }
                 }));
                 continue;
             }
@@ -223,8 +226,9 @@ fn required_variables(config: &str) -> String {
         _ => None,
     });
     let names = Vec::from_iter(names.collect::<BTreeSet<_>>()).join(", ");
-    match names.is_empty() {
-        true => names,
-        false => format!("# A node starts only if these environment variables are set: {names}\n"),
+    if names.is_empty() {
+        names
+    } else {
+        format!("# A node starts only if these environment variables are set: {names}\n")
     }
 }

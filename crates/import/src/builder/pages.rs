@@ -35,12 +35,13 @@ impl Page {
         for service in self.services.iter().filter(|it| listed.insert(&it.target)) {
             let target = Node::text(&*service.target);
             let name = Node::text(&*service.name);
-            targets.push(match target == name {
-                true => target,
-                false => Node::Map(vec![
+            targets.push(if target == name {
+                target
+            } else {
+                Node::Map(vec![
                     ("target".to_owned(), target),
                     ("name".to_owned(), name.clone()),
-                ]),
+                ])
             });
             let group = service.group.as_deref();
             if let Some(group) = group.filter(|_| grouped.insert(&service.name)) {
@@ -85,10 +86,11 @@ impl Builder {
         let mut nodes = Vec::new();
         for page in std::mem::take(&mut self.named_pages) {
             nodes.push(self.escaped(&page.node()));
-            let checked = match page.services.is_empty() {
-                true => Err("it shows no imported target".into()),
+            let checked = if page.services.is_empty() {
+                Err("it shows no imported target".into())
+            } else {
                 // A page can also collide with an earlier one.
-                false => check_section("status_pages", &Node::List(nodes.clone())),
+                check_section("status_pages", &Node::List(nodes.clone()))
             };
             if let Err(reason) = checked {
                 nodes.pop();

@@ -31,9 +31,12 @@ impl Span {
     /// Returns `None` for zero, which selects the default in Gatus.
     pub(super) fn read(input: Input<'_>) -> Option<Self> {
         input.accept(&["", "0", "0s", "0m", "0h"]);
-        input.parse(|text| match has_variable(text) {
-            true => Some(Self::Variable(text.to_owned())),
-            false => quantity::millis(text).map(Self::Millis),
+        input.parse(|text| {
+            if has_variable(text) {
+                Some(Self::Variable(text.to_owned()))
+            } else {
+                quantity::millis(text).map(Self::Millis)
+            }
         })
     }
 

@@ -105,16 +105,21 @@ pub(super) fn regex(pattern: &str, style: Style) -> Option<String> {
     let is_open = |part: Option<&String>| part.is_some_and(|part| part == ANYTHING);
     // A space next to an outer `*` must not match the whitespace that Gatus removes.
     let is_space = |part: Option<&String>| style.is_trimmed && part.is_some_and(|it| it == " ");
-    match is_open(parts.first()) {
-        true if parts.len() == 1 => return Some("^".to_owned()),
-        true if is_space(parts.get(1)) => parts.insert(0, r"\S".to_owned()),
-        true => drop(parts.remove(0)),
-        false => parts.insert(0, style.start.to_owned()),
+    if !is_open(parts.first()) {
+        parts.insert(0, style.start.to_owned());
+    } else if parts.len() == 1 {
+        return Some("^".to_owned());
+    } else if is_space(parts.get(1)) {
+        parts.insert(0, r"\S".to_owned());
+    } else {
+        parts.remove(0);
     }
-    match is_open(parts.last()) {
-        true if is_space(parts.iter().nth_back(1)) => parts.push(r"\S".to_owned()),
-        true => drop(parts.pop()),
-        false => parts.push(style.end.to_owned()),
+    if !is_open(parts.last()) {
+        parts.push(style.end.to_owned());
+    } else if is_space(parts.iter().nth_back(1)) {
+        parts.push(r"\S".to_owned());
+    } else {
+        parts.pop();
     }
     Some(parts.join(if style.skips_slashes { "/*" } else { "" }))
 }

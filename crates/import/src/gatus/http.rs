@@ -88,12 +88,13 @@ fn oauth2(client: Input<'_>) -> Node {
 pub(super) fn headers(endpoint: Input<'_>, defaults: &[(&str, &str)], entry: &mut Entry) -> Node {
     let mut headers = Vec::new();
     for (name, value) in endpoint.get("headers").pairs() {
-        match is_reserved_header(&name) {
-            true => entry.warn(Message::new(
+        if is_reserved_header(&name) {
+            entry.warn(Message::new(
                 "the header {} is not imported; the probe sets it",
                 [Message::quoted(name)],
-            )),
-            false => headers.push((name, value.trim().to_owned())),
+            ));
+        } else {
+            headers.push((name, value.trim().to_owned()));
         }
     }
     // Firewall rules often depend on the user agent.

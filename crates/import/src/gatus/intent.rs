@@ -119,9 +119,12 @@ impl Values {
 /// The warning about a condition of `endpoint` that is mistaken on its own.
 pub(super) fn warning(endpoint: Input<'_>, condition: &Condition) -> Option<Warning> {
     let values = Values::of(endpoint, condition);
-    let mistake = unparsed(condition).or_else(|| match condition.has_variable() {
-        true => None,
-        false => misread(condition, values).or_else(|| constant(condition, values)),
+    let mistake = unparsed(condition).or_else(|| {
+        if condition.has_variable() {
+            None
+        } else {
+            misread(condition, values).or_else(|| constant(condition, values))
+        }
     })?;
     Some(mistake.warning(TOOL, &condition.text))
 }
@@ -192,9 +195,10 @@ fn misread(condition: &Condition, values: Values) -> Option<Mistake> {
         let is_json_string = choice.len() > 2 && serde_json::from_str::<String>(choice).is_ok();
         let is_required =
             condition.subject == Subject::Body && condition.operator == Operator::Equal;
-        match is_json_string && is_required {
-            true => None,
-            false => Mistake::in_value(choice).or(impossible),
+        if is_json_string && is_required {
+            None
+        } else {
+            Mistake::in_value(choice).or(impossible)
         }
     })
 }

@@ -59,9 +59,10 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<Loaded, Vec<ConfigError>> {
     let mut warnings = Vec::new();
     for path in paths {
         let mut files = Vec::new();
-        match path.is_dir() {
-            true => walk(path, &mut files)?,
-            false => files.push(path.clone()),
+        if path.is_dir() {
+            walk(path, &mut files)?;
+        } else {
+            files.push(path.clone());
         }
         if files.is_empty() {
             let message = "this directory contains no .yaml or .yml file";

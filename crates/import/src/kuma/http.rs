@@ -256,9 +256,12 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
     if ranges == [(200, 299)] {
         ranges.clear();
     }
-    let node = |(from, to): (u16, u16)| match from == to {
-        true => Node::plain(from),
-        false => Node::text(format!("{from}-{to}")),
+    let node = |(from, to): (u16, u16)| {
+        if from == to {
+            Node::plain(from)
+        } else {
+            Node::text(format!("{from}-{to}"))
+        }
     };
     Node::List(ranges.into_iter().map(node).collect())
 }

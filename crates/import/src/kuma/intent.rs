@@ -107,12 +107,13 @@ fn constant(all: &[Comparison<'_>]) -> Option<Mistake> {
     }
 
     let result = |text: &String| {
-        all[1..]
-            .iter()
-            .fold(all[0].holds(text), |before, next| match next.is_or {
-                true => before || next.holds(text),
-                false => before && next.holds(text),
-            })
+        all[1..].iter().fold(all[0].holds(text), |before, next| {
+            if next.is_or {
+                before || next.holds(text)
+            } else {
+                before && next.holds(text)
+            }
+        })
     };
     Mistake::in_results(sample.iter().map(result))
 }

@@ -153,10 +153,12 @@ fn count(entry: &mut Entry, query: &str, operator: &str, expected: &str) -> Opti
     for (key, index) in bounds {
         let Some(index) = index else { continue };
         // The values that a filter selects have no indexes.
-        let item = match has_filter(&path) {
-            true if index == 0 && path.ends_with("']") => path.clone(),
-            true => return None,
-            false => format!("{path}[{index}]"),
+        let item = if !has_filter(&path) {
+            format!("{path}[{index}]")
+        } else if index == 0 && path.ends_with("']") {
+            path.clone()
+        } else {
+            return None;
         };
         rules.push(rule(&item, (key, Node::plain(true))));
     }

@@ -109,8 +109,9 @@ pub(super) fn rule(monitor: &mut Monitor<'_>) -> Node {
         }
         _ => plain,
     };
-    match is_inverted {
-        true => Node::single("not_matches", Node::Text(pattern)),
-        false => Node::single("matches", Node::Text(pattern)),
+    if is_inverted {
+        Node::single("not_matches", Node::Text(pattern))
+    } else {
+        Node::single("matches", Node::Text(pattern))
     }
 }

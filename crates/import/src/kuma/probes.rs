@@ -161,9 +161,10 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
         }
     }
     let mut probe = Keys::default();
-    match others.is_empty() {
-        true => probe.put("url", Node::text(url)),
-        false => probe.put("url", Node::text(format!("{url}?{}", others.join("&")))),
+    if others.is_empty() {
+        probe.put("url", Node::text(url));
+    } else {
+        probe.put("url", Node::text(format!("{url}?{}", others.join("&"))));
     }
     probe.put("sslmode", Node::plain(sslmode));
     probe.put_text("query", database_query(monitor));

@@ -27,9 +27,10 @@ pub(crate) fn documents(paths: &[PathBuf]) -> Result<Vec<Document>, Vec<ConfigEr
     let mut documents = Vec::new();
     for path in paths {
         for file in files(path)? {
-            let tree = match database::is_database(&file) {
-                true => database::read(&file).map_err(|error| file_error(&file, &error))?,
-                false => crate::tree(&file)?,
+            let tree = if database::is_database(&file) {
+                database::read(&file).map_err(|error| file_error(&file, &error))?
+            } else {
+                crate::tree(&file)?
             };
             documents.push(document(&file, tree)?);
         }
@@ -45,9 +46,10 @@ pub(crate) fn document(file: &Path, tree: Value) -> Result<Document, Vec<ConfigE
 }
 
 fn files(path: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
-    let config = match path.ends_with(DATABASE_CONFIG) {
-        true => path.to_owned(),
-        false => path.join(DATABASE_CONFIG),
+    let config = if path.ends_with(DATABASE_CONFIG) {
+        path.to_owned()
+    } else {
+        path.join(DATABASE_CONFIG)
     };
     // A database file that is left over from before a move to MariaDB would be out of date.
     if config.is_file() && source::tree(&config)?["type"] != "sqlite" {
@@ -56,9 +58,10 @@ fn files(path: &Path) -> Result<Vec<PathBuf>, Vec<ConfigError>> {
         return Err(file_error(&config, message));
     }
     let database = config.with_file_name(DATABASE);
-    match config.is_file() || database.is_file() {
-        true => Ok(vec![database]),
-        false => crate::expand_directories(&[path.to_owned()]),
+    if config.is_file() || database.is_file() {
+        Ok(vec![database])
+    } else {
+        crate::expand_directories(&[path.to_owned()])
     }
 }
 

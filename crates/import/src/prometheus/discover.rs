@@ -197,9 +197,10 @@ impl Importer<'_> {
                 validate(probe).inspect_err(warn).is_ok()
             });
         }
-        match probes.is_empty() {
-            true => Err("none of their modules can be imported".into()),
-            false => Ok(probes),
+        if probes.is_empty() {
+            Err("none of their modules can be imported".into())
+        } else {
+            Ok(probes)
         }
     }
 }
@@ -353,9 +354,10 @@ fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
 fn locate(folder: &Path, pattern: &str) -> PathBuf {
     let configured = folder.join(pattern);
     let beside = folder.join(configured.file_name().unwrap_or_default());
-    match !configured.exists() && beside.is_file() {
-        true => beside,
-        false => configured,
+    if !configured.exists() && beside.is_file() {
+        beside
+    } else {
+        configured
     }
 }
 
@@ -403,9 +405,12 @@ fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
         let mut keys = Keys::default();
         for name in names {
             let text = input.get(name).text();
-            let resolve = |text: String| match name.ends_with("_file") {
-                true => folder.join(text).display().to_string(),
-                false => text,
+            let resolve = |text: String| {
+                if name.ends_with("_file") {
+                    folder.join(text).display().to_string()
+                } else {
+                    text
+                }
             };
             keys.put_text(name, text.map(resolve));
         }

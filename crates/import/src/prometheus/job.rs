@@ -262,9 +262,12 @@ impl Importer<'_> {
                 && *name != config::status_page::LABEL
                 && (*name != "job" || **value != job.name)
         });
-        let shown = shown.map(|(name, value)| match value.contains("://") {
-            true => (name.clone(), without_credentials(value)),
-            false => (name.clone(), value.clone()),
+        let shown = shown.map(|(name, value)| {
+            if value.contains("://") {
+                (name.clone(), without_credentials(value))
+            } else {
+                (name.clone(), value.clone())
+            }
         });
         keys.put("labels", Node::pairs(shown.collect()));
         Ok(keys)

@@ -114,9 +114,10 @@ pub(super) struct Probe {
 impl Probe {
     /// The probe of a discovery source.
     pub(super) fn without_address(&self) -> Node {
-        match self.keys.is_empty() {
-            true => Node::text(self.kind),
-            false => Node::single(self.kind, self.keys.clone().map()),
+        if self.keys.is_empty() {
+            Node::text(self.kind)
+        } else {
+            Node::single(self.kind, self.keys.clone().map())
         }
     }
 
@@ -307,9 +308,10 @@ fn grpc(request: Request<'_>, report: &mut Entry) -> Keys {
     let address = request.target.map(|target| {
         let rest = target.split_once("://").map_or(target, |(_, rest)| rest);
         let host = rest.split('/').next().unwrap_or_default();
-        match host.contains(':') && !host.ends_with(']') {
-            true => host.to_owned(),
-            false => format!("{host}:{}", if has_tls { 443 } else { 80 }),
+        if host.contains(':') && !host.ends_with(']') {
+            host.to_owned()
+        } else {
+            format!("{host}:{}", if has_tls { 443 } else { 80 })
         }
     });
     keys.put_text("address", address);

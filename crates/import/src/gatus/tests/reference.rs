@@ -196,9 +196,10 @@ fn an_imported_condition_has_the_same_verdict_unless_a_warning_describes_the_dif
             let verdicts = probes::fuzz::body_verdicts(&http.expect, &bodies).unwrap();
             for ((value, body), passes) in cases.iter().zip(verdicts) {
                 let expected = gatus_passes(left, operator, right, body);
-                let is_allowed = match passes {
-                    true => is_weaker,
-                    false => !warnings.is_empty() || is_documented(left, right, value),
+                let is_allowed = if passes {
+                    is_weaker
+                } else {
+                    !warnings.is_empty() || is_documented(left, right, value)
                 };
                 assert!(
                     passes == expected || is_allowed,

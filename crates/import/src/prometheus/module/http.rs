@@ -17,9 +17,10 @@ pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Mes
     let mut keys = Keys::default();
     let url = request.target.map(|target| {
         let lower = target.to_lowercase();
-        match lower.starts_with("http://") || lower.starts_with("https://") {
-            true => target.to_owned(),
-            false => format!("http://{target}"),
+        if lower.starts_with("http://") || lower.starts_with("https://") {
+            target.to_owned()
+        } else {
+            format!("http://{target}")
         }
     });
     match &url {
