@@ -243,6 +243,7 @@ pub(crate) async fn read_frame(
         Ok(Ok(1)) => {}
         Ok(Ok(_) | Err(_)) | Err(_) => return Ok(None),
     }
+
     let read = async {
         let truncated = |_| Reason::Truncated;
         stream
@@ -250,12 +251,14 @@ pub(crate) async fn read_frame(
             .await
             .map_err(truncated)?;
         let len = length(prefix, limit)?;
+
         let mut taken = None;
         if let Some(capacity) = capacity {
             let need = u32::try_from(len).expect("the frame length is bounded");
             let share = Arc::clone(capacity).acquire_many_owned(need).await;
             taken = Some(share.expect("the semaphore is never closed"));
         }
+
         let mut sealed = vec![0; len];
         let mut filled = 0;
         while filled < len {
@@ -269,6 +272,7 @@ pub(crate) async fn read_frame(
         }
         Ok((sealed, taken))
     };
+
     let frame = timeout(FRAME_TIMEOUT, read)
         .await
         .map_err(|_| Reason::Slow)??;

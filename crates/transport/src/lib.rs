@@ -139,11 +139,13 @@ impl Transport {
         let address = settings.listen;
         require_key(address, &settings.keyring)?;
         let bound = bind(address).map_err(|source| OpenError::Bind { address, source })?;
+
         let runtime = Builder::new_current_thread()
             .enable_io()
             .enable_time()
             .build()
             .map_err(OpenError::Thread)?;
+
         let outbound = Arc::new(Outbound::new(runtime.handle().clone()));
         let port = Arc::new(Port::new(
             bound.address,
@@ -153,6 +155,7 @@ impl Transport {
             Box::new(sink),
             settings.has_router,
         ));
+
         let routing = settings
             .has_router
             .then(|| Arc::new(Routing::new(port.address)));
@@ -165,6 +168,7 @@ impl Transport {
             routing,
             frames: Arc::new(Semaphore::new(FRAMES_MAX)),
         };
+
         let (stop, stopped) = oneshot::channel();
         let sockets = (bound.datagrams, bound.listener);
         let serving = serve(sender.clone(), sockets, stopped);
