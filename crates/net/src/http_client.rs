@@ -419,11 +419,13 @@ fn request(
     let origin = forwarder.map_or("", |_| "http://");
     let path = format!("{origin}{}", &url[from..Position::AfterQuery]);
     let host = &url[Position::BeforeHost..Position::AfterPort];
+
     let mut request = Request::builder()
         .method(outgoing.method.clone())
         .uri(path)
         .header(header::HOST, host)
         .header(header::USER_AGENT, USER_AGENT);
+
     let headers = request
         .headers_mut()
         .ok_or("the URL is not a valid request target")?;
@@ -443,6 +445,7 @@ fn request(
     if let Some(login) = forwarder.and_then(Intercept::basic_auth) {
         headers.insert(header::PROXY_AUTHORIZATION, login.clone());
     }
+
     for (name, value) in &outgoing.headers {
         let name: HeaderName = name
             .parse()
@@ -453,6 +456,7 @@ fn request(
             value.map_err(|_| format!("the value of the header '{name}' is invalid"))?,
         );
     }
+
     let body = String::from_utf8_lossy(&outgoing.body).into_owned();
     request.body(body).map_err(|error| error.to_string())
 }

@@ -39,10 +39,12 @@ pub(crate) async fn reach(
     if let Some(note) = &found.note {
         connector.trace.use_stale_address(note);
     }
+
     let mut waiting: VecDeque<SocketAddr> = at(&found.list, port).collect();
     for address in &waiting {
         allowed(connector, *address)?;
     }
+
     connector.enter(Phase::Connect);
     let mut may_have_others = found.may_have_others;
     let mut tried = Tried::new(connector, name);
@@ -52,6 +54,7 @@ pub(crate) async fn reach(
             let others = names.others(name, family, connector.until).await;
             waiting.extend(at(&others, port).filter(|other| allowed(connector, *other).is_ok()));
         }
+
         if let Some(address) = waiting.pop_front() {
             let dial = dial(address, connector.options, no_delay);
             dialling.push((address, Box::pin(dial)));
@@ -60,6 +63,7 @@ pub(crate) async fn reach(
         let Some((address, _)) = dialling.first() else {
             return Err(tried.most_informative());
         };
+
         connector.trace.connecting(*address);
         let others = waiting.len() + usize::from(may_have_others);
         let Ok((address, dialled)) =
@@ -67,6 +71,7 @@ pub(crate) async fn reach(
         else {
             continue;
         };
+
         match dialled {
             Ok(stream) => {
                 connector.trace.connecting(address);
@@ -97,6 +102,7 @@ pub async fn each_address(
             return attempt(address).await;
         }
     };
+
     connector.enter(Phase::Resolve);
     let names = connector.names();
     let family = connector.options.family;
@@ -104,10 +110,12 @@ pub async fn each_address(
     if let Some(note) = &found.note {
         connector.trace.use_stale_address(note);
     }
+
     let mut waiting: VecDeque<SocketAddr> = at(&found.list, port).collect();
     for address in &waiting {
         allowed(connector, *address)?;
     }
+
     let mut may_have_others = found.may_have_others;
     let mut tried = Tried::new(connector, name);
     let mut running: Vec<Attempt<'_, Result<(), ProbeError>>> = Vec::new();
@@ -117,6 +125,7 @@ pub async fn each_address(
             waiting.clear();
             may_have_others = false;
         }
+
         if waiting.is_empty() && !tried.is_first() && std::mem::take(&mut may_have_others) {
             let others = names.others(name, family, connector.until).await;
             waiting.extend(at(&others, port).filter(|other| allowed(connector, *other).is_ok()));
@@ -125,6 +134,7 @@ pub async fn each_address(
             running.push((address, Box::pin(attempt(address))));
             tried.count += 1;
         }
+
         if running.is_empty() {
             return Err(tried.most_informative());
         }
@@ -133,6 +143,7 @@ pub async fn each_address(
         let Ok((address, result)) = finished else {
             continue;
         };
+
         if connector.trace.address() != Some(address) {
             connector.trace.connecting(address);
         }

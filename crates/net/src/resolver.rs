@@ -323,6 +323,7 @@ fn resolve_locally(
     } else if name.contains('%') {
         known = known.or_else(|| Some(vec![system::parse_ip(name)?]));
     }
+
     let known = known?;
     let (v6_first, second) = kinds(family);
     let (mut list, others): (Vec<_>, Vec<_>) =
@@ -330,6 +331,7 @@ fn resolve_locally(
     if second.is_some() {
         list.extend(others);
     }
+
     // The file lists only the other family, so a name server may still have a result.
     if list.is_empty() && system.uses_dns && !is_localhost(name) {
         return None;

@@ -24,6 +24,7 @@ pub(crate) async fn negotiate(
         Some(_) => &[VERSION, 2, NO_LOGIN, BY_PASSWORD],
     };
     let chosen = exchange(socket, offered, 2).await?;
+
     match (&chosen[..2], login) {
         ([VERSION, NO_LOGIN], _) => {}
         ([VERSION, BY_PASSWORD], Some((user, password))) => {
@@ -44,6 +45,7 @@ pub(crate) async fn negotiate(
         ([VERSION, _], None) => return Err(refused("a user name and password are required")),
         _ => return Err(refused("the response is not SOCKS5")),
     }
+
     let mut request = vec![VERSION, 1, 0];
     match &target.host {
         Host::Ip(IpAddr::V4(ip)) => {
@@ -62,6 +64,7 @@ pub(crate) async fn negotiate(
         }
     }
     request.extend(target.port.to_be_bytes());
+
     let answer = exchange(socket, &request, 10).await?;
     match answer[1] {
         0 => Ok(()),

@@ -100,6 +100,7 @@ pub(crate) async fn connect(
     // `None` selects rustls.
     let mut offer = (is_capped || connector.trace.needs_openssl.get()).then_some(Offer::Full);
     let mut first_rejection: Option<ProbeError> = None;
+
     loop {
         let started = Instant::now();
         let result = match offer {
@@ -125,6 +126,7 @@ pub(crate) async fn connect(
                 first_rejection.get_or_insert(error);
             }
         }
+
         stream = match (Box::pin(reconnect()).await, &first_rejection) {
             (Ok(stream), _) => stream,
             // The rejection explains more than a server that accepts no second connection.

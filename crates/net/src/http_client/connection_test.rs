@@ -39,16 +39,19 @@ impl HttpClient {
             };
             return (None, result);
         }
+
         let split = server.rsplit_once(':');
         let Some((host, port)) = split.and_then(|(host, port)| Some((host, port.parse().ok()?)))
         else {
             return (None, Connection::Untestable);
         };
+
         let failed = |why| Connection::Failed(self.without_secret_host(why, host).into());
         if let Some(proxy) = &dial.server.proxy {
             let tested = self.test_through(proxy, of_proxy, server).await;
             return (None, tested.unwrap_or_else(failed));
         }
+
         let addresses = match dial.address {
             Some(address) => vec![SocketAddr::new(address, port)],
             None => match timeout(RESOLVE_MAX, self.resolve(host, port)).await {
@@ -60,6 +63,7 @@ impl HttpClient {
         // A denied server proves nothing about a path, like a local one. A delivery reports the denial.
         let mut addresses = self.allowed_of(addresses).unwrap_or_default();
         addresses.retain(|it| it.is_ipv6() == dial.is_ipv6 && !is_local(*it));
+
         let mut attempts = JoinSet::new();
         for (&address, nth) in addresses.iter().take(ADDRESSES_MAX).zip(0..) {
             attempts.spawn(async move {
@@ -69,6 +73,7 @@ impl HttpClient {
                 (Some(address.ip()), attempt(address).await)
             });
         }
+
         let mut last = (None, Connection::Untestable);
         while let Some(Ok(result)) = attempts.join_next().await {
             last = result;
@@ -94,17 +99,20 @@ impl HttpClient {
         let Some((intercept, url)) = url.and_then(|url| Some((route.proxy_for(&url)?, url))) else {
             return Ok(Connection::Untestable);
         };
+
         // A server on the proxy's own machine says nothing about the way beyond it.
         let address = server.parse::<SocketAddr>().ok();
         let is_near = address.is_some_and(|it| Scope::of(it.ip()) == Scope::Local);
         if is_near || route::is_loopback(&url) || self.check_proxied(&url).await.is_err() {
             return Ok(Connection::Untestable);
         }
+
         let client = self.for_delivery().restricted(guard);
         let name = &proxy.name;
         let silent = |_| format!("no response through the proxy {name} within {CONNECT:?}");
         let stream = timeout(RESOLVE_MAX, client.to_proxy(&intercept)).await;
         let (stream, started) = (stream.map_err(silent)??, Instant::now());
+
         let opened = async {
             if route::forwards_requests(&intercept, &url) {
                 request_tunnel(&intercept, stream, server).await

@@ -184,6 +184,7 @@ pub(crate) async fn tunnel(
     let place: Uri = format!("{}://{host}:{port}/", url.scheme())
         .parse()
         .map_err(|_| format!("'{host}' is not a valid proxy destination"))?;
+
     let connected = Connected(Some(TokioIo::new(stream)));
     let way = proxy.uri().clone();
     let opened = match way.scheme_str() {
@@ -208,6 +209,7 @@ pub(crate) async fn tunnel(
             other.unwrap_or_default()
         )),
     };
+
     let opened = opened.map_err(|why| {
         let name = proxy.uri().authority().map_or("", |place| place.as_str());
         format!("the proxy {name} cannot connect to {host}:{port}: {why}")

@@ -86,6 +86,7 @@ impl Cache {
         let came = Instant::now();
         let turn = self.turn(name);
         let _turn = turn.lock().await;
+
         let mut since = Instant::now();
         let mut is_private = None;
         if let Some(entry) = lock(&self.names).get(name) {
@@ -99,10 +100,12 @@ impl Cache {
                 }
             }
         }
+
         let found = query(since, is_private).await;
         let mut names = lock(&self.names);
         let entry = names.entry(name.into()).or_default();
         let now = Instant::now();
+
         match found {
             Ok((answer, seconds)) => {
                 entry.failing_since = None;

@@ -106,6 +106,7 @@ pub(super) async fn query_in_order(
     } else {
         0
     };
+
     let mut failures = vec![String::new(); count];
     let mut is_answered = false;
     for attempt in 0..system.attempts {
@@ -113,12 +114,14 @@ pub(super) async fn query_in_order(
         for turn in 0..count {
             let at = (first + turn) % count;
             let server = &system.servers[at];
+
             let turns_left = (system.attempts - attempt) * count - turn;
             let server_timeout = server_timeout(system, server, until, turns_left);
             let asked = exchange(server.address, question, system.by_tcp);
             let record_response = timeout(server_timeout, asked).await;
             let record_response =
                 record_response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
+
             let was_dead = server.is_dead();
             server.record_response(record_response.is_ok());
             let words = match record_response
@@ -143,6 +146,7 @@ pub(super) async fn query_in_order(
             failures[at] = format!("{} {words}", server.address.ip());
         }
     }
+
     Err(LookupError {
         detail: failures.join(", "),
         is_answered,

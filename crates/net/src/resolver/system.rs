@@ -128,6 +128,7 @@ impl SystemConfig {
                 text.push_str(&format!("\n{key} {value}\n"));
             }
         }
+
         let (config, _) = Config::parse_with_errors(text.as_bytes());
         let named = config.nameservers.iter().take(SERVERS_MAX);
         let mut servers: Vec<_> = named
@@ -138,6 +139,7 @@ impl SystemConfig {
             let local = SocketAddr::from((Ipv4Addr::LOCALHOST, files.port));
             servers.push(Server::new(local));
         }
+
         let switch = files.text("nsswitch.conf", &mut is_complete);
         let services = services(&switch);
         let (uses_hosts, uses_dns, is_dns_first) = order(&services);
@@ -146,6 +148,7 @@ impl SystemConfig {
         } else {
             HashMap::new()
         };
+
         Self {
             hosts,
             servers,

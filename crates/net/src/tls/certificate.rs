@@ -73,6 +73,7 @@ fn classify(
 ) -> (Reason, String) {
     let seconds = |at: &UnixTime| i64::try_from(at.as_secs()).unwrap_or(i64::MAX);
     let here = date(seconds(&now));
+
     match error {
         PathError::CertExpired { not_after, .. } => {
             let ended = seconds(not_after);

@@ -188,12 +188,14 @@ impl Verifier {
             check_validity(&parsed, now)?;
             return Ok(validity_of(leaf));
         }
+
         if self.version_1_key(leaf).is_some() {
             let (_, parsed) = X509Certificate::from_der(leaf).map_err(|_| PathError::BadDer)?;
             check_validity(&parsed, now)?;
             let path = self.build_path(roots, leaf, rest, now, DEPTH);
             return path.ok_or(PathError::UnknownIssuer);
         }
+
         let entity = EndEntityCert::try_from(leaf)?;
         let found = entity.verify_for_usage(
             self.algorithms.all,
@@ -247,6 +249,7 @@ impl Verifier {
         if usage.is_some_and(|it| !it.value.server_auth && !it.value.any) {
             return None;
         }
+
         let intermediates_below = u32::try_from(DEPTH - depth).ok()?;
         let signs = |issuer: &CertificateDer<'_>, is_root: bool| {
             X509Certificate::from_der(issuer).is_ok_and(|(_, by)| {
@@ -266,9 +269,11 @@ impl Verifier {
                     && self.is_signed(&cert, &by)
             })
         };
+
         if roots.certificates.iter().any(|root| signs(root, true)) {
             return Some(validity_of(below));
         }
+
         let depth = depth.checked_sub(1)?;
         let mut above = rest
             .iter()

@@ -59,11 +59,13 @@ pub(super) fn context(
         reason = "this crate builds the TLS clients"
     )]
     let mut context = SslContext::builder(SslMethod::tls_client())?;
+
     // Level 0 allows TLS 1.0, SHA-1 handshake signatures and 1024-bit DH groups.
     context.set_security_level(0);
     context.set_cipher_list(CIPHERS)?;
     context.set_groups_list(GROUPS)?;
     context.set_sigalgs_list(SIGNATURES)?;
+
     context.set_options(
         SslOptions::ALL
             | SslOptions::NO_TICKET
@@ -76,12 +78,14 @@ pub(super) fn context(
             | SslMode::RELEASE_BUFFERS,
     );
     context.set_session_cache_mode(SslSessionCacheMode::OFF);
+
     let mut alpn = Vec::new();
     for name in protocols {
         alpn.push(u8::try_from(name.len()).expect("protocol names are short constants"));
         alpn.extend_from_slice(name);
     }
     context.set_alpn_protos(&alpn)?;
+
     if let Some((chain, key)) = identity
         && let Some((leaf, intermediates)) = chain.split_first()
     {
@@ -91,6 +95,7 @@ pub(super) fn context(
         }
         context.set_private_key(&*PKey::private_key_from_der(key.secret_der())?)?;
     }
+
     Ok(context.build())
 }
 
@@ -113,6 +118,7 @@ pub(super) async fn handshake(
         let detail = format!("cannot set up OpenSSL: {error}");
         Failure::Fatal(ProbeError::local(InconclusiveReason::Unable, detail))
     })?;
+
     let result = Pin::new(&mut stream).connect().await;
     let verified = lock(&verified).take();
     let verifies = target.setup.verifier.roots.is_some();
@@ -128,12 +134,14 @@ pub(super) async fn handshake(
         (None, Ok(())) if verifies => return Err(invalid("the server sent no certificate")),
         (None, Ok(())) => peer_chain(stream.ssl()).first().and_then(validity_of),
     };
+
     let has_short_key = verifies && has_short_key(stream.ssl());
     let stream = Box::new(TlsStream::OpenSsl(stream));
     connector.trace.set_fallback(Some(Arc::new(TlsFallback {
         version: stream.version().to_string().into(),
         cipher: stream.cipher().into(),
     })));
+
     if has_short_key {
         record_certificate(connector, target, &stream, validity);
         return Err(invalid("the server's RSA key has fewer than 2048 bits"));
@@ -151,6 +159,7 @@ fn session(
     verified: &Arc<Mutex<Verified>>,
 ) -> Result<Ssl, ErrorStack> {
     let mut ssl = Ssl::new(target.setup.openssl()?)?;
+
     let mut max = target.setup.max_version.unwrap_or(TlsVersion::V1_3);
     if offer == Offer::Minimal {
         max = max.min(TlsVersion::V1_2);
@@ -162,12 +171,15 @@ fn session(
         // Like rustls, level 1 rejects SHA-1 handshake signatures.
         ssl.set_security_level(1);
     }
+
     if let ServerName::DnsName(name) = &target.name {
         ssl.set_hostname(name.as_ref())?;
     }
+
     if target.setup.verifier.roots.is_none() {
         return Ok(ssl);
     }
+
     let verifier = Arc::clone(&target.setup.verifier);
     let name = target.name.clone();
     let verified = Arc::clone(verified);

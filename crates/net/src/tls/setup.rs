@@ -134,6 +134,7 @@ impl TlsConfig {
             ends: ExpiryCache::default(),
             is_deferred: options.keeps_rejected,
         });
+
         #[expect(
             clippy::disallowed_methods,
             reason = "this crate builds the TLS clients"
@@ -143,6 +144,7 @@ impl TlsConfig {
             .map_err(|error| error.to_string())?
             .dangerous()
             .with_custom_certificate_verifier(Arc::clone(&verifier) as _);
+
         let identity = options.client.as_ref().map(identity).transpose()?;
         let mut config = match &identity {
             None => config.with_no_client_auth(),
@@ -152,6 +154,7 @@ impl TlsConfig {
                 config.with_client_cert_resolver(Arc::new(signer))
             }
         };
+
         config.alpn_protocols = match options.alpn {
             Alpn::Http => vec![b"http/1.1".to_vec()],
             Alpn::Http1And2 => vec![b"h2".to_vec(), b"http/1.1".to_vec()],
@@ -160,6 +163,7 @@ impl TlsConfig {
         };
         // A resumed session reports its original certificate, even if the server has replaced it.
         config.resumption = Resumption::disabled();
+
         Ok(Self {
             config: Arc::new(config),
             verifier,
