@@ -10,6 +10,7 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
     if items.len() < 3 {
         return None;
     }
+
     let mut shared: BTreeMap<(u8, String), usize> = BTreeMap::new();
     for item in items {
         let subject = &item.subject;
@@ -38,9 +39,11 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
             );
         }
     }
+
     let nearly_all = items.len() - items.len() / 10;
     let common = shared.into_iter().filter(|(_, count)| *count >= nearly_all);
     let ((_, property), count) = common.min_by_key(|((rank, _), _)| *rank)?;
+
     let quantity = if count == items.len() {
         "All".to_owned()
     } else {

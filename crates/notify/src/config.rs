@@ -76,6 +76,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     if name.is_none() && decoder.errors.count() == before {
         decoder.error(at, "a sink needs a 'name'");
     }
+
     let is_switch_filtered = fields.has("alive")
         && ["states", "unchecked", "match", "after", "remind"]
             .iter()
@@ -91,6 +92,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     ]
     .iter()
     .any(|key| fields.has(key));
+
     let timeout = fields.read(decoder, "timeout", Decoder::duration);
     let mut sink = filter(decoder, &mut fields, name.as_deref().unwrap_or("unnamed"));
     let route = net::http_client::route::route(decoder, &mut fields);
@@ -98,6 +100,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     let style = StyleKeys::take(&mut fields);
     // An invalid 'states' selects nothing too.
     let has_no_alerts = sink.subscriptions == NO_STATES && decoder.errors.count() == before;
+
     let mut given = KINDS.iter().filter(|kind| fields.has(kind.name));
     let (Some(kind), None) = (given.next(), given.next()) else {
         // A misspelled kind is reported as an unknown key, which gives a suggestion.
@@ -113,6 +116,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         }
         return None;
     };
+
     sink.deadline = timeout.unwrap_or(kind.timeout);
     let style = style.read(decoder, kind, source);
     sink.hours = hours.and_then(|node| match kind.name {
@@ -123,6 +127,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         ),
         _ => crate::hours::read(decoder, node, style.zone.clone()),
     });
+
     let mut parser = Parser {
         style,
         decoder,
@@ -139,6 +144,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     crate::lint::placeholders(&mut parser, &settings, false);
     crate::lint::message(&mut parser);
     let channel = (kind.parse)(&mut parser, settings);
+
     let wants = parser.sink.subscriptions;
     if has_no_alerts && !crate::carries_bulletins(kind.name) {
         parser.warn("only mail, chat, push services and webhooks can serve a status page; remove 'alerts: false' from");
@@ -158,6 +164,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
     } else if parser.sink.remind.is_some() && parser.sink.repeat.is_some() {
         parser.warn("Alertmanager decides about reminders; remove 'remind' from");
     }
+
     let Parser {
         sink,
         every,

@@ -99,6 +99,7 @@ impl Endpoint {
             default_url = Some(url(decoder, kind, &node)?);
             node.kind = Kind::Map(Vec::new());
         }
+
         let mut fields = decoder.fields("the sink's settings", node)?;
         let headers = fields.take("headers");
         let url = fields.read(decoder, "url", url).or(default_url);
@@ -110,6 +111,7 @@ impl Endpoint {
                 let value = Secret::new(&decoder.expanded(&key.text, &value).unwrap_or_default());
                 endpoint.headers.push((key.text.into_owned(), value));
             }
+
             let mut keys = Keys {
                 decoder,
                 fields: &mut fields,
@@ -119,11 +121,13 @@ impl Endpoint {
             let rest = rest(&mut keys).inspect_err(|_| key = keys.missing)?;
             Ok((endpoint, rest))
         });
+
         fields.finish(decoder, &[]);
         let parsed =
             parsed.map_err(|missing| Diagnostic::missing(key, format!("'{kind}' needs {missing}")));
         let (endpoint, rest) = decoder.value(parser.at, parsed)?;
         decoder.value(parser.at, endpoint.check_headers())?;
+
         parser.connects_to(&endpoint);
         Some((endpoint, rest))
     }

@@ -78,6 +78,7 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
         let one = item(subject, kind, None);
         all.extend([1, 3].map(|count| message(sink, Act::Begins, vec![one.clone(); count])));
     }
+
     let outage = item(
         overall(State::Down, "down from ap (refused), up from eu"),
         Kind::Outage,
@@ -90,11 +91,13 @@ pub(crate) fn of_every_state(sink: &str) -> Vec<Message> {
     );
     let of_zones = [outage, partial, item(zone("office"), Kind::Outage, None)];
     all.extend(of_zones.map(|one| message(sink, Act::Begins, vec![one])));
+
     for end in [End::Well, End::Paused, End::Gone] {
         let subject = Subject::example("web", State::Up, "");
         let ended = item(subject, Kind::Outage, Some((Wall(90_000), end)));
         all.push(message(sink, Act::Ends, vec![ended]));
     }
+
     let mut unchecked = Subject::example("web", State::Unknown, "no uplink");
     unchecked.is_unchecked = true;
     for (act, ended) in [

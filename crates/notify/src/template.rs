@@ -167,6 +167,7 @@ impl Template {
         let render_as =
             |text, escape| render_for(escape, text, context).map(|it| escape.apply(&it));
         let json_as = |text, escape| render_as(text, escape).and_then(valid_json);
+
         let (kind, body) = match self {
             Self::Default => return Ok((JSON, context.to_string().into_bytes())),
             Self::Tree(tree) => {

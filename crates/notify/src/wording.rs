@@ -435,6 +435,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
     if is_test(item) {
         return "Test notification".to_owned();
     }
+
     let name = item.subject.title();
     let lasted = lasted_text(item, now);
     if let Some((_, end)) = item.ended {
@@ -503,6 +504,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
             }
         };
     }
+
     let reminder = match item.times {
         0 => String::new(),
         times => format!(" after {lasted} (reminder {times})"),
@@ -514,6 +516,7 @@ fn headline(item: &Item, now: Wall, width: usize) -> String {
     if let Some(zones) = by_zone(item) {
         return format!("{name} is {still}{}{reminder}", shortened(&zones, width));
     }
+
     match item.kind {
         Kind::Outage if item.subject.is_node => {
             format!(
@@ -593,6 +596,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
         }
         line.push_str(&format!(", since {}", format_time(item.since, zone)));
     }
+
     if let Some((_, end)) = item.ended
         && matches!(
             item.kind,
@@ -613,6 +617,7 @@ pub(crate) fn line(item: &Item, now: Wall, zone: &TimeZone, width: usize) -> Str
             line.push_str(&format!(" and lasted {}", lasted_text(item, now)));
         }
     }
+
     if let Some(held_by) = &item.held_by {
         line.push_str(&format!(
             "; previously silenced by '{}'",

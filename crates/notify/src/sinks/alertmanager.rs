@@ -70,6 +70,7 @@ impl SinkKind for Alertmanager {
             .iter()
             .map(|item| alert(item, origin, &delivery.style.zone));
         let alerts: Value = alerts.collect();
+
         let mut requests = JoinSet::new();
         for (endpoint, instance) in self.0.iter().zip(1_u64..) {
             if message.reached.contains(&instance) {
@@ -94,6 +95,7 @@ impl SinkKind for Alertmanager {
                 (instance, answer)
             });
         }
+
         let mut reached = message.reached.clone();
         let mut failures = Vec::new();
         let mut wait = Duration::MAX;
@@ -110,6 +112,7 @@ impl SinkKind for Alertmanager {
                 Err(_) => failures.push(Answer::Lost("internal error".into())),
             }
         }
+
         let missed = failures.len() + requests.len();
         tokio::spawn(tokio::time::timeout(STRAGGLERS, requests.join_all()));
         if !reached.is_empty() {
@@ -122,6 +125,7 @@ impl SinkKind for Alertmanager {
             );
             return Answer::Partial(reached, why.into());
         }
+
         // A possible delivery counts most, and a failure is permanent only if it is so everywhere.
         let failure = failures.into_iter().min_by_key(|answer| match answer {
             Answer::Lost(_) => 0,
@@ -145,10 +149,12 @@ fn alert(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
     labels.insert(noun(subject).to_owned(), &subject.name);
     labels.insert("alertname".to_owned(), alert_name(subject, item.kind));
     labels.retain(|_, value| !value.is_empty());
+
     let until = match item.ended {
         Some(_) => origin.now,
         None => Wall(origin.now.0 + EXPIRY),
     };
+
     // Repeats are not reminders: Alertmanager sends those itself.
     let one = [Item {
         times: 0,
@@ -165,6 +171,7 @@ fn alert(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
     if let Some((_, url)) = links(subject).find(|(key, _)| key.starts_with("runbook")) {
         annotations["runbook_url"] = url.into();
     }
+
     json!({
         "labels": labels,
         "annotations": annotations,

@@ -63,8 +63,10 @@ impl SinkKind for Exec {
             let why = "a sink that was created through the API cannot run programs";
             return Answer::Refused(why.into());
         }
+
         let message = context(delivery.message, delivery.origin, &delivery.style.zone);
         let text = |key: &str| message[key].as_str().unwrap_or_default();
+
         let mut command = self.command();
         command
             .env("ROUNDSMAN_EVENT", text("event"))
@@ -76,6 +78,7 @@ impl SinkKind for Exec {
             .stdout(Stdio::null())
             .stderr(Stdio::piped())
             .process_group(0);
+
         let mut child = match command.spawn() {
             Ok(child) => child,
             Err(error) => {
@@ -84,6 +87,7 @@ impl SinkKind for Exec {
         };
         delivery.client.begin_sending();
         let mut group = KillOnDrop(child.id());
+
         let body = message.to_string();
         let mut stdin = child.stdin.take().expect("stdin is piped");
         let mut stderr = child.stderr.take().expect("stderr is piped");
@@ -97,6 +101,7 @@ impl SinkKind for Exec {
             let _ = tokio::io::copy(&mut stderr, &mut tokio::io::sink()).await;
             kept
         });
+
         let Ok(Ok(status)) = timeout(self.timeout, child.wait()).await else {
             return Answer::Lost(
                 format!("the program did not exit within {:?}", self.timeout).into(),
@@ -106,6 +111,7 @@ impl SinkKind for Exec {
         if status.success() {
             return Answer::Delivered;
         }
+
         let mut why = format!("the program failed with {status}");
         if let Ok(Ok(errors)) = timeout(STDERR_WAIT, errors).await
             && !errors.is_empty()

@@ -73,6 +73,7 @@ impl SinkKind for Mail {
         if route.proxy != Proxy::FromEnvironment {
             decoder.error(parser.at, "'mail' does not support 'proxy'");
         }
+
         let mut fields = decoder.fields("'mail'", node)?;
         let server = fields.read(decoder, "server", Decoder::expanded);
         const MODES: [(&str, Encryption); 3] = [
@@ -81,11 +82,13 @@ impl SinkKind for Mail {
             ("none", Encryption::None),
         ];
         let encryption = fields.read(decoder, "tls", |d, k, n| d.choice(k, n, &MODES));
+
         let user = fields.read(decoder, "user", Decoder::expanded);
         let password = secret(decoder, &mut fields, ("password", "password_file"));
         if user.is_some() != password.is_some() {
             decoder.error(at, "'user' and 'password' must be set together");
         }
+
         let before = decoder.errors.count();
         let addresses = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
             let text = r.expanded(key, node)?;
@@ -100,12 +103,14 @@ impl SinkKind for Mail {
         let to = to.into_iter().flatten();
         let to = Vec::from_iter(to.filter_map(|n| addresses(decoder, "to", &n)).flatten());
         fields.finish(decoder, &[]);
+
         let (Some(server), Some(from), false) = (server, from, to.is_empty()) else {
             if decoder.errors.count() == before {
                 decoder.error(at, "'mail' needs 'server', 'from' and 'to'");
             }
             return None;
         };
+
         let (is_smtps, server) = match server.split_once("://") {
             Some((scheme, rest)) => (scheme == "smtps", rest.trim_end_matches('/')),
             None => (false, &*server),
@@ -118,6 +123,7 @@ impl SinkKind for Mail {
         } else {
             Encryption::StartTls
         };
+
         if encryption == Some(Encryption::None) && route.tls.is_some() {
             parser.warn(UNUSED_TLS);
         }
@@ -127,6 +133,7 @@ impl SinkKind for Mail {
                 "'server' must be HOST or HOST:PORT; put credentials in 'user' and 'password'";
             parser.decoder.error(at, message);
         }
+
         parser.hosts.push(host.to_owned());
         parser
             .sink
@@ -281,6 +288,7 @@ impl Mail {
             reached: message.reached.clone(),
             ..Progress::default()
         };
+
         for (to, mail) in mails {
             let earlier = progress.reached.clone();
             let has_sent = earlier.len() > message.reached.len();
@@ -292,6 +300,7 @@ impl Mail {
                 let why = "the server is slow; the other recipients follow in the next attempt";
                 return Answer::Partial(earlier, why.into());
             }
+
             let Err(answer) = self
                 .transact(connection, message, to, mail, &mut progress)
                 .await
@@ -333,6 +342,7 @@ impl Mail {
         let options = Vec::from_iter(is_utf8.then_some(MailParameter::SmtpUtfEight));
         let from = commands::Mail::new(Some(self.from.email.clone()), options);
         connection.command(from).await.map_err(failure)?;
+
         let before = progress.reached.len();
         for mailbox in to {
             let email = &mailbox.email;
@@ -355,6 +365,7 @@ impl Mail {
             tracing::error!(event = "mail_recipient_refused", sink = &*message.sink, to = %email, why, "the mail server refused a recipient");
             progress.failures.push(format!("{email}: {why}"));
         }
+
         if progress.reached.len() == before {
             // If this fails, so does the next transaction.
             if to.len() < self.to.len() {
@@ -362,6 +373,7 @@ impl Mail {
             }
             return Ok(());
         }
+
         connection.command(commands::Data).await.map_err(failure)?;
         connection.message(mail).await.map(drop).map_err(|error| {
             let why = self.describe(&error).into();

@@ -32,6 +32,7 @@ impl SinkKind for Webhook {
             let body = keys.fields.take("body").map(|node| template(node, escape));
             Ok(body.unwrap_or_default())
         })?;
+
         // Render samples now, so that template errors appear before the first outage.
         let origin = origin();
         let samples = match parser.source {
@@ -44,6 +45,7 @@ impl SinkKind for Webhook {
                 Vec::from_iter(all.map(|it| context(&it, &origin, &parser.style.zone)))
             }
         };
+
         let mut caveats = BTreeSet::new();
         for mut sample in samples {
             parser.decoder.value(parser.at, body.render(&sample))?;
@@ -57,6 +59,7 @@ impl SinkKind for Webhook {
             parser.warn_about_template(caveat);
         }
         crate::lint::template(parser, &body);
+
         if !has_body && endpoint.url.host_str() == Some("discord.com") {
             parser.warn("Discord rejects the default body; replace 'webhook' with 'discord' in");
         }

@@ -89,8 +89,10 @@ impl Budget {
         if name == "$assign" {
             return self.walk(input, 1, true).map(drop);
         }
+
         let sizes = arguments.iter().map(|a| self.walk(a, 0, name == "$method"));
         let extra = sizes.sum::<Result<usize, Error>>()?;
+
         if SHALLOW.contains(&name) {
             let is_direct = input.kind() == ValueKind::Seq && name != "$slice";
             let scanned = input
@@ -99,6 +101,7 @@ impl Budget {
                 .and_then(|all| all.enumerator_len());
             return self.charge(bytes(input) + scanned.unwrap_or(0) * VALUE);
         }
+
         let size = self.read(input)?;
         let count = input.len().unwrap_or(size / VALUE);
         let (times, each) = match name {

@@ -135,6 +135,7 @@ impl Escape {
     pub(super) fn install(self, environment: &mut Environment<'static>) {
         protect::install(environment);
         self.install_encoders(environment);
+
         let join = Value::from_function(filters::join);
         environment.add_filter(
             "join",
@@ -156,6 +157,7 @@ impl Escape {
                 })
             },
         );
+
         let special = self.special();
         let trusted = if self == Self::Form { "%&=+" } else { special };
         let safe = Value::from_function(move |text: String| {
@@ -164,6 +166,7 @@ impl Escape {
         environment.add_filter("safe", move |state: &State<'_, '_>, value: &Value| {
             safe.call(state, &[printable(value)])
         });
+
         // The text of a `set` or `filter` block is the template's own, apart from the values in it.
         environment.add_filter("$captured", move |text: &Value| {
             map_text(text, &|text| {
@@ -175,6 +178,7 @@ impl Escape {
                 parts.collect()
             })
         });
+
         environment.set_formatter(move |out, state, value| {
             let value = match state.auto_escape() {
                 AutoEscape::None => printable(value),

@@ -181,6 +181,7 @@ impl Sandbox {
             return Err(exceeded("the template is longer than 256 KiB"));
         }
         self.budget.charge(source.len() * 32)?;
+
         let mut prepared = String::new();
         let mut copied = 0;
         let mut tag = 0;
@@ -189,6 +190,7 @@ impl Sandbox {
         let mut branches = 0;
         let mut starts_argument = false;
         let whitespace = WhitespaceConfig::default();
+
         for token in machinery::tokenize(source, is_expression, SyntaxConfig, whitespace) {
             let (token, span) = token?;
             let end = span.end_offset as usize;
@@ -210,6 +212,7 @@ impl Sandbox {
                 }
                 _ => {}
             }
+
             starts_argument = matches!(token, Token::ParenOpen | Token::Comma);
             tokens += 1;
             if tokens.max(branches) > CHAIN_MAX {
@@ -219,6 +222,7 @@ impl Sandbox {
                 ));
             }
         }
+
         Ok(prepared + &source[copied..])
     }
 }
@@ -233,6 +237,7 @@ fn metered<'s>(
     use Instruction as I;
     let call = |filter, arguments| I::ApplyFilter(filter, Some(arguments), !0);
     let flat = |cost: usize| [I::LoadConst(cost.into()), call("$flat", 1), I::DiscardTop];
+
     let mut all = Vec::new();
     let mut moved = Vec::new();
     for (at, instruction) in (0..).map_while(|at| Some((at, code.get(at)?))) {
@@ -249,17 +254,20 @@ fn metered<'s>(
             I::Iterate(end) => all.extend(flat(64 + 4 * end.abs_diff(at) as usize)),
             _ => {}
         }
+
         if let (I::LoadConst(value), Some(syntax)) = (instruction, syntax) {
             all.push(I::LoadConst(map_text(value, &|it| {
                 syntax.protect_literal(it)
             })));
             continue;
         }
+
         let Some((name, count)) = operands(instruction) else {
             all.push(instruction.clone());
             all.extend(matches!(instruction, I::EndCapture).then(|| call("$captured", 1)));
             continue;
         };
+
         all.extend([I::BuildList(count), I::LoadConst(name.into())]);
         all.push(call("$before", 2));
         if syntax.is_some() {
@@ -269,6 +277,7 @@ fn metered<'s>(
         // Unpacking pushes the count, which only an instruction without a fixed count expects.
         all.extend(count.map(|_| I::DiscardTop));
         all.push(instruction.clone());
+
         if let I::Add
         | I::Mul
         | I::Slice
@@ -280,6 +289,7 @@ fn metered<'s>(
             all.extend([I::LoadConst(name.into()), call("$after", 2)]);
         }
     }
+
     moved.push(all.len());
     let mut metered = Instructions::new(NAME, code.source());
     for mut instruction in all {
