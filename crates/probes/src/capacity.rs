@@ -110,16 +110,19 @@ impl Run<'_> {
         let overruns = || lock(&capacity.overruns);
         let probe = std::ptr::from_ref(self.options).addr();
         overruns().retain(|(_, thread)| thread.strong_count() > 0);
+
         // A dialogue evaluates after every read, which could stop its clock indefinitely.
         let is_spent = self.trace.untimed_total() > WAIT_MAX + EVALUATION_MAX;
         if is_spent || overruns().iter().any(|(known, _)| *known == probe) {
             return Err(overrun());
         }
+
         let size = mebibytes(memory).clamp(THREAD_MIB, EVALUATIONS_MIB / 3 * 2);
         let permit = Arc::new(
             self.acquire(&capacity.evaluations, size, "evaluation thread")
                 .await?,
         );
+
         let running = Arc::downgrade(&permit);
         let (sender, result) = oneshot::channel();
         let spawned = thread::Builder::new()
@@ -134,6 +137,7 @@ impl Run<'_> {
                 format!("cannot start a thread: {error}"),
             )
         })?;
+
         match self.trace.untimed(timeout(EVALUATION_MAX, result)).await {
             Ok(result) => result.map_err(|_| {
                 ProbeError::local(

@@ -228,6 +228,7 @@ impl Preparer<'_> {
             Some(path) => Some(self.file(path)?),
             None => None,
         };
+
         let name = match &tls.server_name {
             Some(name) => {
                 let name = self.expanded_address(name)?;
@@ -238,10 +239,12 @@ impl Preparer<'_> {
         if name.is_none() {
             self.error("invalid TLS server name; set 'server_name' to a host name or IP address");
         }
+
         let client = match &tls.client {
             Some(client) => Some((self.file(&client.0)?, self.file(&client.1)?)),
             None => None,
         };
+
         let setup = self.shared.tls.get(TlsOptions {
             ca,
             client,
@@ -255,6 +258,7 @@ impl Preparer<'_> {
                 .unwrap_or("the system's CA certificates");
             self.error(format!("{place}: {error}"));
         });
+
         Some(TlsTarget {
             setup: setup.ok()?,
             name: name?,

@@ -229,6 +229,7 @@ fn definition_from(
     let probe = probe(decoder, &mut fields);
     decoder.compiled = None;
     let timing = Timing::read(decoder, &mut fields);
+
     let from = locations::read(decoder, &mut fields);
     let is_push = matches!(probe, Some(Probe::Push(_)));
     if let Some((Some(_), at)) = from
@@ -243,6 +244,7 @@ fn definition_from(
     {
         decoder.error(*at, NEEDS_NODE);
     }
+
     let paused = paused(decoder, &mut fields);
     let ignore_uplink = fields.read_at(decoder, "ignore_uplink", Decoder::boolean);
     if let Some((true, at)) = ignore_uplink
@@ -253,6 +255,7 @@ fn definition_from(
             "'ignore_uplink' does not apply to a 'push' target; remove it",
         );
     }
+
     let labels = fields.take("labels").and_then(|n| labels(decoder, n));
     let group = fields.read(decoder, "group", |r, k, n| {
         let group = r.expanded(k, n)?;
@@ -260,6 +263,7 @@ fn definition_from(
     });
     let alerting = alerting::read(decoder, &mut fields, &defaults.notify);
     fields.finish(decoder, &LATER);
+
     if decoder.errors.count() > before {
         // Report this error too, unless it could result from a value that failed to parse.
         if timing.interval.is_some() && timing.timeout.is_some() {
@@ -267,6 +271,7 @@ fn definition_from(
         }
         return None;
     }
+
     let probe = probe?;
     let (interval, timeout) = schedule(decoder, &timing, defaults, probe.default_timeout(), at)?;
     // Other nodes cannot confirm a probe of this node's own machine.
@@ -279,6 +284,7 @@ fn definition_from(
     let mut confirm = votes;
     timing.apply(&mut rule, &mut confirm);
     let is_inherited = |from: &Locations| !is_push && (!needs_node || from.node().is_some());
+
     let definition = Definition {
         title: title.filter(|title| *title != name),
         name,
@@ -298,9 +304,11 @@ fn definition_from(
             |(from, _)| from,
         ),
     };
+
     // The checks above have better positions; this one catches any that they miss.
     let checked = definition.check().map_err(|error| error.to_string());
     decoder.value(at, checked)?;
+
     let subject = source.unwrap_or_else(|| definition.title());
     let mut warn = |message| decoder.warnings.add(message, subject);
     lint::check((&definition, &probe), source.is_none(), &mut warn);

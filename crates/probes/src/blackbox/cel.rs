@@ -89,10 +89,12 @@ fn instrument(
             "more than {DEPTH_MAX} levels"
         )));
     }
+
     if matches!(&node.expr, Expr::Ident(name) if scope.contains(name)) {
         wrap(node, TICK);
         return Ok(());
     }
+
     let mut visit = |child: &mut IdedExpr, is_copied: bool| {
         instrument(child, scope, depth + 1)?;
         if is_copied {
@@ -100,6 +102,7 @@ fn instrument(
         }
         Ok(())
     };
+
     match &mut node.expr {
         Expr::Literal(_) => {}
         // The accumulators of macros start with '@'.

@@ -44,11 +44,13 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
     for phase in ["connect", "request", "resolve"] {
         gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
+
     let name = Name::from_str_relaxed(&module.name);
     let mut name = name.map_err(|error| format!("invalid 'query_name': {error}"))?;
     name.set_fqdn(true);
     let mut question = Query::query(name, RecordType::from(module.kind));
     question.set_query_class(DNSClass::from(module.class));
+
     let use_stream = match (&*module.transport, module.over_tls) {
         ("" | "udp", false) => false,
         ("tcp", _) => true,
@@ -58,6 +60,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
             );
         }
     };
+
     let target = parse_target(
         &probing.request.target,
         if module.over_tls { 853 } else { 53 },
@@ -71,6 +74,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
         endpoint,
         module.over_tls.then(secure).transpose()?,
     );
+
     let timings = Timings(gauges, Trace::start());
     let request = request(question, module.is_recursive);
     let run = probing.run(&options, &timings.1);
@@ -83,6 +87,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &DnsModule) -> Result<boo
         let response = over_udp(server, module.source, &request).await;
         response.map_err(|error| ProbeError::io(&error, Phase::Processing, Some(server)))?
     };
+
     if response.metadata.truncation {
         gauges.log("the response is truncated; set 'transport_protocol' to tcp");
     }
@@ -113,6 +118,7 @@ fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bo
         response.metadata.response_code
     ));
     gauges.set("probe_dns_query_succeeded", 1.0);
+
     let sections = [
         (
             "answer",
@@ -139,6 +145,7 @@ fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bo
             f64::from(u32::try_from(records.len()).unwrap_or(u32::MAX)),
         );
     }
+
     if RecordType::from(module.kind) == RecordType::SOA {
         let mut serials = response
             .answers
@@ -149,6 +156,7 @@ fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bo
             });
         gauges.set("probe_dns_serial", serials.next_back().unwrap_or_default());
     }
+
     let is_expected = match &module.codes {
         None => code == 0,
         Some(names) => {
@@ -160,6 +168,7 @@ fn evaluate(probing: &Probing<'_>, module: &DnsModule, response: &Message) -> bo
         gauges.log("the response code is not in 'valid_rcodes'");
         return false;
     }
+
     sections.iter().all(|(section, _, records, rules)| {
         let verdict = check_records(rules, records);
         if let Err(reason) = verdict {

@@ -21,6 +21,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     gauges.set("probe_grpc_ssl", 0.0);
     gauges.set("probe_grpc_status_code", 0.0);
     set_serving(probing, None);
+
     // The scheme and the path of a URL have no effect.
     let text = &*probing.request.target;
     let text = text
@@ -32,6 +33,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
+
     // This value remains after an error or a timeout.
     gauges.set("probe_grpc_status_code", UNAVAILABLE);
     let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::Grpc);
@@ -40,6 +42,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     let start = Instant::now();
     let run = probing.run(&options, &trace);
     let request = request(probing, module, &target);
+
     let response = async {
         let socket = connect(&run).await?;
         gauges.set("probe_grpc_ssl", f64::from(module.uses_tls));
@@ -48,11 +51,13 @@ pub(super) async fn run(probing: &Probing<'_>, module: &GrpcModule) -> Result<bo
     }
     .await;
     gauges.add_phase(DURATION, "check", start.elapsed());
+
     let response = response.inspect_err(|error| {
         if let Some(Reason::Status(status)) = error.reason() {
             gauges.set("probe_grpc_status_code", code_for_http(status));
         }
     })?;
+
     gauges.set("probe_grpc_status_code", f64::from(response.code));
     set_serving(probing, response.serving);
     Ok(response.serving == Some("SERVING"))

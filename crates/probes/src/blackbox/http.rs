@@ -43,6 +43,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     if module.has_json_rules() {
         gauges.set("probe_failed_due_to_cel", 0.0);
     }
+
     let target = &probing.request.target;
     let lower = target.to_ascii_lowercase();
     let has_scheme = lower.starts_with("http://") || lower.starts_with("https://");
@@ -57,9 +58,11 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
             .resolve(&endpoint, module.ip.0, Some(DURATION))
             .await?;
     }
+
     for phase in ["connect", "processing", "tls", "transfer"] {
         gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
+
     let mut request = request(probing, module, &url)?;
     if let Some(settings) = &module.oauth {
         request.set("Authorization", oauth::fetch(probing, settings).await?);
@@ -68,6 +71,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &HttpModule) -> Result<bo
     if let Some(proxy) = &module.proxy {
         proxy.secrets(&mut gauges.secrets.borrow_mut());
     }
+
     let mut client = Prober {
         probing,
         module,
@@ -147,6 +151,7 @@ impl Client for Prober<'_> {
         let gauges = &self.probing.gauges;
         let request = &self.adapt(request, url);
         let is_tls = url.scheme() == "https";
+
         let alpn = if module.no_http2 {
             Alpn::Http
         } else {
@@ -160,6 +165,7 @@ impl Client for Prober<'_> {
                 probing.secure_as(&module.tls, &name, alpn)
             }
         };
+
         let endpoint = Endpoint {
             host: self.resolved.as_ref().unwrap_or(&endpoint.host).clone(),
             port: endpoint.port,
@@ -170,6 +176,7 @@ impl Client for Prober<'_> {
             // A proxy filters by name, and may see other addresses than this node does.
             options.endpoint = endpoint_of(url).ok_or("the target has no host")?;
         }
+
         gauges.clear_tls();
         let trace = Trace::start();
         let run = probing.run(&options, &trace);
@@ -179,6 +186,7 @@ impl Client for Prober<'_> {
                 gauges.add_phase(DURATION, label, times.get(phase));
             }
         };
+
         gauges.log(format!("requesting {}", redacted(url)));
         let socket = connect(&run).await.inspect_err(|_| {
             // The exporter omits this metric, so its expiry alerts resolve once a certificate expires.
@@ -196,12 +204,14 @@ impl Client for Prober<'_> {
             );
         }
         probing.certified(&socket, &trace, &module.tls);
+
         let is_http2 = http2::is_negotiated(&socket);
         let mut response = Response::new(read_options(module, request));
         // A proxy selects the site by the request line, in which Go repeats the `Host` header.
         let site = format!("http://{}", String::from_utf8_lossy(request.header("Host")));
         let origin = endpoint_of(Url::parse(&site).as_ref().unwrap_or(url));
         let origin = origin.ok_or("the target has no host")?;
+
         let result = exchange::once(&run, socket, &origin, &request.bytes(), &mut response).await;
         let is_complete = result.is_ok();
         match result.map_err(Failure::from) {
@@ -214,6 +224,7 @@ impl Client for Prober<'_> {
             ("transfer", Phase::Transfer),
         ]);
         gauges.log(format!("received status {}", response.status()));
+
         self.last = Hop {
             is_tls,
             is_http2,
@@ -278,6 +289,7 @@ fn request(probing: &Probing<'_>, module: &HttpModule, url: &Url) -> Result<Requ
             headers.push((name.to_owned(), value));
         }
     };
+
     add("User-Agent", USER_AGENT.to_owned());
     if !probing.request.hostname.is_empty() {
         add("Host", probing.request.hostname.clone());
@@ -288,6 +300,7 @@ fn request(probing: &Probing<'_>, module: &HttpModule, url: &Url) -> Result<Requ
     if let Some(credentials) = &module.credentials {
         add("Authorization", authorization(credentials)?);
     }
+
     let method = if module.method.is_empty() {
         "GET"
     } else {
@@ -297,9 +310,11 @@ fn request(probing: &Probing<'_>, module: &HttpModule, url: &Url) -> Result<Requ
     let has_accept = is_given(&headers, "accept");
     check_headers(&headers)?;
     let mut request = Request::new(method, url, headers, None, false);
+
     if !has_accept {
         request.remove("Accept");
     }
+
     request.body = match &*module.body_file {
         "" => module.body.clone(),
         path => secret::read_bounded(path, BODY_MAX.into()).map_err(|it| it.to_string())?,

@@ -326,9 +326,11 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
     if is_empty(&node) {
         return Some(Module::default());
     }
+
     let mut shown = String::new();
     values::show(&node, 0, &mut shown);
     let mut unsupported = unsupported::take(&mut node);
+
     let mut module = parser.open("a module", node)?;
     let prober = module.text("prober");
     if !PROBERS.contains(&&*prober) {
@@ -338,6 +340,7 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
         );
         module.parser.warn(module.at, message);
     }
+
     let timeout = module.duration("timeout");
     if let Some((timeout, at)) = timeout
         && timeout > Duration::from_millis(9_500)
@@ -347,6 +350,7 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
         );
         module.parser.warn(at, message);
     }
+
     let mut section = |key| {
         let node = module.fields.take(key).filter(|node| !is_empty(node))?;
         if key != prober && PROBERS.contains(&&*prober) && !is_bare(&node) {
@@ -363,6 +367,7 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
     let unix = section("unix");
     let websocket = section("websocket");
     module.finish();
+
     let mut http = parser.read("http", http, http::http);
     unsupported.append(&mut http.unsupported);
     let mut lacks = Vec::new();
@@ -372,6 +377,7 @@ fn module(parser: &mut Parser, mut node: Node<'_>) -> Option<Module> {
         parser.warn(at, message);
         lacks.push(key);
     }
+
     Some(Module {
         prober,
         timeout: timeout.map(|(timeout, _)| timeout),

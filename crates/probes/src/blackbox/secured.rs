@@ -43,6 +43,7 @@ impl Probing<'_> {
                 "'max_version' is below the default minimum, TLS12; set 'min_version'".into(),
             );
         }
+
         // Renegotiation exists only up to TLS 1.2, and that limit selects OpenSSL.
         let newest = if self.renegotiates {
             TlsVersion::V1_2
@@ -50,6 +51,7 @@ impl Probing<'_> {
             TlsVersion::V1_3
         };
         let max_version = Some(tls.max_version.unwrap_or(newest).min(newest));
+
         let read = |pem: &SecretText| match pem {
             SecretText::Written(text) => Ok(text.expose().as_bytes().to_vec()),
             SecretText::File(path) => read_bounded(path, PEM_MAX).map_err(|it| it.to_string()),
@@ -60,6 +62,7 @@ impl Probing<'_> {
             (None, None) => None,
             _ => return Err("'tls_config' needs both a client certificate and its key".into()),
         };
+
         let name = name.trim_matches(['[', ']']).trim_end_matches('.');
         let name = ServerName::try_from(name.to_owned());
         Ok(TlsTarget {
@@ -87,6 +90,7 @@ impl Probing<'_> {
         let cipher = stream.cipher();
         gauges.label("probe_tls_version_info", &[("version", &version)], 1.0);
         gauges.label("probe_tls_cipher_info", &[("cipher", &cipher)], 1.0);
+
         let certificates = stream.peer_certificates();
         let parsed = certificates
             .iter()
@@ -99,6 +103,7 @@ impl Probing<'_> {
         )]
         let earliest = earliest as f64;
         gauges.set("probe_ssl_earliest_cert_expiry", earliest);
+
         // A server may also send certificates that the verified chain does not need.
         let verified = trace
             .outcome(Ok(()))
@@ -107,6 +112,7 @@ impl Probing<'_> {
         #[expect(clippy::cast_precision_loss, reason = "Unix times are below 2^53")]
         let chain = verified.map_or(NEVER, |expiry| (expiry.0 / 1_000) as f64);
         gauges.set("probe_ssl_last_chain_expiry_timestamp_seconds", chain);
+
         if let Some(der) = certificates.first()
             && let Ok((_, leaf)) = X509Certificate::from_der(der)
         {

@@ -24,19 +24,23 @@ pub(super) async fn run(probing: &Probing<'_>, module: &WebSocketModule) -> Resu
     gauges.set("probe_websocket_status_code", 0.0);
     gauges.set(MISMATCH, 0.0);
     hide_sent(gauges, &module.dialogue);
+
     let url = Url::parse(&probing.request.target).ok();
     let url = url.filter(|url| matches!(url.scheme(), "ws" | "wss"));
     let url = url.ok_or("the target must be a URL that starts with ws:// or wss://")?;
     let target = endpoint_of(&url).ok_or("the target has no host")?;
     let request = request(module, &url)?;
     request.secrets(&mut gauges.secrets.borrow_mut());
+
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
     let secure = || probing.secure(&module.tls, &host_name(&target), Alpn::Http);
     let options = probing.options(endpoint, (url.scheme() == "wss").then(secure).transpose()?);
+
     let trace = Trace::start();
     let session = Session::open(&probing.run(&options, &trace), &request).await;
+
     let outcome = trace.outcome(Ok(()));
     let took = |phase| outcome.phases.get(phase);
     gauges.add_phase(DURATION, "connect", took(Phase::Connect));
@@ -49,8 +53,10 @@ pub(super) async fn run(probing: &Probing<'_>, module: &WebSocketModule) -> Resu
         "probe_websocket_status_code",
         f64::from(outcome.http_status.unwrap_or(0)),
     );
+
     let mut session = session?;
     gauges.set("probe_websocket_connection_upgraded", 1.0);
+
     if !module.dialogue.is_empty() {
         // This value remains after an error or a timeout.
         gauges.set(MISMATCH, 1.0);
@@ -60,6 +66,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &WebSocketModule) -> Resu
         result?;
         gauges.set(MISMATCH, 0.0);
     }
+
     session.close().await;
     Ok(true)
 }

@@ -137,6 +137,7 @@ impl PreparedDns {
         let found = found.filter(|record| wanted(&record.record_type()));
         let records: Vec<Vec<String>> = found.map(|record| notations(&record.data)).collect();
         let found: Vec<String> = records.iter().map(|all| all[0].clone()).collect();
+
         if self.absent {
             return match code {
                 ResponseCode::NXDomain => Ok(()),
@@ -154,6 +155,7 @@ impl PreparedDns {
                 )),
             };
         }
+
         if u16::from(code) != u16::from(self.code) {
             let reason = match code {
                 ResponseCode::NXDomain => Reason::NameNotFound,
@@ -165,10 +167,12 @@ impl PreparedDns {
         if self.code != 0 {
             return Ok(());
         }
+
         if found.is_empty() {
             let detail = format!("{name} has no {kind} record");
             return Err(ProbeError::new(Reason::NameNotFound, detail));
         }
+
         let unexpected =
             |problem| ProbeError::new(Reason::Unexpected, format!("{problem} {}", excerpt(&found)));
         self.compare(&records).map_err(unexpected)?;

@@ -75,6 +75,7 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         let file = client.bootstrap(&domain.url).await;
         Some(file.map_err(|it| about(domain.name.registered(""), it))?.0)
     };
+
     let (zone, server) = match &file {
         Some(file) => (file.document.find(&domain.name)).ok_or_else(|| no_server(&domain.name))?,
         None => ("", &domain.url),
@@ -83,6 +84,7 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
     let mut url = server.clone();
     let path = server.path().trim_end_matches('/');
     url.set_path(&format!("{path}/domain/{name}"));
+
     let private = domain
         .name
         .private_suffix(zone)
@@ -99,6 +101,7 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         }
         about(name, error)
     })?;
+
     let result = match (&received.document, private) {
         (Registration::Present(record), _) => evaluate(run, name, record, received.wall),
         (Registration::Missing, Some(suffix)) => Err(no_date(below_private(name, suffix))),
@@ -116,6 +119,7 @@ async fn check(run: &Run<'_>, domain: &PreparedDomain) -> Result<(), ProbeError>
         let why = error.description();
         run.trace.note(&format!("as of {at} ({why})"));
     }
+
     let Registration::Present(record) = &received.document else {
         return result;
     };

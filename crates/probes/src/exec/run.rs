@@ -83,6 +83,7 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
             "exec probes are disabled on this node; enable them with 'node: { exec: true }'",
         ));
     }
+
     let full = |_| {
         ProbeError::local(
             InconclusiveReason::Late,
@@ -91,6 +92,7 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
     };
     let _queued = programs.queue.try_acquire().map_err(full)?;
     let _slot = run.acquire(&programs.slots, 1, "plugin slot").await?;
+
     run.enter(Phase::Processing);
     programs.reap();
     let mut child = run
@@ -104,6 +106,7 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
                 .map_or("", |first| model::redact::program(first));
             unable(&format!("cannot run '{program}': {error}"))
         })?;
+
     let group = Group(child.id(), programs);
     let out = child.stdout.take();
     let err = child.stderr.take();
@@ -123,11 +126,13 @@ pub(crate) async fn run(run: &Run<'_>, exec: &PreparedExec) -> Result<(), ProbeE
     };
     let status = status.map_err(|error| unable(&error.to_string()))?;
     drop(group);
+
     if !status.success() && could_not_fork(&stderr) {
         return Err(unable(
             "the shell could not fork: this machine is out of processes or memory",
         ));
     }
+
     let message = first_line(&stdout).or_else(|| first_line(&stderr));
     exec.evaluate(run, status.code(), message)
 }

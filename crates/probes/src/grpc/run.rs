@@ -118,6 +118,7 @@ async fn send(
     let request = request.body(());
     let request = request
         .map_err(|error| ProbeError::local(InconclusiveReason::Unable, error.to_string()))?;
+
     let (response, mut body) = client.send_request(request, false).map_err(h2_error)?;
     body.send_data(encode_request(&grpc.service), true)
         .map_err(h2_error)?;
@@ -128,10 +129,12 @@ async fn send(
             "expected a gRPC response",
         ));
     }
+
     // A response without a message carries its status in the headers.
     if let Some(status) = status_in(response.headers()) {
         return Ok(status);
     }
+
     let mut stream = response.into_body();
     let mut message = Vec::new();
     while let Some(part) = stream.data().await {
@@ -145,6 +148,7 @@ async fn send(
             ));
         }
     }
+
     let trailers = stream.trailers().await.map_err(h2_error)?;
     let missing = || ProbeError::new(Reason::Unexpected, "response has no grpc-status trailer");
     let mut status = trailers.as_ref().and_then(status_in).ok_or_else(missing)?;

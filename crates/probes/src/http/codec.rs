@@ -83,6 +83,7 @@ fn put_expect(w: &mut Writer, expect: &Expect) {
             [from, to].into_iter().for_each(|n| w.number(u64::from(n)))
         });
     }
+
     for rule in &expect.body {
         match rule {
             BodyRule::Matches(pattern) => w.field_bytes(2, pattern.as_bytes()),
@@ -97,6 +98,7 @@ fn put_expect(w: &mut Writer, expect: &Expect) {
             }),
         }
     }
+
     for rule in &expect.headers {
         w.field(5, |w| {
             w.bytes(rule.name.as_bytes());
@@ -110,6 +112,7 @@ fn put_expect(w: &mut Writer, expect: &Expect) {
             w.bytes(pattern.as_bytes());
         });
     }
+
     if let Some(span) = expect.cert_valid_for {
         put_span(w, 6, span);
     }

@@ -37,6 +37,7 @@ pub(super) async fn body(
         if let Ok(result) = timeout(STREAM_TIMEOUT, sample).await {
             return result;
         }
+
         let now = Instant::now();
         let left = run.until.saturating_duration_since(now + MARGIN);
         let is_known = run.down_with == Reason::Status(response.status());
@@ -56,6 +57,7 @@ pub(super) async fn body(
         run.trace.exclude_elapsed();
         return Ok(());
     }
+
     let now = Instant::now();
     let halfway = now + run.until.saturating_duration_since(now) / 2;
     let bytes_max = if response.expected_size() > response.max_body() as usize {
@@ -69,6 +71,7 @@ pub(super) async fn body(
             break;
         }
     }
+
     if response.is_large() {
         run.trace.exclude_elapsed();
     }

@@ -42,6 +42,7 @@ pub(crate) async fn http1(
     run.enter(Phase::Processing);
     // A server may respond and close before it has read the whole request.
     let send_error = socket.send(request).await.err();
+
     let mut phase = Phase::Processing;
     let mut reading = Reading::new(run, request, response);
     let response = &mut *reading.response;
@@ -52,6 +53,7 @@ pub(crate) async fn http1(
             }
             (is_done, _) => is_done?,
         };
+
         // The status stays 0 during interim responses.
         if phase == Phase::Processing && response.status() != 0 {
             phase = Phase::Transfer;
@@ -61,6 +63,7 @@ pub(crate) async fn http1(
         if is_done {
             break;
         }
+
         socket.acknowledge();
         run.reserve(response).await?;
         if response.discards_body() {
@@ -75,6 +78,7 @@ pub(crate) async fn http1(
             break;
         }
     }
+
     reading.finish();
     Ok(())
 }

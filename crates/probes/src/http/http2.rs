@@ -100,9 +100,11 @@ async fn send(
             format!("cannot send the request over HTTP/2: {why}"),
         )
     };
+
     let parsed =
         Request::parse(request).ok_or_else(|| unsendable("malformed request".to_owned()))?;
     let host = String::from_utf8_lossy(parsed.header("Host")).into_owned();
+
     let mut head = hyper::Request::builder()
         .version(Version::HTTP_2)
         .method(parsed.method.as_str())
@@ -116,16 +118,19 @@ async fn send(
     let head = head
         .body(())
         .map_err(|error| unsendable(error.to_string()))?;
+
     let has_body = !parsed.body.is_empty();
     let (reply, mut body) = client.send_request(head, !has_body).map_err(h2_error)?;
     if has_body {
         body.send_data(parsed.body.into(), true).map_err(h2_error)?;
     }
     let reply = reply.await.map_err(h2_error)?;
+
     run.enter(Phase::Transfer);
     run.trace.record_status(reply.status().as_u16());
     let mut is_done = response.feed(&as_http_1(&reply))?;
     let mut stream = reply.into_body();
+
     let mut next = async |response: &mut Response| {
         let Some(part) = stream.data().await else {
             return response.end().map(|()| true);
@@ -134,6 +139,7 @@ async fn send(
         let _ = stream.flow_control().release_capacity(part.len());
         response.feed(&part)
     };
+
     if !is_done && response.discards_body() {
         return discard::body(run, response, next).await;
     }

@@ -56,6 +56,7 @@ impl Preparer<'_> {
             && method.as_deref().is_some_and(is_repeatable);
         let request = self.request(http, method.as_deref(), url.as_ref(), keep_alive);
         let conditions = self.conditions(http);
+
         let url = url?;
         let endpoint = endpoint_of(&url)?;
         let starts_secure = url.scheme() == "https";
@@ -67,12 +68,14 @@ impl Preparer<'_> {
         };
         let tls =
             (starts_secure || is_custom).then_some((&http.tls, http.expect.cert_valid_for, alpn));
+
         let options = ConnectOptions {
             close: http.close,
             starts_secure,
             ..self.options(endpoint, http.family, tls)?
         };
         let options = self.routed(http, options)?;
+
         let request = request?;
         self.hide_secrets(http, &request);
         let prepared = PreparedHttp {

@@ -369,9 +369,11 @@ impl Response {
         if (100..200).contains(&status) && status != 101 {
             return Ok(());
         }
+
         let framing = Framing::of(parsed.headers);
         self.is_1_1 = parsed.version == Some(1);
         self.persistent = framing.persistent(self.is_1_1);
+
         self.stage = if self.options.bodiless || matches!(status, 101 | 204 | 304) {
             Stage::Done
         } else if framing.chunked {
@@ -395,6 +397,7 @@ impl Response {
                 }
             }
         };
+
         self.status = status;
         self.is_endless = matches!(self.stage, Stage::Chunked(_) | Stage::UntilClose)
             && has_stream_type(parsed.headers);

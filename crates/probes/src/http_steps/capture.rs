@@ -75,6 +75,7 @@ impl Extractor {
         if Instant::now() >= deadline {
             return Err(overrun());
         }
+
         let (reason, found) = match &self.source {
             Source::Json(path) => {
                 let text = response.text()?;
@@ -103,6 +104,7 @@ impl Extractor {
                 )
             }
         };
+
         let Some(bytes) = found else {
             let what = match (&self.regex, &self.source) {
                 (Some(regex), _) => format!("match of {regex}"),
@@ -115,6 +117,7 @@ impl Extractor {
             let detail = "the value is larger than 16 KiB";
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
+
         let text = String::from_utf8(bytes).map(Arc::from);
         text.map_err(|_| ProbeError::new(reason, "the value is not UTF-8 text"))
     }

@@ -33,12 +33,14 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<HttpSte
         }
         Kind::List(_) | Kind::Refused => (node, false),
     };
+
     let at = list.at;
     let items = decoder.list("steps", list)?;
     if items.is_empty() {
         return decoder.fail(at, "'http_steps' requires at least one step");
     }
     decoder.at_most(at, "http_steps", items.len(), "steps", STEPS_MAX)?;
+
     let mut steps = Vec::<Step>::new();
     let mut captured = Vec::new();
     for node in items {
@@ -56,6 +58,7 @@ pub(super) fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<HttpSte
         }
         steps.push(step);
     }
+
     let steps = steps.into();
     Some(HttpSteps { steps, traceparent })
 }

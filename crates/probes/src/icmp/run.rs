@@ -56,6 +56,7 @@ async fn ping(
     let mut pinger = Pinger::open(run, address, &options)?;
     let remaining = || run.until.saturating_duration_since(Instant::now());
     let interval = remaining() / 2 / u32::from(icmp.packets);
+
     for sent in 1..=icmp.packets {
         pinger.send().await?;
         // The last wait ends just before the check's timeout, so that the loss can be reported.
@@ -69,6 +70,7 @@ async fn ping(
         if pinger.round_trips().next().is_some() {
             responder.set(responder.get().or(Some(address)));
         }
+
         if let Ok(result) = result {
             let count = u32::try_from(pinger.round_trips().count()).unwrap_or(u32::MAX);
             if icmp.packets > 1 && count > 0 {
@@ -80,6 +82,7 @@ async fn ping(
             return result;
         }
     }
+
     let lost = usize::from(icmp.packets) - pinger.round_trips().count();
     let ip = pinger.address.ip();
     let detail = Detail::LostPackets {

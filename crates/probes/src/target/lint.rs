@@ -39,6 +39,7 @@ pub(super) fn check(
         has_address,
         warn,
     };
+
     match probe {
         Probe::Http(http) => lint.http(http, false),
         Probe::HttpSteps(steps) => {
@@ -83,6 +84,7 @@ pub(super) fn check(
         }
         _ => {}
     }
+
     match probe {
         Probe::Tcp(it) => lint.family(it.family, &it.address),
         Probe::Tls(it) => lint.family(it.0.family, &it.0.address),
@@ -94,6 +96,7 @@ pub(super) fn check(
         _ => {}
     }
     lint.thresholds(probe);
+
     let is_setting = |key: &str, value: &str| match key {
         "paused" => value == "true",
         "interval" | "timeout" | "fall" | "rise" => {
@@ -112,6 +115,7 @@ pub(super) fn check(
     for (_, value) in &definition.labels {
         lint.variables(value);
     }
+
     let zones = definition.from.as_ref().and_then(Locations::named);
     lint.rule(
         zones.is_some_and(|zones| zones.iter().any(|it| ["all", "any", "*"].contains(&&**it))),
@@ -367,6 +371,7 @@ impl Lint<'_> {
         let has_no_content = |range: &(u16, u16)| matches!(range, (204, 204) | (304, 304));
         let expects_no_content =
             !expect.status.is_empty() && expect.status.iter().all(has_no_content);
+
         self.credentials(http);
         let needs_location = expect.headers.iter().any(|it| {
             is_location(&it.name)
@@ -376,6 +381,7 @@ impl Lint<'_> {
                 )
         });
         self.location(http, needs_location);
+
         let rules = &expect.body[..expect.body.len().min(COMPARED_MAX)];
         self.rule(
             rules.iter().any(|a| rules.iter().any(|b| contradict(a, b))),
@@ -409,6 +415,7 @@ impl Lint<'_> {
                 self.regex(regex);
             }
         }
+
         self.rule(
             self.is_plain(&http.url)
                 && http.tls != net::Tls::default()
@@ -423,6 +430,7 @@ impl Lint<'_> {
             }),
             "a body regex is not a condition or a JSON path; use 'expect.body.json' in",
         );
+
         let is_redirect = |range: &(u16, u16)| range.0 >= 300 && range.1 <= 399;
         self.rule(
             ![0, Http::REDIRECTS].contains(&http.redirects)
@@ -434,6 +442,7 @@ impl Lint<'_> {
             (http.stream || &*http.method == "HEAD") && http.max_body != Http::MAX_BODY,
             "'max_body' has no effect with 'stream' or HEAD; remove it from",
         );
+
         let sets_header = (http.headers.iter().chain(&http.header_files))
             .any(|(name, _)| name.eq_ignore_ascii_case("authorization"));
         self.rule(
@@ -444,6 +453,7 @@ impl Lint<'_> {
         if http.proxy.is_none() && http.oauth2.is_none() {
             self.family(http.family, &http.url);
         }
+
         self.rule(
             captures_body && http.stream,
             "'stream' has no effect in a step that captures from the body; remove it from",
@@ -464,6 +474,7 @@ impl Lint<'_> {
                 && expect.cert_valid_for.is_none(),
             "'http2' has no effect without TLS; use https:// or remove it from",
         );
+
         self.rule(
             http.resolver.is_some()
                 && (http.proxy.as_ref()).is_some_and(|it| it.starts_with("http")),
@@ -482,6 +493,7 @@ impl Lint<'_> {
         let Some(warn) = &self.definition.alerting else {
             return;
         };
+
         let is_domain = matches!(probe, Probe::Domain(_));
         self.rule(
             // Another probe of a source may use the setting.
@@ -499,6 +511,7 @@ impl Lint<'_> {
                  60d, in",
             );
         }
+
         if let Some(latency) = warn.latency {
             let limit = match probe {
                 Probe::Http(http) => http.expect.latency,
@@ -512,6 +525,7 @@ impl Lint<'_> {
                  (2s by default) and any 'expect.latency' in",
             );
         }
+
         if let Some(valid_for) = warn.cert_valid_for.filter(|it| !it.is_zero()) {
             let (uses_tls, required) = self.certificate(probe);
             self.rule(

@@ -33,6 +33,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
         socket,
         heard: Vec::new(),
     };
+
     match protocol {
         StartTls::Smtp => {
             talk.expect(&["220"], "a greeting").await?;
@@ -65,6 +66,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
             }
         }
     }
+
     if talk.heard.is_empty() {
         Ok(())
     } else {
@@ -164,15 +166,18 @@ impl Talk<'_> {
         // The code of a multiline response. In FTP, the lines between the first and the last are
         // free text (RFC 959, 4.2).
         let mut open: Option<Vec<u8>> = None;
+
         loop {
             let Some(end) = self.heard.iter().position(|&b| b == b'\n') else {
                 self.more().await?;
                 continue;
             };
+
             let line: Vec<u8> = self.heard.drain(..=end).collect();
             let line = String::from_utf8_lossy(&line).trim_end().to_owned();
             answer.push_str(&line);
             answer.push('\n');
+
             let bytes = line.as_bytes();
             let is_numbered = bytes.len() >= 3 && bytes[..3].iter().all(u8::is_ascii_digit);
             let is_last = is_numbered && bytes.get(3) != Some(&b'-');
@@ -189,6 +194,7 @@ impl Talk<'_> {
             if goes_on || is_aside {
                 continue;
             }
+
             let line = line.to_ascii_uppercase();
             if starts
                 .iter()
@@ -196,6 +202,7 @@ impl Talk<'_> {
             {
                 return Ok(answer);
             }
+
             let told = escaped(answer.trim_end(), 120);
             let detail = format!("expected {what}, received \"{told}\"");
             return Err(ProbeError::new(Reason::Unexpected, detail));

@@ -40,6 +40,7 @@ async fn converse(
     if let Ok(local) = socket.local_addr() {
         run.trace.connected_from(local.ip());
     }
+
     let mut sent: Vec<&[u8]> = Vec::new();
     let mut has_reply = true;
     for step in steps {
@@ -58,6 +59,7 @@ async fn converse(
             }
         }
     }
+
     if has_reply {
         return Ok(());
     }

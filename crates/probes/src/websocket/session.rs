@@ -46,6 +46,7 @@ impl Session {
         let secure = run.options.secure.as_deref();
         let mut socket = connect(run, &run.options.endpoint, secure, true).await?;
         run.enter(Phase::Processing);
+
         let key = generate_key();
         let mut request = request.clone();
         request.remove("Connection");
@@ -57,10 +58,12 @@ impl Session {
         ];
         let upgrade = upgrade.map(|(name, value)| (name.to_owned(), value.as_bytes().to_vec()));
         request.headers.extend(upgrade);
+
         let mut pipe = Pipe {
             outgoing: request.bytes().into(),
             ..Pipe::default()
         };
+
         let protocol = loop {
             pipe.transfer(&mut socket, Phase::Processing).await?;
             if let Some((length, protocol)) = verify(run, pipe.incoming.make_contiguous(), &key)? {
@@ -75,6 +78,7 @@ impl Session {
                 return Err(ProbeError::new(Reason::TooLarge, detail));
             }
         };
+
         let config = WebSocketConfig::default()
             .read_buffer_size(4 << 10)
             .max_frame_size(Some(MESSAGE_MAX))
@@ -140,12 +144,14 @@ fn verify(
     let httparse::Status::Complete(length) = parsed else {
         return Ok(None);
     };
+
     let status = response.code.unwrap_or_default();
     run.trace.record_status(status);
     if status != 101 {
         let detail = format!("the handshake returned status {status}, expected 101");
         return Err(ProbeError::new(Reason::Status(status), detail));
     }
+
     let tokens = |name: &str| -> Vec<&[u8]> {
         let headers = response.headers.iter();
         let named = headers.filter(|header| header.name.eq_ignore_ascii_case(name));
@@ -162,6 +168,7 @@ fn verify(
     if tokens("Sec-WebSocket-Accept") != [derive_accept_key(key.as_bytes()).as_bytes()] {
         return unexpected("'Sec-WebSocket-Accept' does not match the key of the request");
     }
+
     let protocol = tokens("Sec-WebSocket-Protocol").pop();
     let protocol = protocol.map(|name| String::from_utf8_lossy(name).into_owned());
     Ok(Some((length, protocol)))

@@ -25,6 +25,7 @@ pub(super) async fn evaluate(
         gauges.set("probe_failed_due_to_regex", 1.0);
         fail(reason)
     };
+
     let status = response.status();
     let is_valid = match &module.statuses[..] {
         [] => (200..300).contains(&status),
@@ -34,6 +35,7 @@ pub(super) async fn evaluate(
     if passed && !headers_match(module, response, hop) {
         passed = fail_by_regex("a header rule failed");
     }
+
     let (body, mut length) = body(module, response, hop).unwrap_or_else(|| {
         passed = fail(&format!("the body is not valid {}", module.compression));
         Default::default()
@@ -44,12 +46,14 @@ pub(super) async fn evaluate(
         length = module.body_limit;
     }
     let is_complete = hop.is_complete && is_within_limit;
+
     // Go discards the body of a redirect that it does not follow, unless that body is empty.
     let is_readable = !hop.is_unfollowed || content_length(response) == 0.0;
     let body_passes = || is_complete && is_readable && body_matches(module, &body);
     if passed && module.has_body_rules() && !body_passes() {
         passed = fail_by_regex("a body rule failed");
     }
+
     if passed && module.has_json_rules() {
         // This value remains after a timeout.
         gauges.set("probe_failed_due_to_cel", 1.0);
@@ -64,6 +68,7 @@ pub(super) async fn evaluate(
     if !is_complete && !hop.is_unfollowed {
         passed = fail("the body is incomplete or exceeds 'body_size_limit'");
     }
+
     let (name, number) = if hop.is_http2 {
         ("HTTP/2.0", 2.0)
     } else if response.is_1_1() {
@@ -74,11 +79,13 @@ pub(super) async fn evaluate(
     if !module.versions.is_empty() && !module.versions.iter().any(|valid| valid == name) {
         passed = fail(&format!("{name} is not in 'valid_http_versions'"));
     }
+
     if hop.is_tls && module.fail_if_tls {
         passed = fail("the final request used TLS, and 'fail_if_ssl' is set");
     } else if !hop.is_tls && module.fail_if_not_tls {
         passed = fail("the final request did not use TLS, and 'fail_if_not_ssl' is set");
     }
+
     gauges.set("probe_http_ssl", f64::from(hop.is_tls));
     gauges.set("probe_http_status_code", f64::from(status));
     gauges.set("probe_http_version", number);

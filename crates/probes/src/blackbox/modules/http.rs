@@ -24,6 +24,7 @@ pub(super) fn http(mut section: Section<'_>) -> HttpModule {
         "fail_if_body_json_not_matches_cel",
     ]
     .map(|key| condition(&mut section, key, &mut unsupported));
+
     let mut module = HttpModule {
         ip: ip_protocol(&mut section),
         statuses: section
@@ -58,6 +59,7 @@ pub(super) fn http(mut section: Section<'_>) -> HttpModule {
     if let Some(value) = section.boolean("no_follow_redirects") {
         module.no_redirects = value;
     }
+
     accepts_compression(&mut section, &module);
     if !module.body.is_empty() && !module.body_file.is_empty() {
         section.error("'body' and 'body_file' are both set; remove one");
@@ -73,6 +75,7 @@ pub(super) fn http(mut section: Section<'_>) -> HttpModule {
             ));
         }
     }
+
     section.finish();
     module
 }
@@ -248,6 +251,7 @@ pub(super) fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
         let message = "only one of 'basic_auth', 'authorization' and 'bearer_token' can be set";
         section.error(message);
     }
+
     if let Some(node) = basic {
         let mut inner = section.parser.open("'basic_auth'", node)?;
         let user = secret(&mut inner, ("username", "username_file"));
@@ -257,6 +261,7 @@ pub(super) fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
             [user, password].map(|it| it.unwrap_or_else(|| SecretText::Written(Secret::new(""))));
         return Some(Credentials::Basic(user, password));
     }
+
     if let Some(node) = other {
         let at = node.at;
         let mut inner = section.parser.open("'authorization'", node)?;
@@ -276,6 +281,7 @@ pub(super) fn credentials(section: &mut Section<'_>) -> Option<Credentials> {
         };
         return secret.map(|secret| Credentials::Other(scheme.to_owned(), secret));
     }
+
     bearer.map(|secret| Credentials::Other("Bearer".to_owned(), secret))
 }
 

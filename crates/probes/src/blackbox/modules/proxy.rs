@@ -77,6 +77,7 @@ pub(super) fn proxy(section: &mut Section<'_>) -> Option<ProxyModule> {
     let connect_headers = section.multimap("proxy_connect_header");
     let resolves = section.flag("skip_resolve_phase_with_proxy");
     let uses_environment = section.flag("proxy_from_environment");
+
     let (urls, exceptions) = match (uses_environment, url.is_empty(), no_proxy.is_empty()) {
         (true, true, true) => from_environment(|name| std::env::var(name).ok()),
         (true, ..) => {
@@ -98,6 +99,7 @@ pub(super) fn proxy(section: &mut Section<'_>) -> Option<ProxyModule> {
         }
         (false, false, is_empty) => ([url.clone(), url], (!is_empty).then_some(no_proxy)),
     };
+
     let is_usable = |url: &String| {
         url.is_empty()
             || matches!(
@@ -110,6 +112,7 @@ pub(super) fn proxy(section: &mut Section<'_>) -> Option<ProxyModule> {
                  probes with this module fail";
         section.parser.warn(at, message);
     }
+
     Some(ProxyModule {
         urls,
         exceptions,

@@ -90,6 +90,7 @@ impl Path {
         let mut quote = None;
         let mut is_escaped = false;
         let mut previous = ' ';
+
         for c in text.chars() {
             match (c, open.last_mut()) {
                 _ if is_escaped => is_escaped = false,
@@ -116,10 +117,12 @@ impl Path {
                 }
                 _ => {}
             }
+
             guarded.push(c);
             if c == '?' && quote.is_none() {
                 guarded.push_str("in_time(0) && (");
             }
+
             let calls = open
                 .iter()
                 .filter(|open| open.is_call || open.in_filter)
@@ -132,6 +135,7 @@ impl Path {
             }
             previous = c;
         }
+
         // The parser panics if the text ends within a `\u` escape.
         match quote {
             Some(quote) => Err(format!(

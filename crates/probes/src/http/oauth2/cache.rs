@@ -80,14 +80,17 @@ impl Preparer<'_> {
             scopes,
             parameters,
         };
+
         let (secret, secret_file) = match &oauth2.client_secret {
             Some(SecretSource::File(path)) => (String::new(), Some(self.secret_file(path)?)),
             Some(source) => (self.secret(source)?, None),
             None => (String::new(), None),
         };
+
         let tls = (grant.url.scheme() == "https").then_some((&oauth2.tls, None, Alpn::Http));
         let options = self.options(endpoint_of(&grant.url)?, Family::Any, tls)?;
         let options = self.routed(http, options)?;
+
         // A target must not receive a token that its own address rules or TLS options would deny it.
         let secure = options.secure.as_deref();
         let connection = (
@@ -97,6 +100,7 @@ impl Preparer<'_> {
         );
         let path = secret_file.as_deref().map(SecretFile::path);
         let key = format!("{:?}", (&grant, &secret, path, connection));
+
         Some(self.shared.oauth2_clients.get(key, || Client {
             grant,
             options,

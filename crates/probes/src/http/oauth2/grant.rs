@@ -219,12 +219,14 @@ fn issued(response: &Response, style: Style) -> Result<Issued, ProbeError> {
     let error = Vec::from_iter(error.into_iter().filter(|text| !text.is_empty())).join(": ");
     let error: String = error.chars().take(QUOTED_MAX).collect();
     let error = error.replace(char::is_control, " ");
+
     let status = response.status();
     let token = member("access_token");
     let scheme = match member("token_type") {
         kind if kind.is_empty() || kind.eq_ignore_ascii_case("bearer") => "Bearer",
         kind => kind,
     };
+
     let (reason, detail) = match status {
         // Some providers report errors with status 200.
         200..300 if !member("error").is_empty() => (Reason::Unexpected, &*error),
