@@ -118,6 +118,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         let message = "not a Gatus config: the list 'endpoints' is missing";
         return Err(file_error(file, message));
     }
+
     let mut builder = Builder::with_variables();
     builder.noun = Noun::Endpoint;
     builder.has_routing = true;
@@ -131,6 +132,7 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
         windows: Vec::new(),
         window_positions: HashMap::new(),
     };
+
     let converters = [Importer::endpoint, Importer::external, Importer::suite];
     for (list, convert) in lists.into_iter().zip(converters) {
         for input in list.items() {
@@ -139,9 +141,11 @@ fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError>> {
             }
         }
     }
+
     let has_headers = importer.has_headers;
     let mut builder = importer.finish(root);
     settings(root, &mut builder);
+
     for (keys, difference) in STRICTER {
         if builder.uses(keys) {
             builder.comment(difference);
@@ -229,6 +233,7 @@ impl<'a> Importer<'a> {
         target.group = input.get("group").text();
         target.name = unique_name(&mut self.names, &target);
         convert(self, input, &mut target);
+
         if !target.keys.is_empty() {
             let enabled = Switch::read(input.get("enabled"));
             match &enabled {
@@ -237,6 +242,7 @@ impl<'a> Importer<'a> {
                 Switch::Off => target.keys.put("paused", Node::plain(true)),
                 Switch::Variable(text) => target.keys.put("enabled", Node::text(&**text)),
             }
+
             let steps = input.peek()["endpoints"].as_array().into_iter().flatten();
             let mut requests = steps.chain([input.peek()]);
             self.has_headers |= requests.any(|it| !it["headers"].is_null());
@@ -247,9 +253,11 @@ impl<'a> Importer<'a> {
                     target.label(&name, value);
                 }
             }
+
             if let Some(page) = &mut self.page {
                 page::publish(page, &mut target, enabled);
             }
+
             for own in input.get("maintenance-windows").items() {
                 let Some(keys) = window(own, &mut target) else {
                     continue;
@@ -265,6 +273,7 @@ impl<'a> Importer<'a> {
                 targets.push(target.name.clone());
             }
         }
+
         target.report_unread(input);
         self.builder.targets.push(target);
     }
@@ -350,11 +359,13 @@ fn window(input: Input<'_>, entry: &mut Entry) -> Option<Window> {
         "Friday",
         "Saturday",
     ];
+
     let enabled = Switch::read(input.get("enabled"));
     if !input.exists() || enabled == Switch::Off {
         input.skip_all();
         return None;
     }
+
     let start = input.get("start").parse(|text| {
         let (hour, minute) = text.split_once(':')?;
         hour.parse::<u8>().ok().zip(minute.parse::<u8>().ok())
@@ -367,6 +378,7 @@ fn window(input: Input<'_>, entry: &mut Entry) -> Option<Window> {
     // Without this check, days that cannot be read would silence every day.
     let days =
         days.filter(|_| input.get("every").peek().is_array() || !input.get("every").exists());
+
     let (Some((hour, minute)), Some(days), Some(duration)) =
         (start, days, Span::read(input.get("duration")))
     else {
@@ -374,6 +386,7 @@ fn window(input: Input<'_>, entry: &mut Entry) -> Option<Window> {
         input.skip_all();
         return None;
     };
+
     let days = if days.is_empty() {
         "*".to_owned()
     } else {

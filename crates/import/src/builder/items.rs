@@ -117,6 +117,7 @@ impl Builder {
                 *value = value.map_text(&fill);
             }
         };
+
         let entries = self.targets.iter_mut().chain(&mut self.sinks);
         for entry in entries.chain(&mut self.windows) {
             entry.name = fill(&entry.name);
@@ -131,12 +132,14 @@ impl Builder {
                 )));
             }
         }
+
         if let Some(page) = &mut self.page {
             fill_keys(&mut page.keys);
             for service in &mut page.services {
                 (service.target, service.name) = (fill(&service.target), fill(&service.name));
             }
         }
+
         for name in used.into_inner() {
             self.skip(Warning::action(Message::new(
                 "the variable {} has no value, so its default applies",
@@ -152,11 +155,13 @@ impl Builder {
             let name = variables(text).next().filter(|_| has_variables)?;
             Some(Message::new("the variable {}", [Message::quoted(name)]))
         };
+
         for target in self.targets.iter_mut().filter(|it| !it.keys.is_empty()) {
             if let Some(input) = needs(&target.name) {
                 skip(target, &input);
                 continue;
             }
+
             let mut dropped = Vec::new();
             if let Some(input) = target.group.as_deref().and_then(needs) {
                 dropped.push(("group".to_owned(), input));
@@ -169,6 +174,7 @@ impl Builder {
                 skip(target, input);
                 continue;
             }
+
             for (key, input) in dropped {
                 // A target may have only one of `enabled` and `paused`.
                 target.keys.remove("enabled");
@@ -178,6 +184,7 @@ impl Builder {
                 ));
             }
         }
+
         for entry in self.sinks.iter_mut().chain(&mut self.windows) {
             let mut dropped = Vec::new();
             prune("", &mut entry.keys.0, &needs, &mut dropped);
@@ -185,6 +192,7 @@ impl Builder {
                 skip(entry, input);
             }
         }
+
         let mut dropped = Vec::new();
         if let Some(page) = &mut self.page {
             prune("", &mut page.keys.0, &needs, &mut dropped);

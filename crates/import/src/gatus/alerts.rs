@@ -131,6 +131,7 @@ impl<'a> Providers<'a> {
             .iter()
             .filter_map(|it| self.alert(*it, target))
             .collect();
+
         let lowest = |threshold: fn(&Alert) -> &String| {
             let all = alerts.iter().map(threshold);
             all.min_by_key(|text| text.parse::<u16>().unwrap_or(u16::MAX))
@@ -139,6 +140,7 @@ impl<'a> Providers<'a> {
         let (Some(fall), Some(rise)) = (lowest(|it| &it.fall), lowest(|it| &it.rise)) else {
             return;
         };
+
         if interval.is_some() {
             for (key, count) in [("fall", &fall), ("rise", &rise)] {
                 match count.parse::<u16>() {
@@ -156,6 +158,7 @@ impl<'a> Providers<'a> {
         } else if alerts.iter().any(|it| it.fall != "1" || it.rise != "1") {
             target.warn("its alert thresholds are not imported; each heartbeat changes the state");
         }
+
         for alert in alerts {
             let Some(mut sink) = alert.sink else { continue };
             let more = alert.fall.parse::<u64>().ok().zip(fall.parse::<u64>().ok());
@@ -186,6 +189,7 @@ impl<'a> Providers<'a> {
         let resolves = options.get("send-on-resolved", Input::flag) == Some(true);
         let remind = options.get("minimum-reminder-interval", Span::read);
         let description = options.text("description");
+
         if enabled == Switch::Off {
             alert.skip_all();
             return None;
@@ -193,6 +197,7 @@ impl<'a> Providers<'a> {
         if let Some(description) = description {
             target.label("description", description);
         }
+
         let overrides = provider.get("overrides").items().into_iter();
         let own = overrides
             .filter(|it| it.get("group").text() == target.group)
@@ -202,6 +207,7 @@ impl<'a> Providers<'a> {
             .chain(own)
             .chain([provider]);
         let mut sink = sink(&kind, &Layers(layers.collect())).filter(|_| provider.exists());
+
         match &mut sink {
             Some(sink) => {
                 sink.condition = enabled.variable();
@@ -230,6 +236,7 @@ impl<'a> Providers<'a> {
                 alert.skip_all();
             }
         }
+
         Some(Alert {
             provider: kind,
             sink,
@@ -297,6 +304,7 @@ fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
     for (key, source) in *keys {
         channel.put_text(key, layers.text(source));
     }
+
     layers
         .0
         .iter()
@@ -318,6 +326,7 @@ fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
         }
         _ => {}
     }
+
     // An empty mapping would be omitted, and with it the error about the missing keys.
     let channel = if channel.is_empty() {
         Node::plain("{}")
@@ -325,6 +334,7 @@ fn sink(provider: &str, layers: &Layers<'_>) -> Option<Entry> {
         channel.map()
     };
     sink.keys.put(kind, channel);
+
     let client = Layers(layers.0.iter().map(|layer| layer.get("client")).collect());
     if client.get("insecure", Input::flag) == Some(true) {
         sink.keys.put_unverified_tls();
@@ -374,6 +384,7 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
             [Message::words(method)],
         )));
     }
+
     let url = layers.text("url").unwrap_or_default();
     if ["[ALERT_", "[ENDPOINT_", "[RESULT_"]
         .iter()
@@ -383,10 +394,12 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
             "the placeholders in the URL are sent literally",
         ));
     }
+
     let headers = layers.get("headers", |it| {
         Some(it.pairs()).filter(|all| !all.is_empty())
     });
     channel.put("headers", Node::pairs(headers.unwrap_or_default()));
+
     let [triggered, resolved] = ["TRIGGERED", "RESOLVED"].map(|state| {
         let own = |it: Input<'_>| it.get("ALERT_TRIGGERED_OR_RESOLVED").get(state).string();
         let text = layers
@@ -394,6 +407,7 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
             .unwrap_or_else(|| state.to_owned());
         text.replace('\'', "’")
     });
+
     let Some(mut body) = layers.text("body") else {
         sink.warn("the request now has a JSON body that describes the alert");
         return;
@@ -401,6 +415,7 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
     if has_variable(&body) {
         sink.warn(alerts_at_risk("the variables in 'body' are sent literally"));
     }
+
     let each = |field: &str| {
         format!(
             "{{% for item in items %}}{{{{ item.{field} or '' }}}}{{{{ '' if loop.last else ', ' }}}}{{% endfor %}}"
@@ -419,6 +434,7 @@ fn custom(layers: &Layers<'_>, channel: &mut Keys, sink: &mut Entry) {
     ] {
         body = body.replace(placeholder, &template);
     }
+
     channel.put("body", Node::Text(body));
     sink.warn("one request can now cover several targets; check it with 'roundsman alert test'");
 }

@@ -139,6 +139,7 @@ impl Rules {
     fn whole_length(&mut self, it: &Condition, entry: &mut Entry) -> Option<()> {
         const EMPTY: &str = r"^(\[[ \t\r\n]*\])?$";
         const ARRAY: &str = r"(?s)^\[.*\]$";
+
         let (least, most) = lengths(it)?;
         match (least, most, most.unwrap_or(least)) {
             (0, None, _) => {}
@@ -247,6 +248,7 @@ impl Rules {
         let is_wanted = it.operator == Operator::Equal;
         let is_nested = |text: &str| text.starts_with(['[', '{']);
         let is_text = |text: &str| text.parse::<f64>().is_err() && integer(text).is_none();
+
         match (&choices[..], is_wanted) {
             (&[empty @ ("[]" | "{}")], true) => self.rule(path, "equals", Node::plain(empty)),
             (&[empty @ ("[]" | "{}")], false) => {

@@ -87,11 +87,13 @@ impl Condition {
         let ignored = sides
             .next()
             .map(|rest| format!("{}{rest}", sign.trim_start()));
+
         let (placeholder, operator, literal) = match (is_placeholder(left), is_placeholder(right)) {
             (true, false) => (left, *operator, right),
             (false, true) => (right, *mirrored, left),
             _ => return None,
         };
+
         let (function, placeholder) = function(placeholder);
         let path = placeholder.strip_prefix("[BODY]");
         let subject = match (&*placeholder.to_uppercase(), path) {
@@ -105,10 +107,12 @@ impl Condition {
             (_, Some(path)) if path.starts_with(['.', '[']) => Subject::Json,
             _ => return None,
         };
+
         let pattern = match argument("pat", literal).filter(|_| !has_variable(literal)) {
             Some(pattern) => Some(Regex::new(&glob::regex(pattern, Style::VALUE)?).ok()?),
             None => None,
         };
+
         Some(Self {
             text: format!("`{text}`"),
             subject,

@@ -22,6 +22,7 @@ pub(super) fn probe(
     probe.put_text("name", query.get("query-name").text());
     probe.put("type", Node::text(&*kind));
     probe.put("server", Node::text(server));
+
     let mut on_code = conditions.take(Subject::Rcode);
     for unknown in on_code.extract_if(.., |it| it.has_variable()) {
         unknown.drop_from(entry);
@@ -30,6 +31,7 @@ pub(super) fn probe(
     let accepts = |code: &&str| on_code.iter().all(|it| it.holds(code));
     let codes: Vec<&str> = CODES.into_iter().filter(accepts).collect();
     let accepts_empty = on_body.iter().all(Condition::holds_if_unset);
+
     let mut expect = Keys::default();
     match codes[..] {
         [] => entry.pause("no supported response code satisfies its conditions"),
@@ -63,6 +65,7 @@ pub(super) fn probe(
         }
         _ => entry.pause("its conditions require both an error and a record"),
     }
+
     probe.put("expect", expect.map());
     probe
 }
@@ -87,9 +90,11 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
         end,
         ..Style::VALUE
     };
+
     let is_plain = matches!(kind, "A" | "AAAA" | "CNAME" | "NS" | "PTR");
     let mut matches = Vec::new();
     let mut not_matches = Vec::new();
+
     for it in conditions {
         let text = &it.text;
         let is_literal = it.glob().is_none() && it.choices().len() == 1;
@@ -134,6 +139,7 @@ fn records(expect: &mut Keys, kind: &str, conditions: &[Condition], entry: &mut 
             },
         }
     }
+
     expect.put("matches", Node::texts(matches));
     expect.put("not_matches", Node::texts(not_matches));
 }

@@ -81,6 +81,7 @@ pub(super) fn probe(
         }
         _ => ("", ""),
     };
+
     let client = endpoint.get("client");
     let mut conditions = Conditions::read(endpoint, entry);
     let passes_unconnected = |it: &Condition| match it.subject {
@@ -91,11 +92,13 @@ pub(super) fn probe(
         entry.warn("Gatus can pass if the connection fails, but the imported check then fails");
     }
     conditions.assume(Subject::Connected, "true", entry);
+
     let limit = response_time(&mut conditions, entry);
     let mut timeout = Span::read(client.get("timeout")).unwrap_or(Span::Millis(TIMEOUT));
     let it = &mut conditions;
     let mut keys = Keys::default();
     keys.put("address", Node::text(address));
+
     let kind = match scheme {
         "http" | "https" => {
             let latency = limit.as_ref().or(is_step.then_some(&timeout));
@@ -138,8 +141,10 @@ pub(super) fn probe(
             return None;
         }
     };
+
     conditions.finish(entry);
     unused_settings(scheme, endpoint, entry);
+
     // Only the HTTP probe has a limit on the latency apart from the timeout.
     let timeout = match (timeout, limit.clone().filter(|_| kind != "http")) {
         (Span::Millis(timeout), Some(Span::Millis(limit))) => Span::Millis(timeout.min(limit)),

@@ -102,6 +102,7 @@ pub(super) fn regex(pattern: &str, style: Style) -> Option<String> {
             _ => literal(&mut rest)?,
         });
     }
+
     let is_open = |part: Option<&String>| part.is_some_and(|part| part == ANYTHING);
     // A space next to an outer `*` must not match the whitespace that Gatus removes.
     let is_space = |part: Option<&String>| style.is_trimmed && part.is_some_and(|it| it == " ");
@@ -121,5 +122,6 @@ pub(super) fn regex(pattern: &str, style: Style) -> Option<String> {
     } else {
         parts.pop();
     }
+
     Some(parts.join(if style.skips_slashes { "/*" } else { "" }))
 }

@@ -22,6 +22,7 @@ pub(super) fn probe(
     probe.put("url", Node::text(url.trim().replace(' ', "%20")));
     let method = endpoint.get("method").text();
     probe.put_text("method", method.filter(|method| method != "GET"));
+
     let mut defaults = Vec::new();
     let mut body = request_body(endpoint, entry);
     if endpoint.get("graphql").is_true() {
@@ -30,6 +31,7 @@ pub(super) fn probe(
     }
     probe.put("headers", headers(endpoint, &defaults, entry));
     probe.put_text("body", body);
+
     let follows = !client.get("ignore-redirect").is_true();
     if !follows {
         probe.put("follow_redirects", Node::plain(false));
@@ -38,9 +40,11 @@ pub(super) fn probe(
     if follows || !url.starts_with("http://") {
         probe.put("tls", tls.map());
     }
+
     probe.put_text("proxy", client.get("proxy-url").text());
     probe.put_text("resolver", client.get("dns-resolver").text());
     client.get("store-cookies").accept(&["false"]);
+
     if client.get("oauth2").exists() {
         probe.put("auth", Node::single("oauth2", oauth2(client)));
     }
@@ -48,6 +52,7 @@ pub(super) fn probe(
         client.get("identity-aware-proxy").skip_all();
         entry.pause("an identity-aware proxy is not supported");
     }
+
     let mut expect = Keys::default();
     expect.put(
         "status",
@@ -57,6 +62,7 @@ pub(super) fn probe(
     expect.put("body", body::convert(&on_body.concat(), entry));
     expect.put_plain("cert_valid_for", valid_for(conditions, entry));
     expect.put_text("latency", latency);
+
     probe.put("expect", expect.map());
     probe
 }
@@ -180,9 +186,11 @@ fn statuses(mut conditions: Vec<Condition>, follows: bool, entry: &mut Entry) ->
         }
         return Node::texts(it.choices().into_iter().map(str::to_owned).collect());
     }
+
     for unknown in conditions.extract_if(.., |it| it.has_variable()) {
         unknown.drop_from(entry);
     }
+
     let is_next = |a: &u16, b: &u16| a + 1 == *b;
     let mut codes = Vec::from_iter(100..=999);
     for condition in &conditions {
@@ -195,6 +203,7 @@ fn statuses(mut conditions: Vec<Condition>, follows: bool, entry: &mut Entry) ->
             .filter(move |code| !(stops && REDIRECTS.contains(code)))
     });
     let codes: Vec<u16> = runs.copied().collect();
+
     let ranges = codes.chunk_by(is_next).map(|run| match run {
         [first, .., last] => Node::text(format!("{first}-{last}")),
         one => Node::plain(one[0]),

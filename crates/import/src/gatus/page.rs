@@ -27,6 +27,7 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
     ui.irrelevant(&APPEARANCE);
     let [header, title, logo] = ["header", "title", "logo"].map(|key| ui.get(key).text());
     let description = ui.get("dashboard-subheading").text();
+
     if root.get("security").exists() {
         root.get("security").skip_all();
         builder.skip_key(
@@ -35,11 +36,13 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
         );
         return None;
     }
+
     builder.comment("Like Gatus' dashboard, the status page at /status needs no login.");
     let mut page = Page::default();
     let is_valid = |key: &str, text: &str| {
         check_section("status_page", &Node::single(key, Node::text(text))).is_ok()
     };
+
     let mut titles = header.into_iter().chain(title);
     let title = titles.find(|it| is_valid("title", it));
     page.keys.put_text("title", title);
@@ -52,6 +55,7 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
         }
         None => {}
     }
+
     match logo {
         Some(logo) if logo.starts_with("data:") && is_valid("logo", &logo) => {
             page.keys.put("logo", Node::Text(logo));
@@ -61,6 +65,7 @@ pub(super) fn read(root: Input<'_>, builder: &mut Builder) -> Option<Page> {
         })),
         None => {}
     }
+
     Some(page)
 }
 

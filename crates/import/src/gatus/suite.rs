@@ -49,6 +49,7 @@ impl Context {
 pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)> {
     let mut context = Context::default();
     context.read("", suite.get("context"));
+
     let endpoints = suite.get("endpoints").items();
     let mut steps = Vec::new();
     let mut total = 0_u64;
@@ -65,6 +66,7 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
             target.warnings = vec![message.into()];
             return None;
         };
+
         for key in ["headers", "body"] {
             probe.keys.rewrite(key, &|text| context.fill(text));
         }
@@ -77,6 +79,7 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
         if input.get("always-run").is_true() {
             own.warn("it no longer runs after a failed step");
         }
+
         // The suite's settings replace these.
         input.irrelevant(&["interval", "group"]);
         for mut warning in own.warnings {
@@ -92,12 +95,14 @@ pub(super) fn steps(suite: Input<'_>, target: &mut Entry) -> Option<(Node, Span)
                 [Message::quoted(name)],
             ));
         }
+
         total = total.saturating_add(match probe.timeout {
             Span::Millis(millis) => millis,
             Span::Variable(_) => TIMEOUT,
         });
         steps.push(probe.keys.map());
     }
+
     let limit = suite.get("timeout").parse(config_reader::quantity::millis);
     Some((
         Node::List(steps),

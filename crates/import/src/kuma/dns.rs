@@ -56,6 +56,7 @@ fn conditions(monitor: &mut Monitor<'_>, kind: &str) -> Keys {
             }
         }
     }
+
     let has_one_record = matches!(kind, "CNAME" | "SOA");
     if required.len() > 1 && !has_one_record {
         let warning = "each condition may be satisfied by a different record";
@@ -70,6 +71,7 @@ fn conditions(monitor: &mut Monitor<'_>, kind: &str) -> Keys {
             .entry
             .warn("a negative condition must hold for all records, not only for one");
     }
+
     let mut expect = Keys::default();
     expect.put("matches", Node::texts(required));
     expect.put("not_matches", Node::texts(forbidden));

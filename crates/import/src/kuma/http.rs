@@ -36,6 +36,7 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
     probe.put("url", url(monitor));
     let method = monitor.get("method").text().map(|it| it.to_uppercase());
     probe.put_text("method", method.filter(|method| method != "GET"));
+
     let mut headers = headers(monitor);
     let auth = auth(monitor, &headers);
     add_default(&mut headers, "Accept", ACCEPT);
@@ -45,6 +46,7 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
     probe.put("headers", Node::pairs(headers));
     probe.put_text("body", body);
     probe.put("auth", auth.map());
+
     let follows_redirects = redirects(monitor, &mut probe);
     if follows_redirects && has_own_headers {
         monitor.entry.warn(
@@ -52,6 +54,7 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
              one, set 'url' to the final URL",
         );
     }
+
     let mut expect = Keys::default();
     expect.put("status", statuses(monitor, follows_redirects));
     match &*monitor.kind {
@@ -61,6 +64,7 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
     }
     probe.put_plain("max_body", expect.has("body").then_some(BODY_MAX));
     probe.put("expect", expect.map());
+
     match proxy(monitor, tables) {
         Ok(url) => probe.put_text("proxy", url),
         Err(reason) => monitor.pause(reason),
@@ -71,10 +75,12 @@ pub(super) fn http(monitor: &mut Monitor<'_>, tables: Input<'_>) -> Option<f64> 
     let family = |text: &str| matches!(text, "" | "ipv4" | "ipv6").then(|| text.to_owned());
     let family = monitor.get("ip_family").parse(family);
     probe.put_text("ip", family.filter(|family| !family.is_empty()));
+
     if monitor.get("cache_bust").is_true() {
         let warning = "no random parameter is added to the URL, so a cache may respond";
         monitor.entry.warn_weaker(warning);
     }
+
     monitor.entry.keys.put("http", probe.map());
     monitor.timeout()
 }
@@ -168,6 +174,7 @@ fn auth(monitor: &mut Monitor<'_>, headers: &Headers) -> Keys {
     ignore(row, AUTH_COLUMNS);
     let text = |name: &str| super::column(row, name).text();
     let required = |name: &str| Node::text(text(name).unwrap_or_default());
+
     // Before the column existed, a user name was enough.
     let has_column = ["auth_method", "authMethod"]
         .iter()
@@ -175,6 +182,7 @@ fn auth(monitor: &mut Monitor<'_>, headers: &Headers) -> Keys {
     let implied = text("basic_auth_user")
         .filter(|_| !has_column)
         .map(|_| "basic");
+
     let mut auth = Keys::default();
     let mut keys = Keys::default();
     match text("auth_method").as_deref().or(implied) {
@@ -231,6 +239,7 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
             to.trim().parse::<u16>().ok()?,
         ))
     };
+
     let column = status_column(monitor);
     let mut given = Vec::new();
     for text in column.strings() {
@@ -242,6 +251,7 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
             .entry
             .warn("no status is accepted, so 200-299 is used");
     }
+
     given.sort_unstable();
     let mut ranges: Vec<(u16, u16)> = Vec::new();
     for (from, to) in given {
@@ -250,12 +260,14 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
             _ => ranges.push((from, to)),
         }
     }
+
     if follows_redirects {
         ranges = final_statuses(monitor, ranges);
     }
     if ranges == [(200, 299)] {
         ranges.clear();
     }
+
     let node = |(from, to): (u16, u16)| {
         if from == to {
             Node::plain(from)

@@ -20,6 +20,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             "the input has no maintenance or status pages; import kuma.db to keep them",
         ));
     }
+
     let mut links: HashMap<Option<String>, BTreeSet<usize>> = HashMap::new();
     for link in tables.get("monitor_maintenance").items() {
         let members = links.entry(link.get("maintenance_id").text()).or_default();
@@ -29,6 +30,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             .flat_map(|at| monitors.members(at));
         members.extend(all.filter(|&at| monitors.all[at].is_imported()));
     }
+
     let server_zone = tables.get("setting").get("serverTimezone").text();
     for row in tables.get("maintenance").items() {
         let members = links.remove(&row.get("id").text()).unwrap_or_default();
@@ -37,6 +39,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             .iter()
             .map(|&at| monitors.all[at].entry.name.clone());
         let names: Vec<String> = names.collect();
+
         let converted = if row.get("active").flag() == Some(false) {
             Err("it is paused".into())
         } else if members.is_empty() {
@@ -55,6 +58,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
         if let Err(reason) = converted {
             skip(&mut entry, row, reason);
         }
+
         ignore(row, IRRELEVANT);
         entry.report_unread(row);
         builder.windows.push(entry);
@@ -83,6 +87,7 @@ fn window(
             [Message::parenthesized(zone_name)],
         )
     })?;
+
     let date = |column: &str| {
         let Some(text) = row.get(column).text() else {
             return Ok(None);
@@ -97,12 +102,14 @@ fn window(
             )
         })
     };
+
     let start = date("start_date")?;
     let end = date("end_date")?;
     let now = Timestamp::now();
     if end.is_some_and(|end| end < now) {
         return Err("it has ended".into());
     }
+
     let strategy = row.get("strategy").text();
     let strategy = strategy.as_deref().unwrap_or("single");
     if strategy == "single" {
@@ -114,6 +121,7 @@ fn window(
         entry.covers = targets;
         return Ok(());
     }
+
     let (cron, duration) = schedule(row, strategy, entry)?;
     if let Some(start) = start.filter(|&start| start > now) {
         entry.warn(Message::new(
@@ -127,6 +135,7 @@ fn window(
             [Message::value(end)],
         ));
     }
+
     entry.keys.put("cron", Node::text(cron));
     entry.keys.put("for", seconds(duration));
     entry.keys.put("zone", Node::text(zone_name));
@@ -146,6 +155,7 @@ fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String
         };
         return Ok((fields.join(" "), row.get("duration").integer().unwrap_or(0)));
     }
+
     let days = match strategy {
         "recurring-weekday" => format!("* * {}", row.get("weekdays").strings().join(",")),
         "recurring-day-of-month" => {
@@ -177,12 +187,14 @@ fn schedule(row: Input<'_>, strategy: &str, entry: &mut Entry) -> Result<(String
             ));
         }
     };
+
     let time = |column: &str| {
         let time = row.get(column).parse(|text| text.parse::<Time>().ok());
         time.ok_or_else(|| Message::new("its {} is invalid", [Message::words(column)]))
     };
     let start = time("start_time")?;
     let end = time("end_time")?;
+
     let duration = end.duration_since(start).as_secs().rem_euclid(24 * 3600);
     let cron = format!("{} {} {days}", start.minute(), start.hour());
     Ok((cron, duration.unsigned_abs()))

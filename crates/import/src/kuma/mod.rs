@@ -75,6 +75,7 @@ fn convert(documents: &[Document], options: Options<'_>) -> Builder {
     let mut builder = Builder::default();
     builder.noun = Noun::Monitor;
     builder.has_routing = true;
+
     let mut defaults = Keys::default();
     defaults.put("interval", Node::plain("60s"));
     defaults.put("timeout", Node::plain("48s"));
@@ -82,6 +83,7 @@ fn convert(documents: &[Document], options: Options<'_>) -> Builder {
     defaults.put("fall", Node::plain(1));
     defaults.put("rise", Node::plain(1));
     builder.section("defaults", defaults.map());
+
     let mut target_names = Names::new(150);
     let mut sink_names = Names::new(100);
     let mut domains = Domains::default();
@@ -95,6 +97,7 @@ fn convert(documents: &[Document], options: Options<'_>) -> Builder {
                 [Message::quoted(table)],
             ));
         }
+
         let mut monitors = Monitors::read(tables, &mut target_names);
         for monitor in &mut monitors.all {
             let server = servers::address_of(monitor);
@@ -103,11 +106,13 @@ fn convert(documents: &[Document], options: Options<'_>) -> Builder {
             }
             monitor.convert(tables, server.filter(|_| options.port_checks));
         }
+
         pages::convert(tables, &mut monitors, &mut builder);
         notifications::convert(tables, &mut monitors, &mut sink_names, &mut builder);
         maintenance::convert(tables, &mut monitors, &mut builder);
         monitors.finish(tables, &mut domains, &mut builder);
     }
+
     domains.finish(&mut builder);
     for (keys, difference) in LENIENT {
         if builder.uses(keys) {
@@ -179,7 +184,9 @@ impl<'a> Monitors<'a> {
                 }
             }
         }
+
         domain::collect(tables, &self.all, domains);
+
         let mut tags = HashMap::new();
         for tag in tables.get("tag").items() {
             ignore(tag, "color created_date");
@@ -192,16 +199,19 @@ impl<'a> Monitors<'a> {
                 self.all[at].tag(name, value);
             }
         }
+
         docker::ignore_hosts(tables);
         // A proxy without monitors has no effect, and each monitor has reported on its own.
         for proxy in tables.get("proxy").items() {
             ignore(proxy, http::PROXY_COLUMNS);
         }
+
         for monitor in &self.all {
             for note in &monitor.notes {
                 builder.warn_about(&monitor.entry.name, *note);
             }
         }
+
         for monitor in self.all {
             let is_group = monitor.is_group();
             let entry = monitor.finish();

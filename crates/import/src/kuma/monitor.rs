@@ -124,12 +124,14 @@ impl<'a> Monitor<'a> {
                 ignore(self.row, columns);
             }
         }
+
         for tag in self.get("tags").items() {
             ignore(tag, "id monitor_id tag_id color");
             if let Some(name) = tag.get("name").text() {
                 self.tag(&name, tag.get("value").text());
             }
         }
+
         // Each arm yields the time limit that Kuma applies to its type.
         let timeout = match &*self.kind.clone() {
             "http" | "keyword" | "json-query" => http::http(self, tables),
@@ -160,6 +162,7 @@ impl<'a> Monitor<'a> {
                 None
             }
         };
+
         if self.kind != "push" {
             self.schedule(timeout);
         }

@@ -31,6 +31,7 @@ pub(super) fn convert(
         let message = "the input has no notifications, so NO ALERT IS SENT; import kuma.db instead";
         builder.skip(Warning::new(Harm::LostAlerts, message));
     }
+
     for row in tables.get("notification").items() {
         let recipients = row.get("id").text().and_then(|id| links.remove(&id));
         let recipients = recipients.unwrap_or_default();
@@ -39,6 +40,7 @@ pub(super) fn convert(
         let mut is_default = column(row, "is_default")
             .flag()
             .unwrap_or_else(|| row.get("config").get("isDefault").is_true());
+
         // Reminders belong to a monitor in Kuma and to a sink here, so each interval gets a sink.
         let mut by_reminder: BTreeMap<Option<u64>, Vec<usize>> = BTreeMap::new();
         for (at, reminder) in recipients {
@@ -48,6 +50,7 @@ pub(super) fn convert(
         if by_reminder.is_empty() {
             by_reminder = [(None, Vec::new())].into();
         }
+
         for (reminder, members) in by_reminder {
             let reminder = reminder.map(|it| duration_text(std::time::Duration::from_secs(it)));
             let mut copy = sink.clone();
@@ -63,6 +66,7 @@ pub(super) fn convert(
             builder.sinks.push(copy);
         }
     }
+
     for (id, recipients) in links {
         for at in recipients.into_keys() {
             let message = Message::new(
@@ -190,6 +194,7 @@ fn channel(provider: &str, config: Input<'_>, sink: &mut Entry) -> Option<(&'sta
             return Some(("apprise", apprise::KUMA.convert(provider, &settings, sink)?));
         }
     };
+
     let mut channel = Keys::default();
     for (key, value) in pairs {
         channel.put_text(key, value);

@@ -109,6 +109,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
     let texts = [("description", "description"), ("footer", "footer_text")];
     let texts = texts.map(|(key, column)| (key, row.get(column).text()));
     let has_password = row.get("password").text().is_some();
+
     if row.get("published").flag() == Some(false) || has_password {
         builder.skip_page(Message::new(
             "the private status page {} is not imported",
@@ -116,6 +117,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
         ));
         return None;
     }
+
     // Kuma stores the path of its own logo if the page has none.
     if icon.is_some_and(|it| it != "/icon.svg") {
         builder.skip(Warning::logo(|remedy| {
@@ -126,6 +128,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
             .into()
         }));
     }
+
     let mut keys = Keys::default();
     keys.put_text("title", Some(title.clone()).filter(|it| !it.is_empty()));
     for (key, text) in texts {
@@ -141,6 +144,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
             )),
         }
     }
+
     Some(Public {
         id,
         slug,

@@ -29,6 +29,7 @@ pub(super) fn port(monitor: &mut Monitor<'_>) -> Option<f64> {
     {
         monitor.pause("expecting a TLS alert is not supported");
     }
+
     // Kuma checks the certificate only together with its expiry notification.
     let security = monitor.get("smtp_security").text();
     let checks_certificate = monitor.get("expiry_notification").flag().unwrap_or(true);
@@ -55,6 +56,7 @@ pub(super) fn port(monitor: &mut Monitor<'_>) -> Option<f64> {
         }
         _ => "tcp",
     };
+
     // Kuma marks the monitor as up before it starts TLS, and a later error does not change that.
     if kind == "tls" {
         probe.put("verify", Node::plain(false));
@@ -63,6 +65,7 @@ pub(super) fn port(monitor: &mut Monitor<'_>) -> Option<f64> {
              connection; to also fail on an invalid certificate, remove 'verify: false'",
         );
     }
+
     monitor.entry.keys.put(kind, probe.short("address"));
     fixed(monitor, if kind == "tls" { 15 } else { 5 })
 }
@@ -197,6 +200,7 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
         );
         return None;
     };
+
     let mut dialogue = Vec::new();
     let mut command = |arguments: &[&str], response: &str| {
         let mut request = format!("*{}\r\n", arguments.len());
@@ -208,6 +212,7 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
             Node::step("expect", format!(r"^\+{response}")),
         ]);
     };
+
     let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     match (&*decode(url.username()), url.password().map(decode)) {
         (_, None) => {}
@@ -219,6 +224,7 @@ pub(super) fn redis(monitor: &mut Monitor<'_>) -> Option<f64> {
         database => command(&["SELECT", database], "OK"),
     }
     command(&["PING"], "PONG");
+
     let mut probe = Keys::default();
     let host = url.host_str().unwrap_or("localhost");
     let port = url.port().unwrap_or(6379);

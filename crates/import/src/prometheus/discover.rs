@@ -30,6 +30,7 @@ impl Importer<'_> {
             else {
                 continue;
             };
+
             for config in configs.items() {
                 let name: String = job.name.replace('/', "-").chars().take(50).collect();
                 let mut entry = Entry::named(name);
@@ -47,6 +48,7 @@ impl Importer<'_> {
                     }
                     self.source(job, kind, (keys, listed), report)
                 });
+
                 match converted {
                     Ok(keys) => entry.keys = keys,
                     Err(reason) => {
@@ -72,16 +74,19 @@ impl Importer<'_> {
     ) -> Result<Keys, Message> {
         let mut keys = Keys::default();
         keys.put(kind, settings.map());
+
         let samples = samples(job, &listed);
         let scraped = samples.iter();
         let scraped: Vec<_> = scraped
             .map(|it| job.scraped(it, &self.modules, report))
             .collect();
+
         let mut labels = job.parameter_labels();
         let mut rules = Vec::new();
         if job.parameters.values().any(|values| values.len() > 1) {
             report.warn("discovered targets get only the first value of each of 'params'");
         }
+
         let reads = |name: &str| job.rules.iter().any(|rule| rule.reads(name));
         let schedule = if scraped.contains(&Scraped::Blackbox) {
             if scraped.iter().any(|it| *it != Scraped::Blackbox) {
@@ -120,6 +125,7 @@ impl Importer<'_> {
             self.notes.insert(SCRAPE_NOTE);
             job.schedule
         };
+
         if reads("job") {
             labels.insert("job".to_owned(), job.name.clone());
         }
@@ -130,6 +136,7 @@ impl Importer<'_> {
         if job.rules.iter().any(|it| it.writes("instance").is_some()) {
             keys.put("name_from", Node::text("instance"));
         }
+
         keys.put("group", Node::text(&*job.name));
         schedule.put(&mut keys, self.defaults, report);
         Ok(keys)
@@ -146,6 +153,7 @@ impl Importer<'_> {
             let module = labels.get("__param_module");
             module.map_or(DEFAULT_MODULE, String::as_str).to_owned()
         };
+
         let mut names: BTreeSet<String> = samples.iter().map(module).collect();
         let default = module(&job.parameter_labels());
         for written in job
@@ -160,11 +168,13 @@ impl Importer<'_> {
             }
             names.extend(self.modules.is_defined(&default).then(|| default.clone()));
         }
+
         // A job that reads the module without setting it expects it in the list.
         let is_read = job.rules.iter().any(|it| it.reads("__param_module"));
         if is_read && !job.parameters.contains_key("module") {
             names.extend(self.modules.names());
         }
+
         let mut probes = BTreeMap::new();
         for name in names {
             match self.probe(&name, None, None, report) {
@@ -174,6 +184,7 @@ impl Importer<'_> {
                 }
             }
         }
+
         for labels in samples {
             let module = module(labels);
             let target = label(labels, "__param_target");
@@ -185,6 +196,7 @@ impl Importer<'_> {
                 ));
             }
         }
+
         // One invalid probe would invalidate the whole source.
         if probes.len() > 1 {
             probes.retain(|name, probe| {
@@ -197,6 +209,7 @@ impl Importer<'_> {
                 validate(probe).inspect_err(warn).is_ok()
             });
         }
+
         if probes.is_empty() {
             Err("none of their modules can be imported".into())
         } else {
@@ -400,6 +413,7 @@ fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
     if config.get("kubeconfig_file").text().is_some() {
         return Err("'kubeconfig_file' is not supported; use 'api_server'".into());
     }
+
     // `kubernetes_sd` has the keys of Prometheus.
     let copy = |input: Input<'_>, names: &[&str]| {
         let mut keys = Keys::default();
@@ -416,6 +430,7 @@ fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
         }
         keys
     };
+
     let tokens = ["bearer_token", "bearer_token_file"];
     let mut keys = copy(
         config,
@@ -431,15 +446,18 @@ fn kubernetes_sd(config: Input<'_>, folder: &Path) -> Result<Keys, Message> {
         "tls_config",
         client::tls(config.get("tls_config"), folder).map(),
     );
+
     let input = config.get("namespaces");
     let mut namespaces = Keys::default();
     namespaces.put("names", texts(input.get("names")));
     namespaces.put_plain("own_namespace", input.get("own_namespace").flag());
     keys.put("namespaces", namespaces.map());
+
     let selectors = config.get("selectors").items().into_iter();
     let selectors = selectors.map(|it| copy(it, &["role", "label", "field"]));
     let selectors = selectors.filter(|it| !it.is_empty()).map(Keys::map);
     keys.put("selectors", Node::List(selectors.collect()));
+
     config.irrelevant(&["enable_http2", "follow_redirects"]);
     Ok(keys)
 }

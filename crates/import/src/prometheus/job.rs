@@ -71,6 +71,7 @@ impl<'a> Job<'a> {
             "native_histogram_min_bucket_factor",
             "track_timestamps_staleness",
         ]);
+
         let rules = input.get("relabel_configs").items();
         let written_rules: Vec<Value> = rules.into_iter().map(known_keys).collect();
         let rules = written_rules.iter().map(Rule::parse);
@@ -79,6 +80,7 @@ impl<'a> Job<'a> {
             let text = input.get(key).text();
             text.unwrap_or_else(|| default.to_owned())
         };
+
         let mut client = Client::read(input, folder, report);
         client.read_oauth2(input.get("oauth2"), folder);
         Ok(Self {
@@ -136,6 +138,7 @@ impl<'a> Job<'a> {
         if !labels.contains_key("__param_target") {
             return Scraped::Target;
         }
+
         let address = label(labels, "__address__").to_lowercase();
         let port = address.rsplit_once(':').map_or("", |(_, port)| port);
         let names = format!("{address} {}", self.name.to_lowercase()).replace(['-', '_'], "");
@@ -144,6 +147,7 @@ impl<'a> Job<'a> {
         };
         let is_foreign = |name: &str| !["target", "module", "hostname", "debug"].contains(&name);
         let mut parameters = labels.keys().filter_map(|it| it.strip_prefix("__param_"));
+
         let is_blackbox = match labels.get("__param_module") {
             _ if !url_path(label(labels, "__metrics_path__")).ends_with("/probe") => false,
             _ if port == "9115" || address.contains("blackbox") => true,
@@ -161,6 +165,7 @@ impl<'a> Job<'a> {
                 true
             }
         };
+
         if is_blackbox {
             return Scraped::Blackbox;
         }
@@ -234,6 +239,7 @@ impl Importer<'_> {
         let interval = millis("__scrape_interval__");
         let timeout = millis("__scrape_timeout__");
         let mut schedule = job.schedule.with(interval, timeout);
+
         let mut keys = Keys::default();
         if job.scraped(labels, &self.modules, report) == Scraped::Blackbox {
             let module = labels.get("__param_module");
@@ -252,9 +258,11 @@ impl Importer<'_> {
             self.notes.insert(SCRAPE_NOTE);
         }
         schedule.put(&mut keys, self.defaults, report);
+
         if labels.contains_key(config::status_page::LABEL) {
             report.warn_about_public_label();
         }
+
         // The name and the group already show `instance` and `job`.
         let shown = labels.iter().filter(|(name, value)| {
             !name.starts_with("__")

@@ -41,6 +41,7 @@ impl<'a> Modules<'a> {
             let probers: Vec<&str> = probers.collect();
             // ssl_exporter's file has the same shape, and even a prober named `tcp`.
             let is_foreign = |it: &&str| ["https", "file", "http_file", "kubernetes"].contains(it);
+
             if probers.is_empty() || probers.iter().any(is_foreign) {
                 document.root().skip_all();
                 builder.skip(Message::new(
@@ -49,6 +50,7 @@ impl<'a> Modules<'a> {
                 ));
                 continue;
             }
+
             for (name, module) in entries {
                 let first = modules.defined.entry(name).or_insert(module);
                 if !std::ptr::eq(first.peek(), module.peek()) {
@@ -61,6 +63,7 @@ impl<'a> Modules<'a> {
                     ));
                 }
             }
+
             let text = source::read(document.file()).unwrap_or_default();
             let tagged = text.split("!!binary").skip(1).filter_map(|rest| {
                 let is_base64 = |c: char| c.is_ascii_alphanumeric() || "+/=".contains(c);
@@ -174,11 +177,13 @@ impl Importer<'_> {
                 guessed.root()
             }
         };
+
         self.modules.used.insert(name.to_owned());
         let prober = module.get("prober").text().unwrap_or_default();
         // The exporter reads only the section of the module's prober.
         let others: Vec<&str> = PROBERS.into_iter().filter(|it| *it != prober).collect();
         module.irrelevant(&others);
+
         let request = Request {
             settings: module.get(&prober),
             target,
@@ -198,6 +203,7 @@ impl Importer<'_> {
                 [Message::quoted(other)],
             )),
         };
+
         let timeout_ms = millis(module.get("timeout"));
         for path in module.unread() {
             // Besides the rules, the size or fragmentation of a packet can be why a probe fails.
@@ -206,6 +212,7 @@ impl Importer<'_> {
         let part = || Message::new("module {}", [Message::quoted(name)]);
         let (kind, address_key, keys) =
             converted.map_err(|reason| Message::new("{}: {}", [part(), reason]))?;
+
         let (is_ipv6, has_fallback) = request.family();
         let probe = Probe {
             kind,
@@ -214,12 +221,14 @@ impl Importer<'_> {
             timeout_ms,
             only_ipv6: (!has_fallback).then_some(is_ipv6),
         };
+
         if let Some(reason) = target.and_then(|target| probe.rejects(target)) {
             own.warn_weaker(reason);
         }
         for warning in own.warnings {
             report.warn(warning.within(part()));
         }
+
         self.notes.insert(EXPORTER_NOTE);
         self.notes.extend((kind == "http").then_some(HTTP_NOTE));
         self.notes
@@ -331,6 +340,7 @@ fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
     keys.put("name", Node::text(name));
     let kind = settings.get("query_type").text();
     keys.put("type", Node::text(kind.unwrap_or_else(|| "ANY".to_owned())));
+
     let server = request
         .target
         .map(|server| match server.parse::<Ipv6Addr>() {
@@ -338,8 +348,10 @@ fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
             Err(_) => server.to_owned(),
         });
     keys.put_text("server", server);
+
     settings.get("query_class").accept(&["IN"]);
     settings.get("recursion_desired").accept(&["true"]);
+
     let transport = settings.get("transport_protocol").text();
     if settings.get("dns_over_tls").is_true() {
         if transport.as_deref() != Some("tcp") {
@@ -352,6 +364,7 @@ fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
         settings.irrelevant(&["tls_config"]);
     }
     request.put_family(&mut keys);
+
     let codes = settings.get("valid_rcodes").strings();
     let code = codes
         .first()
@@ -367,6 +380,7 @@ fn dns(request: Request<'_>, report: &mut Entry) -> Keys {
         Some(code) => keys.put("expect", Node::single("code", Node::text(code))),
         None => report.warn("a response without a record fails, whereas the exporter accepts it"),
     }
+
     // These patterns see a record's name, TTL and type as well, so they cannot be reused.
     for section in ["answer", "authority", "additional"] {
         for (_, patterns) in settings.get(&format!("validate_{section}_rrs")).entries() {

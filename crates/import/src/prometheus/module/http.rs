@@ -126,6 +126,7 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
                 ));
                 continue;
             };
+
             if key == "fail_if_header_matches" {
                 let rules = headers.entry(name.to_lowercase()).or_default();
                 rules.is_required |= !is_optional;
@@ -144,6 +145,7 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
             }
         }
     }
+
     match settings
         .get("compression")
         .text()
@@ -161,6 +163,7 @@ fn response_headers(settings: Input<'_>, client: &Client, report: &mut Entry) ->
         ),
         None => {}
     }
+
     let headers = headers.into_iter().map(|(name, rules)| {
         let mut keys = Keys::default();
         keys.put_plain("present", rules.is_required.then_some(true));
