@@ -80,11 +80,13 @@ impl Sender {
             Ok(Err(_)) => return JoinCause::Unreachable,
             Err(_) => return JoinCause::Timeout,
         };
+
         let mut greeting = [0; GREETING];
         let read = timeout(TIMEOUT, stream.read_exact(&mut greeting)).await;
         let (Ok(Ok(_)), Ok(mut position)) = (read, Position::greeted(&greeting)) else {
             return JoinCause::Protocol;
         };
+
         let hello = Frame::Hello(**port.advertised.load());
         let mut sealed = Vec::new();
         port.seal

@@ -58,6 +58,7 @@ async fn handshake(
     let hello = DuplexHello::fresh(**port.advertised.load(), instance);
     let (mut stream, writing) =
         outbound::handshake(port, to, &Frame::DuplexHello(hello), is_narrow).await?;
+
     let mut reading = Position::returning(&hello);
     let frame = read_frame(port, &mut stream, HELLO_MAX, None, &|| ()).await?;
     let (mut sealed, _) = frame.ok_or(Reason::Truncated)?;
@@ -65,6 +66,7 @@ async fn handshake(
     let Frame::DuplexHello(response) = Frame::decode(content)? else {
         return Err(Reason::Malformed);
     };
+
     Ok(Established {
         stream,
         peer: to,
@@ -112,6 +114,7 @@ async fn serve(sender: &Sender, established: Established) {
         address: established.address,
         is_dialed: established.is_dialed,
     });
+
     let (reader, writer) = established.stream.into_split();
     let reading = async {
         let end = read_frames(sender, connection, reader, established.reading).await;
@@ -124,10 +127,12 @@ async fn serve(sender: &Sender, established: Established) {
     };
     let writing = write_frames(sender, writer, established.writing, queue);
     tokio::pin!(reading, writing);
+
     let is_read = tokio::select! {
         () = &mut reading => true,
         () = &mut writing => false,
     };
+
     sender.route(Input::Closed(connection));
     sender.outbound.close(connection);
     let _ = if is_read {
@@ -146,6 +151,7 @@ async fn read_frames(
     let port = &sender.port;
     let limit = FRAME_MAX + OVERHEAD_MAX;
     let progress = || drop(sender.route(Input::Progress(connection)));
+
     while let Some((mut sealed, _permit)) =
         read_frame(port, &mut reader, limit, Some(&sender.frames), &progress).await?
     {
@@ -155,6 +161,7 @@ async fn read_frames(
         };
         let input = Input::Frame(connection, bytes.to_vec());
         drop(sealed);
+
         match sender.route(input) {
             Some(arrival) if arrival.way == Way::Stream => deliver(port, arrival).await?,
             Some(arrival) => (port.sink)(arrival).unwrap_or_else(|_| {

@@ -153,6 +153,7 @@ async fn serve(
     let port = &sender.port;
     let hello = timeout(HELLO_TIMEOUT, handshake(port, &mut stream, peer)).await;
     inbound.end_handshake(id);
+
     let end = match hello {
         Ok(Ok((from, hello, position))) => {
             match (inbound.admit(from), hello.zip(sender.routing.as_ref())) {
@@ -168,6 +169,7 @@ async fn serve(
         Ok(Err(reason)) => Err(reason),
         Err(_) => Err(Reason::Slow),
     };
+
     if let Err(reason) = end {
         port.dropped(Way::Stream, reason, peer);
     }
@@ -184,6 +186,7 @@ async fn handshake(
         .write_all(&position.greeting())
         .await
         .map_err(|_| Reason::Truncated)?;
+
     let frame = read_frame(port, stream, HELLO_MAX, None, &|| ()).await?;
     let (mut sealed, _) = frame.ok_or(Reason::Truncated)?;
     let content = port.seal.open(&position.step(), &mut sealed)?;
@@ -192,6 +195,7 @@ async fn handshake(
         Frame::DuplexHello(hello) => (hello.address, Some(hello)),
         Frame::Message(_) | Frame::Routed(_) => return Err(Reason::Malformed),
     };
+
     let mut from = canonical(from);
     if from.ip().is_unspecified() {
         // The peer listens on all its addresses, so the source address is one of them.
@@ -209,6 +213,7 @@ async fn read_messages(
 ) -> Result<(), Reason> {
     let port = &sender.port;
     let capacity = Some(&sender.frames);
+
     while let Some((mut sealed, _permit)) =
         read_frame(port, stream, FRAME_MAX, capacity, &|| ()).await?
     {
@@ -216,6 +221,7 @@ async fn read_messages(
         let Frame::Message(bytes) = Frame::decode(content)? else {
             return Err(Reason::Malformed);
         };
+
         let arrival = Arrival {
             from,
             way: Way::Stream,

@@ -109,16 +109,19 @@ impl Keyring {
     pub fn parse(text: &str) -> Result<Self, KeyringError> {
         let mut ring = Self::plain();
         let mut lines: Vec<usize> = Vec::new();
+
         for (nth, line) in text.lines().enumerate() {
             let line_number = nth + 1;
             let line = line.split('#').next().unwrap_or("").trim();
             if line.is_empty() {
                 continue;
             }
+
             let bytes = decoded(line).ok_or(KeyringError::NotAKey(line_number))?;
             if bytes.iter().all(|&b| b == bytes[0]) {
                 return Err(KeyringError::NotRandom(line_number));
             }
+
             let key = Key::new(&bytes);
             if let Some(at) = ring
                 .0
@@ -134,9 +137,11 @@ impl Keyring {
             if ring.0.len() == KEYS_MAX {
                 return Err(KeyringError::TooMany(line_number));
             }
+
             ring.0.push(key);
             lines.push(line_number);
         }
+
         if ring.is_plain() {
             return Err(KeyringError::Empty);
         }

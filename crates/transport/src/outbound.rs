@@ -189,6 +189,7 @@ async fn run_connection(
     _slot: OwnedSemaphorePermit,
 ) {
     let port = &sender.port;
+
     let hello = Frame::Hello(**sender.port.advertised.load());
     let opened = timeout(CONNECT_TIMEOUT, handshake(port, to, &hello, false)).await;
     let opened = opened.unwrap_or(Err(Reason::Unreachable));
@@ -197,6 +198,7 @@ async fn run_connection(
         Ok((stream, position)) => write_messages(port, stream, position, &mut waiting).await,
         Err(reason) => Err(reason),
     };
+
     waiting.close();
     let reason = end.err().unwrap_or(Reason::Unreachable);
     while let Some(queued) = waiting.recv().await {
@@ -256,6 +258,7 @@ async fn write_messages(
 ) -> Result<(), Reason> {
     let to = stream.peer_addr().map_err(|_| Reason::Unreachable)?;
     let (mut reading, mut writing) = stream.into_split();
+
     loop {
         let next = tokio::select! {
             next = timeout(IDLE_TIMEOUT, waiting.recv()) => next,
@@ -271,6 +274,7 @@ async fn write_messages(
                 continue;
             }
         };
+
         let frame = Frame::Message(&message.bytes);
         let written = write_frame(port, &mut writing, &mut position, &frame).await;
         written.inspect_err(|&reason| port.dropped(Way::Stream, reason, to))?;

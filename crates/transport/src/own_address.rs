@@ -79,6 +79,7 @@ pub fn choose_advertised(
 ) -> Result<SocketAddr, String> {
     let allows_loopback = name.is_loopback() || listen.ip().is_loopback();
     let is_usable = |ip: IpAddr| !ip.is_unspecified() && (allows_loopback || !ip.is_loopback());
+
     let usable = found.iter().copied().filter(|one| is_usable(one.ip()));
     let with_port = usable.map(|mut one| {
         if one.port() == 0 {
@@ -86,6 +87,7 @@ pub fn choose_advertised(
         }
         one
     });
+
     let best = with_port.min_by_key(|one| {
         let is_foreign = !is_local(one.ip());
         (

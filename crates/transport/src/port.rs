@@ -72,6 +72,7 @@ impl Port {
     /// Counts a drop and logs it, without its content, at most once an hour per reason.
     pub(crate) fn dropped(&self, way: Way, reason: Reason, peer: SocketAddr) {
         self.traffic.of(way).dropped(reason).add(1);
+
         let now = self.clock.now().0 / 1_000_000 + 1;
         let suppressed_until =
             &self.suppressed_until[usize::from(way == Way::Stream)][reason.index()];
@@ -81,6 +82,7 @@ impl Port {
         if now < before || claim().is_err() {
             return;
         }
+
         let what = match way {
             Way::Datagram => "a datagram",
             Way::Stream => "a stream or stream message",
@@ -150,6 +152,7 @@ impl Port {
         if sealed.len() > PACKET_MAX {
             return Err(Reason::Oversized);
         }
+
         let content = self.seal.open(CONTEXT, sealed)?;
         let packet = Packet::decode(content)?;
         let now = self.clock.now();
@@ -157,6 +160,7 @@ impl Port {
             let mut sessions = self.sessions.lock().expect("the lock is not poisoned");
             sessions.incoming(now, from, &packet)
         };
+
         match action {
             Action::Accept => match packet.body {
                 Body::Message(bytes) => {

@@ -82,18 +82,21 @@ impl Seal {
         if sealed.first().is_some_and(|&version| version != VERSION) {
             return Err(Reason::Version);
         }
+
         let (header, rest) = sealed
             .split_first_chunk_mut::<HEADER>()
             .ok_or(Reason::Truncated)?;
         if header[2..] != self.label_fingerprint {
             return Err(Reason::Label);
         }
+
         let hint = header[1];
         let associated = self.associated(header, context);
         let ring = self.ring.load();
         if ring.is_plain() != (hint == PLAIN) {
             return Err(Reason::Key);
         }
+
         if hint == PLAIN {
             let (given, content) = rest
                 .split_first_chunk_mut::<CHECKSUM>()
@@ -101,6 +104,7 @@ impl Seal {
             let fits = *given == sum(&associated, content);
             return if fits { Ok(content) } else { Err(Reason::Seal) };
         }
+
         let (nonce, rest) = rest
             .split_first_chunk_mut::<NONCE>()
             .ok_or(Reason::Truncated)?;

@@ -129,6 +129,7 @@ impl Sessions {
                 Action::Drop(Reason::Session)
             };
         }
+
         if header.to != self.session {
             return self.request_resend(now, header);
         }
@@ -137,6 +138,7 @@ impl Sessions {
             self.senders.clear();
             return self.request_resend(now, header);
         }
+
         if !self
             .senders
             .entry(header.session)
@@ -145,6 +147,7 @@ impl Sessions {
         {
             return Action::Drop(Reason::Replay);
         }
+
         self.learn(address, header.session);
         Action::Accept
     }
