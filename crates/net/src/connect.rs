@@ -218,6 +218,7 @@ pub(crate) async fn connect_directly(
     if let Some(Local::Unix(path)) = connector.options.local.as_deref() {
         return Box::pin(connect_unix(connector, path, secure)).await;
     }
+
     let no_delay = no_delay || secure.is_some();
     let (stream, address) = match &endpoint.host {
         Host::Ip(ip) => {
@@ -227,6 +228,7 @@ pub(crate) async fn connect_directly(
         }
         Host::Name(name) => Box::pin(reach(connector, name, endpoint.port, no_delay)).await?,
     };
+
     match secure {
         None => Ok(Socket::Plain(
             stream,

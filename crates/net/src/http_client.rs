@@ -180,11 +180,13 @@ impl HttpClient {
         let url = &outgoing.url;
         let route = &outgoing.route;
         self.check_files(route.tls.as_ref())?;
+
         let Some(proxy) = route.proxy_for(url) else {
             let request = request(outgoing, None)?;
             let stream = self.connect(url).await?;
             return Ok((secured(url, stream, route).await?, request));
         };
+
         let is_told = route::forwards_requests(&proxy, url);
         let request = request(outgoing, is_told.then_some(&proxy))?;
         self.check_proxied(url).await?;
@@ -196,6 +198,7 @@ impl HttpClient {
         if is_told {
             return Ok((stream, request));
         }
+
         let mut destination = url.clone();
         // Unlike with `socks5h`, the client resolves the name.
         if proxy.uri().scheme_str() == Some("socks5") {
@@ -204,6 +207,7 @@ impl HttpClient {
             let replaced = destination.set_ip_host(found[0].ip());
             replaced.map_err(|()| "the URL has no host")?;
         }
+
         let stream = route::tunnel(proxy, stream, destination).await?;
         Ok((secured(url, stream, route).await?, request))
     }

@@ -101,6 +101,7 @@ impl Proxy {
         let set_unreachable = |is| connector.trace.transit.borrow_mut().is_proxy_unreachable = is;
         connector.trace.transit.borrow_mut().proxy = Some(self.transit(connector, target));
         set_unreachable(true);
+
         let negotiate = async |socket: &mut Socket| {
             set_unreachable(false);
             match &self.protocol {
@@ -110,9 +111,11 @@ impl Proxy {
                 Protocol::Socks(login) => socks::negotiate(socket, target, login.as_ref()).await,
             }
         };
+
         if let Some(secure) = secure {
             return connect_and_upgrade(connector, &self.endpoint, secure, negotiate).await;
         }
+
         let mut socket = connect_directly(connector, &self.endpoint, None, true).await?;
         set_unreachable(false);
         if matches!(self.protocol, Protocol::Socks(_)) {
@@ -133,6 +136,7 @@ impl Proxy {
         );
         let classify = |error| io_error(&error, Phase::Connect);
         socket.send(request.as_bytes()).await.map_err(classify)?;
+
         let mut response = Vec::new();
         // This cannot consume data from the target, because a TLS client sends first.
         while !response.windows(4).any(|end| end == b"\r\n\r\n") {
@@ -147,6 +151,7 @@ impl Proxy {
                 )));
             }
         }
+
         let line = response.split(|&b| b == b'\r').next().unwrap_or_default();
         let line = String::from_utf8_lossy(line);
         let status = line.split(' ').nth(1).unwrap_or_default();
@@ -188,12 +193,14 @@ pub fn proxied_request<'r>(
     let (Some(proxy), false) = (proxy, is_secured) else {
         return Cow::Borrowed(request);
     };
+
     // Proxy rules that match on the URL expect no default port.
     let authority = target.to_string();
     let place = format!(
         "http://{}",
         authority.strip_suffix(":80").unwrap_or(&authority)
     );
+
     let method = request
         .iter()
         .position(|&b| b == b' ')

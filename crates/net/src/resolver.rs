@@ -145,6 +145,7 @@ impl Resolver {
                 (failure, _) => failure,
             };
         }
+
         match found {
             Ok(Cached::Addresses(list, note)) => Ok(Addresses {
                 list,
@@ -218,12 +219,14 @@ impl Resolver {
         if let (Some(system), true) = (self.system.load_full(), self.is_fixed) {
             return system;
         }
+
         let mut last_checked = lock(&self.last_checked);
         let is_due = last_checked.is_none_or(|(at, _)| at.elapsed() >= RELOAD_INTERVAL);
         let known = self.system.load_full();
         if let (Some(system), false) = (&known, is_due) {
             return Arc::clone(system);
         }
+
         let stamp = self.files.stamp();
         let is_same = last_checked.is_some_and(|(_, before)| before == stamp);
         *last_checked = Some((Instant::now(), stamp));
@@ -232,6 +235,7 @@ impl Resolver {
         {
             return system;
         }
+
         let system = Arc::new(SystemConfig::read(&self.files));
         self.system.store(Some(Arc::clone(&system)));
         // Different servers may return different addresses.

@@ -245,9 +245,11 @@ fn check_requirements(
 ) -> Result<(), Failure> {
     record_certificate(connector, target, stream, validity);
     check_expiry(target, validity).map_err(Failure::Fatal)?;
+
     let Some(min) = target.min_version else {
         return Ok(());
     };
+
     let version = stream.version();
     let detail = if version < min {
         format!("the server chose {version}, expected at least {min}")

@@ -58,6 +58,7 @@ impl ProbeError {
             },
             |errno| classify(errno, phase),
         );
+
         let lacks_source = |to: &SocketAddr| to.is_ipv6() && source_towards(*to).is_none();
         if result == CheckResult::Inconclusive(InconclusiveReason::Ports)
             && let Some(to) = address.filter(lacks_source)
@@ -67,6 +68,7 @@ impl ProbeError {
                 detail: Some(format!("{to}: this machine has no IPv6 source address").into()),
             };
         }
+
         // Avoids the repetition in "refused: connection refused".
         let is_obvious = matches!(result, CheckResult::Failed(Reason::Refused | Reason::Reset));
         let text = if is_obvious {
@@ -480,12 +482,14 @@ impl Trace {
         if most == 0 {
             return Ok(());
         }
+
         self.settle();
         let mut phases = self.phases.get();
         let most = Duration::from_millis(most.into());
         for (total, earlier) in phases.0.iter_mut().zip(earlier.0) {
             *total = total.saturating_sub(earlier);
         }
+
         let took = phases.total();
         let slowest = Phase::ALL
             .into_iter()
@@ -517,12 +521,14 @@ impl Trace {
             }
             (Err(error), None) => (error.result, error.detail),
         };
+
         let notes = self.notes.borrow();
         let detail = match detail {
             _ if notes.is_empty() => detail,
             Some(detail) => Some(format!("{detail}; {notes}").into()),
             None => Some(notes.as_str().into()),
         };
+
         Outcome {
             result,
             phases: self.phases.get(),

@@ -107,6 +107,7 @@ impl Route {
                 is_trusted: self.proxy == Proxy::FromEnvironment,
             }))
         });
+
         let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?).into();
         Some(model::Server {
             address,

@@ -43,6 +43,7 @@ impl Control {
     ) -> Result<Found, LookupError> {
         let left = until.duration_since(Instant::now());
         let failed = Notify::new();
+
         // The results are swapped, so that an answer cancels the control.
         let lookup = async {
             let found = servers::query(system, name, v6, until).await;
@@ -52,6 +53,7 @@ impl Control {
             failed.notify_one();
             found.map_or_else(Ok, Err)
         };
+
         // No attempt takes more than a third of the time. The last fifth is for the last known address.
         let control = timeout(left * 4 / 5, async {
             let _ = timeout(left / 3, failed.notified()).await;
@@ -60,6 +62,7 @@ impl Control {
             resolved > Some(since) && is_private.unwrap_or_else(|| system.is_local(name))
                 || self.test(system, name, (since, until)).await
         });
+
         let both = tokio::try_join!(lookup, async { Ok(control.await == Ok(true)) });
         both.map_or_else(Ok, |(mut failure, is_answered)| {
             failure.is_name_specific = is_answered;

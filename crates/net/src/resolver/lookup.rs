@@ -103,6 +103,7 @@ async fn both_families(
     let Ok(name) = Name::from_ascii(name) else {
         return Ok(Vec::new());
     };
+
     let query = async |kind| {
         let question = Query::query(name.clone(), kind);
         match query_in_order(system, &question, Trust::AnyServer, until).await? {
@@ -110,12 +111,14 @@ async fn both_families(
             _ => Ok::<_, LookupError>(Vec::new()),
         }
     };
+
     let mut v4 = pin!(query(RecordType::A));
     let mut v6 = pin!(query(RecordType::AAAA));
     let (first, other) = tokio::select! {
         first = &mut v4 => (first, v6),
         first = &mut v6 => (first, v4),
     };
+
     match first {
         Ok(mut found) if !found.is_empty() => {
             if let Ok(Ok(more)) = timeout(OTHER_FAMILY_TIMEOUT, other).await {

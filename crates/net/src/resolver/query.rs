@@ -60,6 +60,7 @@ impl RecordResolver {
         let servers = self.names.servers();
         let share = patience / u32::try_from(servers.len().max(1)).unwrap_or(u32::MAX);
         let mut failure = "no name server is configured".to_owned();
+
         for server in servers {
             let answer = match timeout(share, exchange(server, &question, false)).await {
                 Ok(Ok(answer)) => answer,
@@ -72,6 +73,7 @@ impl RecordResolver {
                     continue;
                 }
             };
+
             match answer.metadata.response_code {
                 ResponseCode::NXDomain => return Ok(None),
                 ResponseCode::NoError => {

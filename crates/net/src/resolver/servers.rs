@@ -55,12 +55,14 @@ pub(crate) async fn query(
 ) -> Result<Found, LookupError> {
     let mut best: Option<Found> = None;
     let mut failure = None;
+
     for full in system.full_names(name) {
         let kind = if v6 { RecordType::AAAA } else { RecordType::A };
         let Ok(parsed) = Name::from_ascii(&full) else {
             continue;
         };
         let question = Query::query(parsed, kind);
+
         match query_in_order(system, &question, Trust::FirstServer, until).await {
             Ok((answer @ Answer::Addresses(_), seconds)) => return Ok((answer, seconds)),
             Ok((Answer::NoAddress, seconds)) => best = Some((Answer::NoAddress, seconds)),
@@ -74,6 +76,7 @@ pub(crate) async fn query(
             }
         }
     }
+
     match (failure, best) {
         (Some(failure), _) => Err(failure),
         (None, Some(best)) => Ok(best),

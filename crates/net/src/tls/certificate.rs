@@ -49,6 +49,7 @@ pub(crate) fn explain(
         .chain(rest)
         .filter_map(|der| X509Certificate::from_der(der).ok().map(|(_, cert)| cert))
         .collect();
+
     let (reason, detail) = match (chain.first(), X509Certificate::from_der(leaf)) {
         (Some(first), Ok(_)) => classify(error, first, &chain, roots, now),
         _ => (
@@ -180,12 +181,14 @@ fn unknown_issuer(
             _ => break,
         }
     }
+
     let issuer = last.issuer();
     let remedy = if roots.are_custom {
         "'tls.ca_file' does not contain that certificate"
     } else {
         "to trust it, add its certificate to 'tls.ca_file'"
     };
+
     if leaf.subject() == leaf.issuer() {
         let detail = format!("{} is self-signed; {remedy}", leaf.subject());
         (Reason::CertUntrusted, detail)

@@ -153,6 +153,7 @@ impl Verifier {
         let Some(roots) = &self.roots else {
             return Ok(validity_of(leaf));
         };
+
         let roots = roots.load();
         let path = self.path(&roots, leaf, rest, now);
         let names = match self.names {
@@ -168,6 +169,7 @@ impl Verifier {
             NameRule::WebOrPinned if roots.pin_without_names(leaf) => NameRule::Any,
             names => names,
         };
+
         let path = path.and_then(|end| names.verify(leaf, name).map(|()| end));
         path.map_err(|error| {
             let fault = explain(&error, leaf, rest, &roots, now);
@@ -377,6 +379,7 @@ impl ServerCertVerifier for Verifier {
             (_, None) => return verify_tls12_signature(message, cert, signed, &self.algorithms),
             (_, Some(key)) => key,
         };
+
         // rustls has no function for a bare key in TLS 1.2.
         let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
         let schemes = self.algorithms.mapping.iter();
@@ -386,6 +389,7 @@ impl ServerCertVerifier for Verifier {
             key.verify_signature(*it, message, signed.signature())
                 .is_ok()
         });
+
         if is_valid {
             Ok(HandshakeSignatureValid::assertion())
         } else {

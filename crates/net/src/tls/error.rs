@@ -94,6 +94,7 @@ fn rustls_failure(error: &TlsError) -> Failure {
     if let Some(fault) = certificate_problem(error) {
         return Failure::Fatal(ProbeError::new(fault.reason, fault.detail.as_str()));
     }
+
     let invalid = |detail: &str| Failure::Fatal(ProbeError::new(Reason::CertInvalid, detail));
     match error {
         // The chain was accepted. Only the handshake signature uses an algorithm that rustls lacks.

@@ -60,6 +60,7 @@ fn additional() -> Vec<Algorithm> {
         (p384, alg_id::ECDSA_SHA512, Nid::SHA512),
         (p256, alg_id::ECDSA_SHA512, Nid::SHA512),
     ];
+
     let mut all = Vec::new();
     let mut add = |key, signature, digest, scheme| {
         all.push(Algorithm {
@@ -69,9 +70,11 @@ fn additional() -> Vec<Algorithm> {
             scheme,
         })
     };
+
     for ((key, curve), signature, digest) in ecdsa {
         add(key, signature, digest, Scheme::Ecdsa(curve));
     }
+
     for (signature, digest, size) in [
         (alg_id::RSA_PSS_SHA256, Nid::SHA256, 32),
         (alg_id::RSA_PSS_SHA384, Nid::SHA384, 48),

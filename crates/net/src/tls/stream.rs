@@ -144,6 +144,7 @@ impl TlsStream {
         let Self::Rustls(stream) = &*self else {
             return result;
         };
+
         let is_requested = match &result {
             Poll::Pending => stream.get_ref().1.wants_write(),
             Poll::Ready(Ok(())) => false,
@@ -154,6 +155,7 @@ impl TlsStream {
                 ))
             ),
         };
+
         if is_requested && self.version() == TlsVersion::V1_2 {
             let error = rustls::Error::General(RENEGOTIATION.to_owned());
             return Poll::Ready(Err(io::Error::other(error)));
