@@ -87,6 +87,7 @@ impl Bulletin {
             },
             is_custom: false,
         };
+
         let mut end = self.text.len();
         loop {
             let cut = if end < self.text.len() { "…" } else { "" };
@@ -94,6 +95,7 @@ impl Bulletin {
             if matches!(format.layout, Layout::Letter | Layout::Chat) && !self.url.is_empty() {
                 body = format!("{body}\n\n{}", self.url);
             }
+
             content.body = format.markup.escape("", &body);
             if end == 0 || (format.fits)(&content) {
                 return content;

@@ -188,16 +188,19 @@ pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) ->
     let mut sink = Sink::new(name);
     let listed = fields.take("states").map(|node| states(decoder, node));
     sink.subscriptions = listed.unwrap_or_default();
+
     let read = |decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
         unchecked(decoder, key, node, listed)
     };
     if let Some(unchecked) = fields.read(decoder, "unchecked", read) {
         sink.subscriptions.unchecked = unchecked;
     }
+
     if let Some(after) = fields.read(decoder, "after", duration_or_zero) {
         sink.after = after;
     }
     sink.remind = fields.read(decoder, "remind", Decoder::duration);
+
     if let Some(node) = fields.take("match") {
         match &node.kind {
             Kind::Scalar { text, .. } if text == MATCH_NONE => sink.matches_none = true,

@@ -123,6 +123,7 @@ impl<'m> Content<'m> {
             format.markup
         };
         let variables = || scoped_context(message, format.scope, origin, &style.zone);
+
         let description = Description::new(message, format.scope, content.now);
         let default_title = description.title().replace(char::is_control, " ");
         let escaped = markup.escape("", &default_title);
@@ -130,6 +131,7 @@ impl<'m> Content<'m> {
             Some(source) => custom::title(source, variables(), markup)?,
             None => format!("{0}{escaped}{0}", format.emphasis),
         };
+
         let fits = |body: String| (format.fits)(&content.with_body(body));
         let body = match &style.body {
             Some(source) => custom::body(source, variables(), markup, &|it| fits(it.to_owned()))?,

@@ -214,6 +214,7 @@ pub(crate) async fn send(
         Ok(response) => response,
         Err(answer) => return answer,
     };
+
     let response = Response {
         status: head.status.as_u16(),
         text: String::from_utf8_lossy(&body).trim().to_owned(),
@@ -224,6 +225,7 @@ pub(crate) async fn send(
         let why = response.describe(secrets);
         client.without_secret_hosts(why, request).into()
     };
+
     match classify(&response).unwrap_or(response.status) {
         200..=299 => Answer::Delivered,
         429 => Answer::Later(response.retry_after(), why()),

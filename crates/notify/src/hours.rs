@@ -29,6 +29,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, zone: TimeZone) ->
     let at = node.at;
     let items = decoder.one_or_more("hours", node)?;
     decoder.at_most(at, "hours", items.len(), "ranges", RANGES_MAX)?;
+
     let mut week = vec![false; WEEK_MINUTES];
     let mut texts = Vec::new();
     for item in &items {
@@ -39,6 +40,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, zone: TimeZone) ->
             }),
         );
     }
+
     let text = format!("{} {}", texts.join("; "), zone_name(&zone));
     (texts.len() == items.len()).then(|| {
         Hours::new(&text, move |at| {
@@ -58,6 +60,7 @@ pub(crate) fn read(decoder: &mut Decoder<'_>, node: Node<'_>, zone: TimeZone) ->
 fn add_range(week: &mut [bool], text: &str) -> Result<(), String> {
     let text = text.to_lowercase().replace('–', "-");
     let (days, times) = text.split_at(text.find(|c: char| c.is_ascii_digit()).unwrap_or(0));
+
     let times = times
         .split_once('-')
         .and_then(|(from, until)| minute(from).zip(minute(until)));
@@ -69,11 +72,13 @@ fn add_range(week: &mut [bool], text: &str) -> Result<(), String> {
         return Err("it ends when it starts; write a whole day as 00:00-24:00".into());
     }
     let until = until + DAY_MINUTES * usize::from(until < from);
+
     let days = if days.trim().is_empty() {
         "mon-sun"
     } else {
         days
     };
+
     for span in days.split(',') {
         let (first, last) = span.split_once('-').unwrap_or((span, span));
         let first = day(first.trim())?;

@@ -55,6 +55,7 @@ pub fn windows(decoder: &mut Decoder<'_>, node: Node<'_>) -> Vec<MaintenanceWind
 fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow> {
     let at = node.at;
     let before = decoder.errors.count();
+
     let mut fields = decoder.fields("an entry of 'maintenance'", node)?;
     let name = fields.read(decoder, "name", name);
     let zone = fields.read(decoder, "zone", zone).unwrap_or(TimeZone::UTC);
@@ -63,6 +64,7 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
     let text = fields.read(decoder, "text", |r, k, n| r.parsed(k, n, public_text));
     let announce = fields.read(decoder, "announce", Decoder::boolean);
     fields.finish(decoder, &[]);
+
     let (Some(name), Some((starts, duration))) = (name, schedule) else {
         if decoder.errors.count() == before {
             let message = "a maintenance window needs 'name', and either 'cron' and 'for', or \
@@ -71,10 +73,12 @@ fn window(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<MaintenanceWindow
         }
         return None;
     };
+
     if duration < Duration::from_secs(1) {
         let message = "a maintenance window lasts less than a second; check the unit of 'for' in";
         decoder.warnings.add(message, &name);
     }
+
     Some(MaintenanceWindow {
         name,
         starts,
@@ -96,10 +100,12 @@ fn schedule(
     let time = |r: &mut Decoder<'_>, key: &str, node: &Node<'_>| {
         r.parsed(key, node, |text| parse_time(text, zone))
     };
+
     let cron = fields.read(decoder, "cron", |r, k, n| r.parsed(k, n, str::parse));
     let start = fields.read_at(decoder, "start", time);
     let end = fields.read_at(decoder, "end", time);
     let duration = fields.read_at(decoder, "for", Decoder::duration);
+
     match (cron, start, end, duration) {
         (Some(_), Some((_, at)), ..) | (Some(_), _, Some((_, at)), _) => decoder.fail(
             at,
@@ -129,6 +135,7 @@ fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
         let text = quote(text);
         format!("invalid time {text}; use a form such as 2030-01-31T22:00 or 2030-01-31T22:00:00Z")
     };
+
     // The parsers would accept a date as midnight, and would ignore a zone in brackets.
     if !text.contains(':') || text.contains('[') {
         return Err(invalid());
@@ -136,6 +143,7 @@ fn parse_time(text: &str, zone: &TimeZone) -> Result<Timestamp, String> {
     if let Ok(exact) = text.parse() {
         return Ok(exact);
     }
+
     let local: DateTime = text.parse().map_err(|_| invalid())?;
     let time = zone.to_ambiguous_timestamp(local);
     let name = zone_name(zone);

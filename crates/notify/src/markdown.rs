@@ -15,6 +15,7 @@ pub(crate) fn escape(text: &str) -> String {
                 is_start = false;
                 continue;
             }
+
             for (at, c) in word.char_indices() {
                 let ends_number = ".)".contains(c) && word[at + 1..].trim().is_empty();
                 let opens_block = is_start && ("#-+".contains(c) || ends_number);

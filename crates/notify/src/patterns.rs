@@ -88,6 +88,7 @@ fn translate(mut rest: &str) -> String {
         let mut chars = escape.chars();
         let letter = chars.next();
         rest = chars.as_str();
+
         match letter {
             Some('d') => out.push_str("[0-9]"),
             Some('D') => out.push_str("[^0-9]"),

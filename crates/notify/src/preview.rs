@@ -54,8 +54,10 @@ fn read(
     let Some((entry, format)) = entry.and_then(|it| Some((it, it.format?))) else {
         return decoder.fail(settings.at, format!("'{kind}' has no preview"));
     };
+
     let mut fields = decoder.fields("a sink", settings)?;
     let style = StyleKeys::take(&mut fields).read(decoder, entry, Source::Request);
+
     Some(outage_and_recovery(name, origin.now).map(|(message, now)| {
         let origin = Origin {
             now,

@@ -28,6 +28,7 @@ pub(crate) fn shared(items: &[&Item]) -> Option<String> {
     if items.len() < 2 {
         return None;
     }
+
     let subjects: Vec<&Subject> = items.iter().map(|item| &*item.subject).collect();
     // Without a current failure, only the definitions can be compared.
     if !items.iter().all(|item| has_reason(item)) {
@@ -36,10 +37,12 @@ pub(crate) fn shared(items: &[&Item]) -> Option<String> {
             .or_else(|| label(&subjects))
             .or_else(|| group(&subjects));
     }
+
     let is_gap = |item: &&Item| item.kind == Kind::Outage && item.subject.is_unchecked;
     if items.iter().all(is_gap) {
         return gap(&subjects);
     }
+
     let cannot_connect = subjects.iter().all(|it| is_connection_failure(it));
     address(&subjects)
         .or_else(|| host(&subjects).filter(|_| cannot_connect))

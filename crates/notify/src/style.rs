@@ -97,6 +97,7 @@ impl Style {
                 decoder.error(node.at, format!("'message.{key}' is empty; remove it"));
                 continue;
             }
+
             *self.template_mut(key) = Some(text.to_owned());
             if source != Source::Store
                 && let Some(error) = self.error_with_samples(key, format)
@@ -106,6 +107,7 @@ impl Style {
                 *self.template_mut(key) = None;
             }
         }
+
         fields.finish(decoder, &[]);
         Some(())
     }

@@ -295,9 +295,11 @@ fn with_labels(context: &Value) -> TemplateValue {
     let missing = missing
         .and_then(|expression| expression.eval(()))
         .unwrap_or_default();
+
     let Value::Object(fields) = context else {
         return TemplateValue::from_serialize(context);
     };
+
     let item = |item: &Value| {
         let fields = item.as_object().into_iter().flatten();
         let fields = fields.map(|(key, value)| match value {
@@ -312,6 +314,7 @@ fn with_labels(context: &Value) -> TemplateValue {
         });
         fields.collect::<TemplateValue>()
     };
+
     let fields = fields.iter().map(|(key, value)| match value {
         Value::Array(items) if key == "items" => (
             key.clone(),

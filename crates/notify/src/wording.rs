@@ -54,12 +54,14 @@ pub(crate) fn scoped_context(
         .items
         .iter()
         .map(|item| context_of(item, origin, zone));
+
     let first = &message.items[0];
     let event = match message.act {
         Act::Begins | Act::Repeats | Act::Acknowledges => "problem",
         Act::Ends => "recovery",
     };
     let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
+
     let mut context = json!({
         "event": event,
         "incident": if is_uniform { incident(first) } else { "mixed" },
@@ -402,6 +404,7 @@ pub(crate) fn by_zone(item: &Item) -> Option<String> {
     let Detail::ByZone(zones) = Detail::parse(detail) else {
         return None;
     };
+
     match (zones.down, zones.unconfirmed) {
         // A site that is cut off cannot confirm what it sees.
         (Some(_), _) if item.subject.state == State::Unknown => {

@@ -69,6 +69,7 @@ fn fill(
     let whole = pieces(source, &variables)?;
     let mut shown = total;
     let mut current = whole.clone();
+
     loop {
         let others = if current == whole {
             String::new()
@@ -77,12 +78,14 @@ fn fill(
         };
         let text = |width| Some(assemble(&current, markup, width)? + &others).filter(|it| fits(it));
         let least = if shown > 1 { VALUE_MIN } else { LAST_VALUE_MIN };
+
         if let Some(text) = widest(least, text) {
             return Ok(text);
         }
         if shown <= 1 {
             return Err("the result exceeds the size limit; shorten the template".to_owned());
         }
+
         shown = shown * 3 / 4;
         if let Some(items) = variables["items"].as_array_mut() {
             items.truncate(shown);

@@ -44,10 +44,12 @@ impl SinkKind for Alertmanager {
             all.iter().for_each(|endpoint| parser.connects_to(endpoint));
             all
         };
+
         if instances.is_empty() {
             let message = "'alertmanager' needs at least one valid URL";
             parser.decoder.error(parser.at, message);
         }
+
         for instance in &mut instances {
             if !instance.url.path().trim_end_matches('/').ends_with(PATH) {
                 if instance.url.path().contains("/api/v") {

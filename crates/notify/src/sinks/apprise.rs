@@ -133,6 +133,7 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
         let answer = answers.min_by_key(|answer| !matches!(answer, Answer::Lost(_)));
         return answer.unwrap_or(Answer::Delivered);
     }
+
     let reasons = failures.iter().map(|(number, answer)| match answer {
         Answer::Delivered => String::new(),
         Answer::Partial(_, why)
@@ -151,6 +152,7 @@ fn combined(reached: Vec<u64>, failures: Vec<(u64, Answer)>, has_several: bool) 
     let why = shortened(&Vec::from_iter(reasons).join("; "), 500)
         .to_string()
         .into();
+
     if is_doubtful {
         Answer::Doubtful(reached, why)
     } else {

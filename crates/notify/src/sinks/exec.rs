@@ -36,6 +36,7 @@ impl SinkKind for Exec {
         if parser.route.is_some() {
             decoder.error(parser.at, "'exec' does not support 'proxy' or 'tls'");
         }
+
         let node = match node.kind {
             Kind::Map(_) => {
                 let mut fields = decoder.fields("'exec'", node)?;
@@ -45,6 +46,7 @@ impl SinkKind for Exec {
             }
             _ => Some(node),
         };
+
         let items = node.and_then(|node| decoder.one_or_more("exec", node));
         let items = items.into_iter().flatten();
         let command = Vec::from_iter(items.filter_map(|item| decoder.expanded("exec", &item)));
@@ -52,6 +54,7 @@ impl SinkKind for Exec {
             let message = "'exec' needs a 'command': a list of the program and its arguments";
             decoder.error(at, message);
         }
+
         parser.sink.is_keyed = true;
         let timeout = parser.sink.deadline;
         Some(Self { command, timeout })

@@ -156,6 +156,7 @@ impl SinkKind for Mail {
         let message = delivery.message;
         let client = delivery.client;
         let content = Content::of(&delivery, FORMAT);
+
         // Subscribers must not learn of each other, and Mailman holds a mail that does not name its list.
         let together = if delivery.bulletin.is_some() {
             1
@@ -169,11 +170,13 @@ impl SinkKind for Mail {
                 Err(error) => return Answer::Rejected(error.to_string().into()),
             }
         }
+
         let began = Instant::now();
         let mut connection = match self.open(client).await {
             Ok(connection) => connection,
             Err(answer) => return answer,
         };
+
         client.begin_sending();
         let answer = self.send_all(&mut connection, message, &mails, began).await;
         // A slow response to QUIT must not turn a delivery into a timeout.
@@ -193,12 +196,14 @@ impl Mail {
     ) -> Result<lettre::Message, lettre::error::Error> {
         let items = content.items;
         let now = content.now;
+
         let domain = names::id_domain(self.from.email.domain());
         let key = items.first().map_or(0, |item| item.group);
         let id = match delivery.bulletin {
             Some(bulletin) => format!("<{:x}.status@{domain}>", bulletin.id),
             None => format!("<{key:x}.{}.{}@{domain}>", now.0, delivery.message.id),
         };
+
         let mail = lettre::Message::builder()
             .from(self.from.clone())
             .message_id(Some(id))
@@ -206,6 +211,7 @@ impl Mail {
             .header(ContentType::TEXT_PLAIN)
             // Mail clients would decode `=?…?=` in a target's name (RFC 2047).
             .subject(content.title.replace("=?", "= ?"));
+
         // Both suppress out-of-office replies. Sympa discards a mail that has the header of RFC 3834.
         let (name, value) = match delivery.bulletin {
             Some(_) => ("X-Auto-Response-Suppress", "OOF, AutoReply"),

@@ -52,6 +52,7 @@ impl Service for PagerDuty {
             Urgency::Recovery if items.iter().any(|item| item.closes_group) => ("resolve", "info"),
             Urgency::Recovery => return None,
         };
+
         let labels = items.iter().flat_map(|item| links(&item.subject));
         let labels = labels.filter(|(name, url)| name.len() + url.len() <= LINK_BYTES_MAX);
         // The links keep the order of the alerts, so that later targets cannot displace the cause's runbook.
@@ -60,6 +61,7 @@ impl Service for PagerDuty {
         let labels = labels.filter(|(url, _)| seen.insert(*url));
         let links = [(&*content.url, "roundsman")].into_iter().chain(labels);
         let links = links.map(|(url, name)| json!({ "href": url, "text": name }));
+
         Some(endpoint.json(&json!({
             "routing_key": self.0.expose(),
             "event_action": action,

@@ -76,11 +76,13 @@ impl SinkKind for Webhook {
             Some(bulletin) => bulletin.context(delivery.origin.now),
             None => context(delivery.message, delivery.origin, &delivery.style.zone),
         };
+
         // Real data may reach a branch that the samples do not.
         for caveat in template.caveats(&context) {
             let sink = &*delivery.message.sink;
             tracing::warn!(event = "template_ambiguous", sink, "{caveat} '{sink}'");
         }
+
         let request = match template.render(&context) {
             Ok((kind, body)) => endpoint.post(kind, body),
             Err(why) => {
@@ -96,6 +98,7 @@ impl SinkKind for Webhook {
         };
         // The variables are several times as large as the body, and the response may be slow.
         drop(context);
+
         let mut secrets = endpoint.secrets();
         template.add_secrets(&mut secrets);
         endpoint::send(delivery.client, &request, &secrets, |_| None).await

@@ -58,11 +58,13 @@ impl Budget {
         if depth > DEPTH_MAX {
             return Err(exceeded("a value is nested more than 32 levels deep"));
         }
+
         let mut size = VALUE + bytes(value);
         self.charge(size)?;
         let Some(object) = value.as_object() else {
             return Ok(size);
         };
+
         // Values are reference-counted, so a cycle would never be freed.
         let name = object.type_name();
         if is_stored && (name.ends_with("::Namespace") || name.ends_with("::Loop")) {
@@ -70,6 +72,7 @@ impl Budget {
                 "a namespace or loop cannot be stored in another namespace",
             ));
         }
+
         for (key, inner) in object.try_iter_pairs().into_iter().flatten() {
             self.charge(bytes(&key))?;
             size += bytes(&key) + self.walk(&inner, depth + 1, is_stored)?;

@@ -64,9 +64,11 @@ impl Escape {
         if self == Self::JsonText && !is_json_syntax(text) {
             return text.to_owned();
         }
+
         let final_backslashes = text.len() - text.trim_end_matches('\\').len();
         let is_form_text = !is_form_syntax(text);
         let last_tag_end = text.rfind('>');
+
         let converted = text.char_indices().map(|(at, c)| {
             let rest = &text[at + c.len_utf8()..];
             match (self, c) {
@@ -374,9 +376,11 @@ pub(super) fn urlencode(state: &State<'_, '_>, value: &Value) -> Result<String, 
         };
         Ok::<_, Error>(utf8_percent_encode(&text, RESERVED).to_string())
     };
+
     if value.kind() != ValueKind::Map {
         return encode(value);
     }
+
     let pair = |key: Value| {
         Ok(format!(
             "{}={}",

@@ -43,6 +43,7 @@ impl Sandbox {
         // Its output does not depend on its arguments, so its cost is unknown.
         environment.remove_global("debug");
         environment.add_global("__one", 1);
+
         let [flat, before, after] = [(); 3].map(|()| Arc::clone(&budget));
         environment.add_filter("$flat", move |cost: usize| flat.charge(cost).map(|()| true));
         environment.add_filter("$before", move |operands: Value, name: &str| {
@@ -52,8 +53,10 @@ impl Sandbox {
         environment.add_filter("$after", move |result: &Value, name: &str| {
             after.materialize(name, result)
         });
+
         environment.add_filter("$captured", |text: Value| text);
         environment.add_filter("urlencode", urlencode);
+
         Self {
             environment,
             budget,
