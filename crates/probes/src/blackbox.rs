@@ -194,6 +194,7 @@ async fn attempt(probing: Probing<'_>) -> Found {
     let module = &request.module;
     let timeout = request.timeout;
     gauges.secrets.borrow_mut().url(&request.target);
+
     let run = async {
         match &*module.prober {
             _ if !module.lacks.is_empty() => {
@@ -209,12 +210,14 @@ async fn attempt(probing: Probing<'_>) -> Found {
             other => Err(format!("the prober '{other}' is not supported in this version").into()),
         }
     };
+
     let result = tokio::time::timeout_at((probing.started + timeout).into(), run).await;
     let result = result.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}").into()));
     let passed = result.unwrap_or_else(|failure| {
         probing.log(failure);
         false
     });
+
     gauges.set(
         "probe_duration_seconds",
         probing.started.elapsed().as_secs_f64(),

@@ -137,6 +137,7 @@ impl<'a> Discovered<'a> {
         let authority = self.authority();
         let scheme = self.take("scheme");
         let path = self.take("path");
+
         let usual = if self.port.as_deref() == Some("443") {
             secure
         } else {
@@ -147,6 +148,7 @@ impl<'a> Discovered<'a> {
             .as_deref()
             .or(scheme.as_deref())
             .unwrap_or(usual);
+
         let path = match self.path.as_str() {
             "" => path.as_deref().unwrap_or("/"),
             own => own,
@@ -157,6 +159,7 @@ impl<'a> Discovered<'a> {
         } else {
             self.query.clone()
         };
+
         if userinfo.contains(['/', '?', '#']) {
             return Err("percent-encode '/', '?' and '#' in its password".to_owned());
         }

@@ -31,8 +31,10 @@ pub fn target_to_json(definition: &Definition) -> Value {
     if let Some(title) = &definition.title {
         put(&mut out, "title", escape(title).as_ref());
     }
+
     let probe = Probe::of(definition);
     put(&mut out, probe.kind(), probe.to_json());
+
     put(&mut out, "interval", duration_text(definition.interval));
     put(&mut out, "timeout", duration_text(definition.timeout));
     let fall = if rule.of == rule.fall {
@@ -44,11 +46,13 @@ pub fn target_to_json(definition: &Definition) -> Value {
     put(&mut out, "rise", rule.rise);
     let votes = if probe.is_local() { 0 } else { 2 };
     put_if(&mut out, "confirm", definition.confirm, votes);
+
     if let Some(from) = &definition.from {
         put(&mut out, "from", locations::export(from));
     }
     put_if(&mut out, "paused", definition.paused, false);
     put_if(&mut out, "ignore_uplink", definition.ignore_uplink, false);
+
     if !definition.labels.is_empty() {
         let label = |(key, value): &(Arc<str>, Arc<str>)| pair(key, &escape(value));
         let labels: Object = definition.labels.iter().map(label).collect();

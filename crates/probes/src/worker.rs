@@ -123,6 +123,7 @@ impl Workers {
             threads: Vec::new(),
             next: AtomicUsize::new(0),
         };
+
         for (number, sink) in sinks.into_iter().enumerate() {
             let (sender, orders) = unbounded_channel();
             let shared = Arc::clone(shared);
@@ -130,6 +131,7 @@ impl Workers {
             let mut builder = Builder::new_current_thread();
             builder.enable_all();
             let (ready, is_ready) = std::sync::mpsc::channel();
+
             let body = move || match builder.build_local(LocalOptions::default()) {
                 Ok(runtime) => {
                     let _ = ready.send(Ok(()));
@@ -139,6 +141,7 @@ impl Workers {
                     let _ = ready.send(Err(error));
                 }
             };
+
             let thread = thread::Builder::new()
                 .name(format!("probe-{number}"))
                 .spawn(body)?;
@@ -157,6 +160,7 @@ impl Workers {
             self.order(only, Order::Run(jobs));
             return;
         }
+
         let mut parts: Vec<Vec<Job>> = self.orders.iter().map(|_| Vec::new()).collect();
         let has_tls = jobs.iter().any(|job| {
             job.prepared.options.starts_secure
@@ -165,6 +169,7 @@ impl Workers {
         let group = if has_tls { TLS_GROUP } else { GROUP };
         let groups = jobs.len().div_ceil(group);
         let first = self.next.fetch_add(groups, Relaxed);
+
         for (nth, job) in jobs.into_iter().enumerate() {
             let worker = match &job.prepared.kind {
                 PreparedKind::Http(http) if http.keeps_alive() => self.worker_of(job.check.slot),
@@ -172,6 +177,7 @@ impl Workers {
             };
             parts[worker].push(job);
         }
+
         for (sender, part) in self.orders.iter().zip(parts) {
             if !part.is_empty() {
                 self.order(sender, Order::Run(part));
@@ -281,6 +287,7 @@ impl Worker {
             stalled_before: self.stalls.stalled(),
             is_finished: false,
         };
+
         let mut run = Run::new(
             &job.prepared.options,
             &self.shared,
@@ -296,6 +303,7 @@ impl Worker {
         }
         run.down_with = job.down_with;
         run.container = pending.container.as_deref();
+
         let found = {
             // Pinned here, because a future that is passed by value is stored twice.
             let probe = pin!(job.prepared.run(&run));
@@ -305,6 +313,7 @@ impl Worker {
         if found.as_ref().is_err_and(|error| run.is_known(error)) {
             excerpt::forget(&run);
         }
+
         let outcome = job.prepared.outcome(&pending.trace, found);
         pending.finish(outcome);
     }
@@ -318,6 +327,7 @@ impl Worker {
     ) -> Result<(), ProbeError> {
         let mut deadline = pending.started + timeout;
         let mut is_extended = false;
+
         loop {
             if let Some(found) = pending.trace.until(deadline, probe.as_mut()).await {
                 if pending
@@ -333,6 +343,7 @@ impl Worker {
                 }
                 return found;
             }
+
             let late = pending.late();
             if is_extended || late < TOLERANCE {
                 return Err(pending.trace.timed_out(timeout));

@@ -156,9 +156,11 @@ fn check_function(call: &mut CallExpr) -> Result<(), CompileError> {
     if !is_operator && !is_listed(FUNCTIONS, name) {
         return Err(CompileError::Invalid(format!("unknown function '{name}'")));
     }
+
     if name != "matches" {
         return Ok(());
     }
+
     // A search cannot be interrupted, so the server must not supply the pattern.
     let Some(Expr::Literal(LiteralValue::String(pattern))) =
         call.args.last_mut().map(|it| &mut it.expr)
@@ -213,6 +215,7 @@ pub(super) async fn check(
         .into_iter()
         .filter_map(|(rule, expected)| Some((rule.clone()?, expected)));
     let (rules, body): (Vec<_>, _) = (rules.collect(), body.to_vec());
+
     // The evaluation opens no connection, and needs a `Run` only for the shared threads.
     let options = ConnectOptions::new(Endpoint {
         host: Host::Name("localhost".into()),
@@ -221,6 +224,7 @@ pub(super) async fn check(
     let trace = Trace::start();
     let run = probing.run(&options, &trace);
     let until = run.until;
+
     let memory = body.len().saturating_mul(32).min(MEMORY_MAX);
     let work = move |limit: Instant| on_large_stack(|| evaluate(&rules, &body, limit.min(until)))?;
     run.evaluate(memory, work)
@@ -240,6 +244,7 @@ fn evaluate(rules: &[(Arc<Condition>, bool)], body: &[u8], until: Instant) -> Re
     let budget = Arc::new(Budget::new(until));
     let mut context = Context::default();
     context.add_variable_as_val("body", budget.parse(body)?);
+
     for name in [TICK, COPY] {
         let budget = Arc::clone(&budget);
         let function: Native = Box::new(move |call| {
@@ -257,6 +262,7 @@ fn evaluate(rules: &[(Arc<Condition>, bool)], body: &[u8], until: Instant) -> Re
         let added = context.add_function::<Native, _>(name, function);
         added.map_err(|error| error.to_string())?;
     }
+
     for (Condition { text, expression }, expected) in
         rules.iter().map(|(it, expected)| (&**it, expected))
     {

@@ -78,6 +78,7 @@ fn request(probing: &Probing<'_>, module: &GrpcModule, target: &Endpoint) -> Pre
         };
         Some((name, value))
     };
+
     PreparedGrpc {
         service: module.service.as_str().into(),
         // With TLS, Go's client sends the server name, which has no port.

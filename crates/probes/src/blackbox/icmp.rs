@@ -15,6 +15,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &IcmpModule) -> Result<bo
     for phase in ["resolve", "rtt", "setup"] {
         gauges.add_phase(DURATION, phase, Duration::ZERO);
     }
+
     if parse_address(&probing.request.target).is_some() {
         return Err("the target of a ping must not have a port".into());
     }
@@ -22,6 +23,7 @@ pub(super) async fn run(probing: &Probing<'_>, module: &IcmpModule) -> Result<bo
     let endpoint = probing
         .resolve(&target, module.ip.0, Some(DURATION))
         .await?;
+
     let options = probing.options_from(module.source, endpoint, None);
     let trace = Trace::start();
     let ping = PingOptions {
@@ -32,8 +34,10 @@ pub(super) async fn run(probing: &Probing<'_>, module: &IcmpModule) -> Result<bo
     };
     let start = Instant::now();
     let run = probing.run(&options, &trace);
+
     let mut pinger = Pinger::open(&run, datagram_address(&run)?, &ping)?;
     gauges.add_phase(DURATION, "setup", start.elapsed());
+
     pinger.send().await?;
     pinger.receive(1).await?;
     gauges.add_phase(DURATION, "rtt", pinger.round_trips().sum());

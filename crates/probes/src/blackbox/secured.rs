@@ -160,6 +160,7 @@ fn distinguished_name(name: &X509Name<'_>) -> String {
         ("2.5.4.11", "OU"),
         ("2.5.4.17", "POSTALCODE"),
     ];
+
     let mut parts: Vec<String> = name
         .iter_attributes()
         .map(|attribute| {
@@ -178,6 +179,7 @@ fn distinguished_name(name: &X509Name<'_>) -> String {
             format!("{}={escaped}", short.map_or(&*id, |(_, short)| short))
         })
         .collect();
+
     parts.reverse();
     parts.join(",")
 }

@@ -75,10 +75,12 @@ async fn converse(
     if upgrades + usize::from(module.uses_tls) > 1 {
         return Err("'starttls' cannot be used on a connection that already uses TLS".into());
     }
+
     let secure = || probing.secure(&module.tls, name, Alpn::None);
     options.secure = module.uses_tls.then(secure).transpose()?.map(Box::new);
     let trace = Trace::start();
     let run = probing.run(&options, &trace);
+
     let dialogue = async |socket: &mut Socket, entries: &[QueryResponse]| {
         let matcher = EntryMatcher {
             gauges,
@@ -87,6 +89,7 @@ async fn converse(
         };
         run_dialogue(&run, socket, &steps(entries), matcher).await
     };
+
     let upgrade = module.dialogue.iter().position(|it| it.starts_tls);
     let (plain, rest) = module.dialogue.split_at(upgrade.map_or(0, |at| at + 1));
     let mut socket = if upgrade.is_some() {
@@ -97,6 +100,7 @@ async fn converse(
     };
     gauges.log("connected");
     probing.certified(&socket, &trace, &module.tls);
+
     dialogue(&mut socket, rest).await?;
     socket.close(options.close);
     Ok(true)
@@ -144,10 +148,12 @@ impl EntryMatcher<'_> {
             buffer.drain(..expected.len());
             return Ok(true);
         }
+
         let is_incomplete = expected.starts_with(buffer);
         if is_incomplete && !is_closed {
             return Ok(false);
         }
+
         self.gauges
             .set("probe_failed_due_to_bytes", f64::from(!is_incomplete));
         let found = if self.is_private {
@@ -170,11 +176,13 @@ impl EntryMatcher<'_> {
         } else {
             format!("read line {:?}", String::from_utf8_lossy(line))
         });
+
         let subject = Subject::new(line);
         let Some(regex) = entry.expect.as_ref().filter(|regex| subject.matches(regex)) else {
             return;
         };
         self.reply = Some(subject.expand(regex, &entry.send));
+
         let value = |(_, template): &(String, String)| {
             String::from_utf8_lossy(&subject.expand(regex, template.as_bytes())).into_owned()
         };

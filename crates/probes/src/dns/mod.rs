@@ -118,6 +118,7 @@ impl ProbeKind for Dns {
             let name = decoder.text("dns", &node, Check::Text(dns_name))?;
             return Some(Self::query(&name));
         }
+
         let mut fields = decoder.fields("'dns'", node)?;
         let name = fields.required_text(decoder, "name", Check::Text(dns_name));
         let mut dns = Self::query(name.as_deref().unwrap_or_default());
@@ -128,6 +129,7 @@ impl ProbeKind for Dns {
         let transport = fields.read_at(decoder, "transport", |r, k, n| r.choice(k, n, &TRANSPORTS));
         dns.family = options::family(decoder, &mut fields);
         let tls = fields.take("tls");
+
         if let Some((transport, at)) = transport {
             dns.transport = transport;
             if transport == Transport::Tls && dns.server.is_none() {
@@ -142,6 +144,7 @@ impl ProbeKind for Dns {
             }
             dns.tls = parse_tls(decoder, node).unwrap_or_default();
         }
+
         if let Some(node) = fields.take("expect") {
             expect(decoder, node, &mut dns);
         }
@@ -157,6 +160,7 @@ impl ProbeKind for Dns {
         let transport = choice_name(&TRANSPORTS, self.transport);
         put_if(&mut out, "transport", transport, "udp");
         put_object(&mut out, "tls", tls_json(&self.tls));
+
         let mut expect = Object::new();
         if self.code != 0 {
             put(&mut expect, "code", choice_name(&CODES, self.code));
@@ -171,6 +175,7 @@ impl ProbeKind for Dns {
             put(&mut expect, key, json!(list));
         }
         put_object(&mut out, "expect", expect);
+
         put_if(&mut out, "ip", choice_name(&FAMILIES, self.family), "any");
         out
     }

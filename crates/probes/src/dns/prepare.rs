@@ -26,8 +26,10 @@ impl Preparer<'_> {
                 port,
             },
         };
+
         let tls = (dns.transport == Transport::Tls).then_some((&dns.tls, None, Alpn::None));
         let options = self.options(endpoint, dns.family, tls)?;
+
         dns.records.iter().for_each(|it| self.hide_variables(it));
         let records = dns.records.iter().filter_map(|text| self.expanded(text));
         let records = records.collect();

@@ -98,6 +98,7 @@ async fn query_each(
 pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Message, ProbeError> {
     let secure = run.options.secure.as_deref();
     let mut socket = connect(run, &run.options.endpoint, secure, true).await?;
+
     run.enter(Phase::Processing);
     let to_error = |error: &io::Error| io_error(error, Phase::Processing);
     let bytes = request
@@ -106,6 +107,7 @@ pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Mess
     let length = u16::try_from(bytes.len()).unwrap_or(u16::MAX).to_be_bytes();
     let sent = socket.send(&[&length, &bytes[..]].concat()).await;
     sent.map_err(|error| to_error(&error))?;
+
     let mut buffer = Vec::new();
     loop {
         if let Some((length, rest)) = buffer.split_first_chunk::<2>()
@@ -117,6 +119,7 @@ pub(crate) async fn over_stream(run: &Run<'_>, request: &Message) -> Result<Mess
             let wrong = "the response is malformed or does not match the query";
             return response.ok_or_else(|| ProbeError::new(Reason::Unexpected, wrong));
         }
+
         let count = socket.receive_into(&mut buffer).await;
         if count.map_err(|error| to_error(&error))? == 0 {
             return Err(ProbeError::new(

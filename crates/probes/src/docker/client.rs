@@ -240,6 +240,7 @@ impl Client {
         let DaemonAddress::Socket(path) = &self.address else {
             return self.no_response();
         };
+
         let address = &self.address;
         let file = std::fs::metadata(path);
         match (error.kind(), file) {

@@ -207,16 +207,19 @@ impl<'a> Client<'a> {
         if let Some(cached) = entry.cached(self.now()) {
             return cached;
         }
+
         let Ok(_requesting) = timeout(self.time_left(), entry.requesting.lock()).await else {
             return entry.stale(self.now(), queued(&authority(url)));
         };
         if let Some(cached) = entry.cached(self.now()) {
             return cached;
         }
+
         // The time before the request, because a renewal may follow at any moment after it.
         let (at, wall) = self.registries.now();
         let response = Box::pin(self.fetch(url)).await;
         let server = self.registries.servers.get(self.host.clone());
+
         let error = match response.and_then(|it| read(&it, parse)) {
             Ok(document) => {
                 let received = Arc::new(Received { document, wall, at });
@@ -233,6 +236,7 @@ impl<'a> Client<'a> {
                 error
             }
         };
+
         let now = self.now();
         lock(&entry.state).1.fail(now, DOCUMENT_PAUSE, &error);
         entry.stale(now, error)
@@ -267,12 +271,14 @@ impl<'a> Client<'a> {
         sleep(wait.map_err(Failure::Deferred)?).await;
         let pause = lock(&server).backoff.check(self.now());
         pause.map_err(Failure::Deferred)?;
+
         // The server's address, timings and certificate are not those of the target.
         let trace = Trace::start();
         let limit = self.run.timeout.max(REQUEST_TIMEOUT);
         let options = self.run.options;
         let shared = self.run.shared;
         let run = Run::new(options, shared, &trace, Instant::now(), limit);
+
         let attempts = std::pin::pin!(async {
             loop {
                 match send(&run, request, url, endpoint).await {

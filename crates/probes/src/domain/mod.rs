@@ -83,6 +83,7 @@ impl ProbeKind for Domain {
         if matches!(node.kind, Kind::Scalar { .. }) {
             return Some(Self::named(&decoder.text("domain", &node, NAME)?));
         }
+
         let mut fields = decoder.fields("'domain'", node)?;
         let has_server = fields.has("server");
         if has_server && fields.has("bootstrap") {
@@ -96,6 +97,7 @@ impl ProbeKind for Domain {
                 decoder.error(fields.at, message);
             }
         }
+
         let expires = fields.text(decoder, "expires", DATE);
         let name = fields.required_text(decoder, "name", NAME);
         let server = fields.text(decoder, "server", URL);
@@ -105,6 +107,7 @@ impl ProbeKind for Domain {
         let tls = fields.take("tls").and_then(|n| parse_tls(decoder, n));
         request.tls = tls.unwrap_or_default();
         fields.finish(decoder, &[]);
+
         Some(Self {
             name: name?,
             request,

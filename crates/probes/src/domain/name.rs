@@ -26,6 +26,7 @@ impl Name {
         let mut suffix = listed.as_bytes().len();
         let is_public = listed.is_known();
         let mut is_private = listed.typ() == Some(psl::Type::Private);
+
         if is_private && suffix == ascii.len() {
             // A private suffix, such as `uk.com`, has an owner who may check it.
             let parent = ascii.split_once('.').ok_or(invalid)?.1;
@@ -35,11 +36,13 @@ impl Name {
             suffix = parent.len();
             is_private = !psl::suffix(parent.as_bytes()).is_some_and(is_icann);
         }
+
         if suffix == ascii.len() {
             let error =
                 "the name is a public suffix such as 'org' or 'co.uk'; use a domain below it";
             return Err(error.to_owned());
         }
+
         Ok(Self {
             ascii: ascii.into(),
             suffix,

@@ -25,17 +25,20 @@ pub(super) async fn paid_until(
     let Some(expiry) = record.expiry.filter(|_| record.may_be_unpaid(received)) else {
         return Ok(record.expiry);
     };
+
     let link = record.registrar.as_deref();
     let url = match link.filter(|url| !url.as_str().eq_ignore_ascii_case(source.as_str())) {
         Some(url) => url,
         None if record.is_provisional => return Err("the registry links to no registrar".into()),
         None => return Ok(Some(expiry)),
     };
+
     let response = match client.registration(url, domain).await {
         Ok((response, None)) => response,
         // An old record may precede a payment that another node has already seen.
         Ok((_, Some(error))) | Err(error) => return Err(error.description()),
     };
+
     let date = match &response.document {
         Registration::Present(record) => record.registrar_expiry.or(record.expiry),
         Registration::Missing => None,

@@ -96,6 +96,7 @@ impl Registration {
             404 => return Err("status 404 without an RDAP error".to_owned()),
             status => return Err(format!("status {status}")),
         }
+
         let class = object["objectClassName"].as_str().unwrap_or_default();
         if !class.eq_ignore_ascii_case("domain") {
             return Err("the response is not an RDAP domain object".to_owned());
@@ -105,6 +106,7 @@ impl Registration {
         if name.is_some_and(|name| to_ascii(name).as_deref() != Some(domain)) {
             return Err(OTHER_DOMAIN.to_owned());
         }
+
         let has_status = |it: &&str| strings(&object["status"]).any(|own| is_same(own, it));
         let mut events = EXPIRY_EVENTS.into_iter();
         let date = events.find_map(|it| expiry(&object, it).transpose());

@@ -34,19 +34,23 @@ pub(super) fn prepare(
 ) -> Option<(ConnectOptions, PreparedDomain)> {
     let name = Name::parse(&preparer.expanded(&domain.name)?);
     let name = preparer.value(name)?;
+
     let request = &domain.request;
     let (mut options, _) = preparer.http(request)?;
     // Servers log a connection that ends with a reset as an error.
     options.close = Close::Fin;
+
     let proxy = request.proxy.as_deref().map(preparer.expander());
     let settings = format!("{:?}", (&options.guard, &request.tls, proxy));
     let mut route = Route::default();
     route.copy_from_slice(digest(&SHA256, settings.as_bytes()).as_ref());
+
     let mut expires = None;
     if let Some(date) = &domain.expires {
         let date = manual::parse_date(&preparer.expanded(date)?);
         expires = Some(preparer.value(date)?);
     }
+
     let prepared = PreparedDomain {
         name,
         url: preparer.url(&request.url)?,

@@ -184,6 +184,7 @@ impl PreparedExec {
                 return Err(ProbeError::new(Reason::Exit(u8::MAX), detail));
             }
         }
+
         if let Some(message) = &message {
             run.trace.note(message);
         }

@@ -67,6 +67,7 @@ impl ProbeKind for Grpc {
             let address = decoder.text("grpc", &node, Check::ADDRESS)?;
             return Some(Self::check(&address));
         }
+
         let mut fields = decoder.fields("'grpc'", node)?;
         let check = if fields.has("tls") {
             Check::ANY_PORT
@@ -82,6 +83,7 @@ impl ProbeKind for Grpc {
         let cert_valid_for = cert_valid_for(decoder, &mut fields, tls.is_some());
         let family = options::family(decoder, &mut fields);
         fields.finish(decoder, &[]);
+
         if tls.is_none() && address.as_deref().is_some_and(lacks_port) {
             decoder.error(at, "the address has no port; only TLS has a default port");
         }

@@ -65,6 +65,7 @@ pub(crate) async fn run(run: &Run<'_>, grpc: &PreparedGrpc) -> Result<(), ProbeE
     let secure = run.options.secure.as_deref();
     let socket = connect(run, &run.options.endpoint, secure, true).await?;
     let response = call(run, socket, grpc).await?;
+
     let subject = match &*grpc.service {
         "" => "the server".to_owned(),
         service => format!("service '{service}'"),

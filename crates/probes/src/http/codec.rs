@@ -49,6 +49,7 @@ pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
     let mut http = Http::get("");
     let mut headers = Vec::new();
     let mut files = Vec::new();
+
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => http.url = field.rest_text()?.into(),
@@ -73,6 +74,7 @@ pub(super) fn decode(mut r: Reader<'_>) -> Result<Http, DecodeError> {
             _ => {}
         }
     }
+
     (http.headers, http.header_files) = (headers.into(), files.into());
     Ok(http)
 }
@@ -127,6 +129,7 @@ fn get_expect(mut r: Reader<'_>) -> Result<Expect, DecodeError> {
     let mut headers = Vec::new();
     let mut cert_valid_for = None;
     let mut latency = None;
+
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => status.push((field.small("status")?, field.small("status")?)),
@@ -147,6 +150,7 @@ fn get_expect(mut r: Reader<'_>) -> Result<Expect, DecodeError> {
             _ => {}
         }
     }
+
     Ok(Expect {
         status: status.into(),
         body: body.into(),

@@ -166,11 +166,13 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
     let at = node.at;
     let pairs = decoder.pairs("'headers'", node)?;
     decoder.at_most(at, "headers", pairs.len(), "entries", HEADERS_MAX)?;
+
     let mut headers: Vec<(Box<str>, Box<str>)> = Vec::with_capacity(pairs.len());
     let mut files: Vec<(Box<str>, Box<str>)> = Vec::new();
     for (key, value) in pairs {
         header_name(decoder, &key.text, key.at);
         not_framing(decoder, &key.text, key.at);
+
         let mut known = headers.iter().chain(&files);
         let is_duplicate = known.any(|(n, _)| n.eq_ignore_ascii_case(&key.text));
         if is_duplicate {
@@ -179,6 +181,7 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
                 format!("duplicate header {name} (names are case-insensitive); remove one");
             decoder.error(key.at, message);
         }
+
         if matches!(value.kind, Kind::Map(_)) {
             files.extend(file(decoder, value).map(|path| (key.text.into(), path)));
             continue;
@@ -191,6 +194,7 @@ pub fn headers(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<(Pairs, Pair
         }
         headers.push((key.text.into(), text));
     }
+
     headers.sort();
     files.sort();
     Some((headers.into(), files.into()))

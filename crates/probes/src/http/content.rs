@@ -77,6 +77,7 @@ impl Content {
         if self.codings.len() > CODINGS_MAX {
             return None;
         }
+
         let mut is_cut = body.len() > most;
         let mut plain = body[..body.len().min(most)].to_vec();
         for coding in self.codings.iter().rev() {
@@ -91,12 +92,14 @@ impl Content {
                 plain = unpacked;
             }
         }
+
         let error = std::str::from_utf8(&plain).err();
         // Half a character at the cut would make the whole text look like another charset.
         let half = error.filter(|error| is_cut && error.error_len().is_none());
         plain.truncate(half.map_or(plain.len(), |error| error.valid_up_to()));
         let is_utf8 = error.is_none() || half.is_some();
         let text = String::from_utf8_lossy(&self.decode(&plain)).into_owned();
+
         // The type alone does not decide, because nginx declares its own messages as binary.
         let controls = text.matches(is_unprintable).count();
         let is_binary = controls * 4 > text.len() || !is_utf8 && (self.is_binary || controls > 0);

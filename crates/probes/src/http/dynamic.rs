@@ -49,6 +49,7 @@ impl Preparer<'_> {
         let Some(request) = Request::parse(&std::mem::take(&mut base.request)) else {
             return self.fail("the request has an invalid URL or header");
         };
+
         let mut files = Vec::new();
         for (name, path) in &http.header_files {
             files.push((FileHeader::Named(name.clone()), self.secret_file(path)?));
@@ -63,10 +64,12 @@ impl Preparer<'_> {
             }
             _ => {}
         }
+
         let oauth2 = match &http.oauth2 {
             Some(oauth2) => Some(self.oauth2(oauth2, http)?),
             None => None,
         };
+
         Some(Dynamic {
             base,
             request,
@@ -88,6 +91,7 @@ impl Dynamic {
         mut send: impl AsyncFnMut(&Request) -> Result<(), ProbeError>,
     ) -> Result<(), ProbeError> {
         let started = Instant::now();
+
         if self.traceparent {
             request.replace("traceparent", traceparent(run)?);
         }
@@ -97,6 +101,7 @@ impl Dynamic {
         if let Some(client) = &self.oauth2 {
             authorize(run, &mut request, token.insert(client.token(run).await?));
         }
+
         let mut result = send(&request).await;
         if is_rejected(&result) {
             let rejected = request.headers.clone();
@@ -113,6 +118,7 @@ impl Dynamic {
                 result = send(&request).await;
             }
         }
+
         lock(&self.rejections).record(Instant::now(), is_rejected(&result));
         result
     }

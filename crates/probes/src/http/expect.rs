@@ -60,6 +60,7 @@ impl Conditions {
                 ));
             }
         }
+
         let mut keep = |error| errors.push(error);
         let headers = expect.headers.iter();
         let headers = headers
@@ -72,6 +73,7 @@ impl Conditions {
         if !errors.is_empty() {
             return Err(errors);
         }
+
         let mut all = Self {
             headers,
             body,
@@ -133,9 +135,11 @@ impl Conditions {
             let values: Vec<_> = values.into_iter().map(unfolded).collect();
             check.evaluate(&values)?;
         }
+
         if self.body.is_empty() {
             return Ok(());
         }
+
         let text = response.text()?;
         let mut json = None;
         for check in &self.body {

@@ -17,12 +17,14 @@ pub(crate) fn to_json(http: &Http) -> Object {
     let mut out = Object::new();
     put(&mut out, "url", hide_url(&http.url));
     put_if(&mut out, "method", &*http.method, "GET");
+
     let header = |(name, value): &(Box<str>, Box<str>)| pair(name, &redact_header(name, value));
     let file =
         |(name, path): &(Box<str>, Box<str>)| (name.as_ref().to_owned(), json!({ "file": path }));
     let headers = http.headers.iter().map(header);
     let headers: Object = headers.chain(http.header_files.iter().map(file)).collect();
     put_object(&mut out, "headers", headers);
+
     let proxy = http.proxy.as_deref().map(hide_url);
     put_some(&mut out, "proxy", proxy.as_deref());
     put_if(&mut out, "http2", http.http2, false);
@@ -33,16 +35,19 @@ pub(crate) fn to_json(http: &Http) -> Object {
     } else {
         put_if(&mut out, "max_redirects", http.redirects, Http::REDIRECTS);
     }
+
     put_object(&mut out, "expect", expect(&http.expect));
     put_if(&mut out, "max_body", http.max_body, Http::MAX_BODY);
     put_if(&mut out, "stream", http.stream, false);
     put_object(&mut out, "tls", tls_json(&http.tls));
+
     if let Some(scheme) = &http.auth {
         put(&mut out, "auth", auth_json(scheme));
     }
     if let Some(oauth2) = &http.oauth2 {
         put(&mut out, "auth", json!({ "oauth2": oauth2.to_json() }));
     }
+
     put_if(&mut out, "traceparent", http.traceparent, false);
     put_if(&mut out, "keep_alive", http.keep_alive, false);
     put_connection(&mut out, http.family, http.close);

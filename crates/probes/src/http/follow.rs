@@ -58,16 +58,19 @@ impl Session {
     ) -> Result<(), ProbeError> {
         self.last = None;
         excerpt::forget(run);
+
         let run = &run.extended(run.trace.untimed_total());
         let mut check = Check::new(run, http, ReadOptions { head: true, ..read });
         let (request, url) = origin(run, http).ok_or_else(unparsable)?;
         check.body_origin = is_body_secret.then(|| Box::new(url.clone()));
+
         let mut first = request.clone();
         if let Some(cookies) = self.jar.header(&url, request.header("Cookie")) {
             first.set("Cookie", cookies);
         }
         let response = Arc::new(check.send(&first, &url, &run.options.endpoint).await?);
         self.jar.store_all(&url, &response);
+
         let result = match check.is_final(&response).await {
             Ok(false) => {
                 let jar = &mut self.jar;
@@ -128,10 +131,12 @@ impl Client for Check<'_> {
             );
             return Err(ProbeError::new(Reason::BadRedirect, detail));
         }
+
         let secure = (url.scheme() == "https")
             .then(|| secure_for(self.run, &endpoint.host).ok_or_else(|| unusable(url)))
             .transpose()?;
         let socket = connect(self.run, endpoint, secure.as_ref(), false).await?;
+
         let mut response = self.http.response(ReadOptions {
             bodiless: request.method == "HEAD",
             ..self.read
@@ -146,6 +151,7 @@ impl Client for Check<'_> {
         let expected = self.http.status.ranges();
         let status = response.status();
         self.run.trace.record_status(status);
+
         let contains = |&(from, to): &(u16, u16)| (from..=to).contains(&status);
         let is_last = self.http.redirects == 0
             || !is_redirect(status)
@@ -155,6 +161,7 @@ impl Client for Check<'_> {
         if !is_last && !expected.iter().any(|it| only_redirects(it) && contains(it)) {
             return Ok(false);
         }
+
         let result = match (
             check_status(&self.http.status, status),
             &self.http.conditions,
@@ -162,6 +169,7 @@ impl Client for Check<'_> {
             (Ok(()), Some(conditions)) => conditions.check(self.run, response).await,
             (result, _) => result,
         };
+
         // If other statuses are also expected, a later response may still pass.
         let may_continue = !is_last && !expected.iter().all(only_redirects);
         match result {

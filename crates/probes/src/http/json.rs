@@ -150,6 +150,7 @@ impl JsonCheck {
                 Condition::Compare(compare, value)
             }
         };
+
         let any = if rule.any { "any " } else { "" };
         let description = format!("{any}{} {} {}", rule.path, rule.compare.sign(), rule.value);
         Ok(Self {
@@ -195,6 +196,7 @@ impl JsonCheck {
                 wrong
             }
         };
+
         let found = wrong.map_or("nothing".to_owned(), |node| excerpt(&node.to_string()));
         let among = match nodes.len() {
             0 | 1 => String::new(),

@@ -40,17 +40,20 @@ pub(crate) async fn reuse(
     if !is_certificate_valid(run, &kept) {
         return None;
     }
+
     run.trace.reuse_peer(kept.peer);
     let mut old = pin!(async {
         let mut response = http.response(http.read_options());
         let result = send_and_keep(run, http, (kept.socket, kept.opened), &mut response).await;
         (response, result)
     });
+
     let attempt = match timeout(run.timeout / RACE_DIVISOR, &mut old).await {
         Ok(attempt) => attempt,
         Err(_) if run.trace.phase() != Some(Phase::Processing) => old.await,
         Err(_) => return Some(Box::pin(race(run, http, old)).await),
     };
+
     let result = conclusive(attempt);
     if result.is_none() {
         // The server may have been upgraded since this connection was opened.

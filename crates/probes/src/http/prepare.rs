@@ -118,10 +118,12 @@ impl Preparer<'_> {
             let segments = path.split('/').filter(|it| !http.url.contains(it));
             segments.for_each(|segment| self.secrets.add(segment));
         }
+
         if let Some(proxy) = &http.proxy {
             self.secrets
                 .url(&self.expander()(proxy).unwrap_or_default());
         }
+
         self.hide_variables(http.body.as_deref().unwrap_or_default());
         for rule in &http.expect.body {
             match rule {
@@ -176,12 +178,14 @@ impl Preparer<'_> {
         if method.is_some_and(|method| !is_token(method)) {
             self.error(format!("invalid HTTP method {:?}", http.method));
         }
+
         let mut headers = self.headers(http);
         let is_given = |name: &str| headers.iter().any(|(n, _)| n.eq_ignore_ascii_case(name));
         if !http.expect.body.is_empty() && !is_given("accept-encoding") {
             // Without this header, the server may use any encoding.
             headers.push(("Accept-Encoding".to_owned(), "identity".to_owned()));
         }
+
         if !headers
             .iter()
             .any(|(name, _)| name.eq_ignore_ascii_case("authorization"))
@@ -189,6 +193,7 @@ impl Preparer<'_> {
             let auth = self.auth(http.auth.as_ref(), url);
             headers.extend(auth.map(|value| ("Authorization".to_owned(), value)));
         }
+
         let body = http.body.as_ref().and_then(|body| self.expanded(body));
         let request = Request::new(method?, url?, headers, body.as_deref(), keep_alive);
         Some(request.bytes())

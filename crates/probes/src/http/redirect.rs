@@ -61,11 +61,13 @@ pub(crate) async fn follow<C: Client>(
     let mut url = origin.clone();
     let mut visited = vec![(url.clone(), jar.snapshot())];
     jar.store_all(&url, &response);
+
     for _ in 0..limit {
         url = target(&url, &response)?;
         change_method(&mut request, response.status());
         // This releases its memory reservation before the next response may wait for one.
         drop(response);
+
         if C::DETECTS_LOOPS && matches!(&*request.method, "GET" | "HEAD") {
             let state = (url.clone(), jar.snapshot());
             // One repeat is allowed, because a server may track clients without cookies.
@@ -75,6 +77,7 @@ pub(crate) async fn follow<C: Client>(
             }
             visited.push(state);
         }
+
         let endpoint = endpoint_of(&url).ok_or_else(|| unusable(&url))?;
         let next = redirected(&request, &origin, &url, jar);
         response = Arc::new(client.send(&next, &url, &endpoint).await?);
@@ -83,6 +86,7 @@ pub(crate) async fn follow<C: Client>(
             return Ok(response);
         }
     }
+
     let last = redacted(&url);
     let detail = format!("too many redirects (limit: {limit}); the last redirect was to {last}");
     Err(ProbeError::new(Reason::RedirectLoop, detail).into())

@@ -41,6 +41,7 @@ impl Request {
             headers: Vec::new(),
             body: body.unwrap_or_default().into(),
         };
+
         let connection = if keep_alive { None } else { Some("close") };
         let defaults = [
             ("Host", Some(authority(url))),
@@ -55,6 +56,7 @@ impl Request {
                 request.headers.push((name.to_owned(), value.into()));
             }
         }
+
         let given = headers.into_iter();
         let given = given.map(|(name, value)| (name, value.into_bytes()));
         request.headers.extend(given);

@@ -285,6 +285,7 @@ impl Response {
         let used = end.unwrap_or(bytes.len());
         self.head_bytes += used;
         let (part, rest) = bytes.split_at(used);
+
         check_beginning(&self.head, part)?;
         if self.head_bytes > HEAD_MAX {
             return Err(ProbeError::new(
@@ -292,10 +293,12 @@ impl Response {
                 "response headers exceed 256 KiB",
             ));
         }
+
         if end.is_none() {
             self.head.extend_from_slice(part);
             return Ok(rest);
         }
+
         let mut whole = mem::take(&mut self.head);
         let head = if whole.is_empty() {
             Cow::Borrowed(part)
@@ -303,6 +306,7 @@ impl Response {
             whole.extend_from_slice(part);
             Cow::Owned(whole)
         };
+
         let head = match self.parse_head(&head) {
             Ok(()) => head,
             Err(error) => {
@@ -311,6 +315,7 @@ impl Response {
                 Cow::Owned(repaired)
             }
         };
+
         if self.wants_head() {
             self.head = head.into_owned();
         }

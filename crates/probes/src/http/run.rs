@@ -30,9 +30,11 @@ pub(crate) async fn run(run: &Run<'_>, http: &PreparedHttp) -> Result<(), ProbeE
         let permit = Box::pin(run.body_memory(http.max_body as usize)).await?;
         run.trace.reservation.set(Some(permit));
     }
+
     let waited = run.trace.untimed_total();
     let run = &run.extended(waited);
     let result = request(run, http).await;
+
     let is_dropped = matches!(
         result.as_ref().err().and_then(ProbeError::reason),
         Some(Reason::Reset | Reason::ClosedEarly | Reason::Unexpected)

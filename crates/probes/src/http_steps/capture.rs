@@ -149,6 +149,7 @@ pub(super) async fn extract_all(
     let costs = extractors.iter().map(Extractor::cost);
     let is_cheap = size.saturating_mul(costs.fold(0, usize::saturating_add)) <= INLINE_MAX;
     let tree = json::budget(response.max_body()).min(size.saturating_mul(128));
+
     let extractors = Arc::clone(extractors);
     let work = move |deadline| {
         let extract = |extractor: &Extractor| {
@@ -163,6 +164,7 @@ pub(super) async fn extract_all(
         };
         extractors.iter().map(extract).collect::<Vec<_>>()
     };
+
     if is_cheap {
         let work = async { work(Instant::now() + EVALUATION_MAX) };
         return Ok(run.trace.untimed(work).await);

@@ -71,6 +71,7 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>, captured: &mut Vec<String>) -
     let captures = fields.take("capture");
     let captures = captures.and_then(|node| self::captures(decoder, node, captured));
     let http = request(decoder, fields, true)?;
+
     let env = decoder.env();
     if let Err(error) = placeholder::check_host(&http, |text| expand(text, env).ok()) {
         decoder.error(at, error);
@@ -86,6 +87,7 @@ fn step(decoder: &mut Decoder<'_>, node: Node<'_>, captured: &mut Vec<String>) -
     if &*http.method == "HEAD" && sources.any(|it| it.header.is_none()) {
         decoder.error(at, "a HEAD response has no body to capture from; use GET");
     }
+
     Some(Step {
         name: name?,
         http,
@@ -140,6 +142,7 @@ fn capture(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Option<Capt
         }
         _ => {}
     }
+
     let header = Check::Text(|name| {
         if is_token(name) {
             Ok(())

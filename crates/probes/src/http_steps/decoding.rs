@@ -26,6 +26,7 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
     if is_markup {
         value = html_escape::decode_html_entities(&value).into_owned();
     }
+
     let is_delimiter = |byte: &u8| byte.is_ascii_whitespace() || b"\"'<>".contains(byte);
     let before = &before[before.len().saturating_sub(URL_MAX)..];
     let url = before.rsplit(is_delimiter).next().unwrap_or_default();
@@ -33,6 +34,7 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
     if !is_parameter && !url.ends_with(b"/") {
         return value.into_bytes();
     }
+
     // Some servers put Base64 into a query without escaping it.
     let has = |class: fn(&u8) -> bool| value.as_bytes().iter().any(class);
     let is_base64 = value.contains(['/', '='])
@@ -46,6 +48,7 @@ pub(super) fn decoded(before: &[u8], value: Vec<u8>, is_markup: bool) -> Vec<u8>
     } else {
         value.clone()
     };
+
     let decoded = percent_decode_str(&spaced).decode_utf8();
     decoded.map_or(value, |it| it.into_owned()).into_bytes()
 }

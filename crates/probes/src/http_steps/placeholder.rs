@@ -59,6 +59,7 @@ pub(super) fn check_names(
             )
         });
     }
+
     // Other tools use this syntax, which would be sent unchanged.
     let is_foreign = |name: &&String| text.contains(&format!("{{{{{name}}}}}"));
     match captured.iter().find(is_foreign) {
@@ -237,6 +238,7 @@ impl Filler<'_> {
                 format!("no earlier step captures '{name}'"),
             )
         })?;
+
         let encoded: Arc<str> = encoding
             .apply(value, is_quoted)
             .ok_or_else(|| {
@@ -244,11 +246,13 @@ impl Filler<'_> {
                 ProbeError::new(Reason::Unexpected, detail)
             })?
             .into();
+
         self.inserted += encoded.len();
         if self.inserted > INSERTED_MAX {
             let detail = "the captured values add more than 1 MiB to the request";
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
+
         if encoded != *value && !self.secrets.contains(&encoded) {
             self.secrets.push(Arc::clone(&encoded));
         }

@@ -33,6 +33,7 @@ pub(super) fn prepare(
     if let Err(error) = placeholder::check_host(&step.http, |text| expand(text).ok()) {
         return preparer.fail(error);
     }
+
     let marker = match getrandom::u64() {
         Ok(number) => format!("x{number:016x}"),
         Err(error) => return preparer.fail(format!("cannot get random bytes: {error}")),
@@ -40,6 +41,7 @@ pub(super) fn prepare(
     let mut http = placeholder::marked(&step.http, &marker);
     http.traceparent = traceparent;
     let (options, base) = preparer.http(&http)?;
+
     let captures = step.captures.iter();
     let extractors = captures.map(|capture| Extractor::compile(preparer, capture));
     Some(PreparedStep {
@@ -99,11 +101,13 @@ impl PreparedStep {
             inserted: 0,
         }
         .request(&self.http.request)?;
+
         let mut read = self.http.base.read_options();
         if self.extractors.iter().any(Extractor::needs_body) {
             read.body = Body::Store;
         }
         let is_body_secret = request.body != self.http.request.body;
+
         let send = async |request: &Request| {
             let http = &self.http.prepared(request);
             loop {

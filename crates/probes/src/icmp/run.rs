@@ -225,6 +225,7 @@ fn open_socket(
         SocketAddr::V4(_) => Protocol::ICMPV4,
         SocketAddr::V6(_) => Protocol::ICMPV6,
     };
+
     let open = |is_raw: bool| {
         let kind = if is_raw { Type::RAW } else { Type::DGRAM };
         Socket::new(
@@ -235,6 +236,7 @@ fn open_socket(
         .map(|socket| (socket, is_raw))
     };
     let (socket, is_raw) = open(options.prefers_raw).or_else(|_| open(!options.prefers_raw))?;
+
     match (address, options.ttl) {
         (_, 0) => {}
         (SocketAddr::V4(_), ttl) => socket.set_ttl_v4(ttl)?,
@@ -243,6 +245,7 @@ fn open_socket(
     if options.dont_fragment && address.is_ipv4() {
         forbid_fragments(&socket)?;
     }
+
     if let Some(source) = source {
         // A raw socket would accept an address of the other family, and ignore it.
         if source.is_ipv4() != address.is_ipv4() {
@@ -250,6 +253,7 @@ fn open_socket(
         }
         socket.bind(&SocketAddr::new(source, 0).into())?;
     }
+
     socket.connect(&address.into())?;
     Ok((UdpSocket::from_std(socket.into())?, is_raw))
 }

@@ -141,6 +141,7 @@ pub(super) fn server_error(packet: &[u8], usual: Reason) -> ProbeError {
     let [ERROR, low, high, rest @ ..] = packet else {
         return malformed(packet);
     };
+
     let code = u16::from_le_bytes([*low, *high]);
     // An error in place of the greeting has no SQLSTATE.
     let message = match rest {
@@ -150,6 +151,7 @@ pub(super) fn server_error(packet: &[u8], usual: Reason) -> ProbeError {
     let message = escaped(&String::from_utf8_lossy(message), 200);
     // Quotes stay readable, because most messages have some.
     let message = message.replace("\\'", "'").replace("\\\"", "\"");
+
     let remedy = match code {
         HOST_IS_BLOCKED => {
             "; clients at this node's address aborted 'max_connect_errors' handshakes: stop any \

@@ -152,6 +152,7 @@ impl Greeted {
             Some(AuthPlugin::CachingSha2Password) => AuthPlugin::CachingSha2Password,
             _ => AuthPlugin::MysqlNativePassword,
         };
+
         let mut exchange = Exchange {
             password: &password,
             is_tls,
@@ -160,6 +161,7 @@ impl Greeted {
             obstacle: None,
         };
         let proof = exchange.start(&plugin, &self.greeting.0.nonce())?;
+
         let flags = self.greeting.capabilities(&account, is_tls);
         let attributes = || HashMap::from([("program_name".to_owned(), "roundsman".to_owned())]);
         let response = HandshakeResponse::new(
@@ -172,6 +174,7 @@ impl Greeted {
             flags.contains(Flags::CLIENT_CONNECT_ATTRS).then(attributes),
             RESPONSE_MAX as u32,
         );
+
         self.connection.write(&serialized(&response)).await?;
         match exchange.complete(&mut self.connection).await {
             Ok(()) => Ok(self.connection),

@@ -38,6 +38,7 @@ pub(super) async fn limit_time(
 pub(super) async fn execute(connection: &mut Connection, query: &str) -> Result<Rows, ProbeError> {
     connection.command(Command::COM_QUERY, query).await?;
     let mut rows = Rows::default();
+
     loop {
         let mut packet = read(connection).await?;
         match packet.first() {
@@ -55,6 +56,7 @@ pub(super) async fn execute(connection: &mut Connection, query: &str) -> Result<
                 packet = read_rows(connection, &mut rows).await?;
             }
         }
+
         let status = status(&packet).ok_or_else(|| malformed(&packet))?;
         if !status.contains(StatusFlags::SERVER_MORE_RESULTS_EXISTS) {
             return Ok(rows);

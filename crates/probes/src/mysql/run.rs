@@ -33,6 +33,7 @@ pub(super) async fn run(run: &Run<'_>, probe: &Prepared<MySql>) -> Result<(), Pr
     let password = probe.password(run).await.unwrap_or_default();
     let greeted = open(run, probe).await?;
     let is_mariadb = greeted.greeting.is_mariadb();
+
     run.enter(Phase::Processing);
     let mut login = Box::pin(greeted.log_in(probe.session.clone(), password));
     let mut connection = match in_time(run, login.as_mut()).await {
@@ -47,6 +48,7 @@ pub(super) async fn run(run: &Run<'_>, probe: &Prepared<MySql>) -> Result<(), Pr
             return Err(timed_out);
         }
     };
+
     run.enter(Phase::Transfer);
     let statements = async {
         if &*probe.query != DEFAULT_QUERY {
@@ -55,6 +57,7 @@ pub(super) async fn run(run: &Run<'_>, probe: &Prepared<MySql>) -> Result<(), Pr
         query::execute(&mut connection, &probe.query).await
     };
     let rows = in_time(run, pin!(statements)).await.flatten();
+
     let _ = run
         .trace
         .untimed(timeout(CLEANUP_MAX, connection.quit()))
@@ -81,6 +84,7 @@ async fn open(run: &Run<'_>, probe: &Prepared<MySql>) -> Result<Greeted, ProbeEr
 async fn greet(run: &Run<'_>, account: &Account) -> Result<Greeted, ProbeError> {
     let socket = connect(run, &run.options.endpoint, None, true).await?;
     let mut connection = Connection::new(socket);
+
     run.enter(Phase::Processing);
     let greeting = in_time(run, pin!(Greeting::read(&mut connection))).await;
     let timed_out = match greeting {
@@ -92,6 +96,7 @@ async fn greet(run: &Run<'_>, account: &Account) -> Result<Greeted, ProbeError> 
         }
         Err(timed_out) => timed_out,
     };
+
     let account = account.clone();
     let ending = async move {
         if let Ok(greeting) = Greeting::read(&mut connection).await {
@@ -117,6 +122,7 @@ async fn start_tls(
         .greeting
         .request_tls(greeted.connection, account)
         .await?;
+
     // The fallback to OpenSSL opens another connection, whose greeting has another nonce.
     let latest = RefCell::new(greeted.greeting);
     let reopen = async || {
@@ -126,6 +132,7 @@ async fn start_tls(
         latest.replace(greeting.clone());
         greeting.request_tls(connection, account).await
     };
+
     let mut handshake = pin!(upgrade(run, secure, socket, reopen));
     let (socket, error) = match in_time(run, handshake.as_mut()).await {
         Ok(Ok(socket)) => return Ok(Greeted::secured(socket, latest.borrow().clone())),
@@ -136,6 +143,7 @@ async fn start_tls(
             (late.ok().and_then(Result::ok), timed_out)
         }
     };
+
     if let Some(socket) = socket.or_else(|| run.trace.take_rejected()) {
         let greeted = Greeted::secured(socket, latest.borrow().clone());
         finish(run, greeted.decline(account.clone())).await;

@@ -57,10 +57,12 @@ async fn session(
         host: Host::Ip(ip),
         port: run.options.endpoint.port,
     });
+
     let failure = Cell::new(None);
     let stream = Stream::new(socket, &failure);
     let login = login.connect_raw(stream, Negotiated).await;
     let (client, connection) = login.map_err(|error| classify(&error, &failure, true))?;
+
     run.enter(Phase::Transfer);
     let mut driver = Driver {
         connection: Some(connection),
@@ -74,6 +76,7 @@ async fn session(
         }),
         None => Err(run.trace.timed_out(run.timeout)),
     };
+
     // Without a client, the connection sends Terminate and ends.
     drop(client);
     let ended = timeout(CLEANUP_MAX, poll_fn(|cx| driver.poll(cx)));
@@ -94,11 +97,13 @@ async fn query(
         let _ = driver.poll(cx);
         response.as_mut().poll(cx)
     }));
+
     // The check's own timer has the same deadline, but is polled later and waits for untimed work.
     let deadline = run.until + run.trace.untimed_total();
     if let Some(response) = run.trace.until(deadline, response.as_mut()).await {
         return Some(response);
     }
+
     // The server does not notice a closed connection while it runs a query.
     let cancelled = async {
         cancel(run, probe, peer, &client.cancel_token()).await?;
@@ -163,12 +168,14 @@ fn classify(error: &Error, failure: &Cell<Option<ProbeError>>, is_login: bool) -
         let detail = format!("{message} (SQLSTATE {})", escaped(code, 5));
         return ProbeError::new(reason(code, error.message(), is_login), detail);
     }
+
     if let Some(failure) = failure.take() {
         return failure;
     }
     if error.is_closed() {
         return closed();
     }
+
     let cause = error.source().map(|cause| escaped(&cause.to_string(), 200));
     // The library does not expose the kind of an error.
     let (reason, detail) = match (&*error.to_string(), cause) {

@@ -35,17 +35,20 @@ impl ProbeKind for Push {
             let every = every(decoder, "push", &node)?;
             return Some(Self::every(every));
         }
+
         let mut fields = decoder.fields("'push'", node)?;
         if fields.has("every") == fields.has("cron") {
             let message = "'push' requires exactly one of 'every' (such as 1d) and 'cron' (such as \"0 \
                  3 * * 1-5\")";
             decoder.error(fields.at, Diagnostic::conflict("push.every", message));
         }
+
         let every = fields.read(decoder, "every", every);
         let schedule = schedule(decoder, &mut fields);
         let grace = fields.read(decoder, "grace", Decoder::duration);
         let token = values::secret_source(decoder, &mut fields, "token", "token_file");
         fields.finish(decoder, &[]);
+
         let mut push = match schedule {
             Some((schedule, usual)) => Self {
                 every: Duration::ZERO,
@@ -130,6 +133,7 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
         let cron: Cron = r.value(n.at, text.parse())?;
         Some((text, cron))
     });
+
     let Some((text, cron)) = cron else {
         if let Some((_, at)) = zone {
             decoder.error(
@@ -139,6 +143,7 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
         }
         return None;
     };
+
     let zone = zone.map_or(TimeZone::UTC, |(zone, _)| zone);
     // A fixed start gives the same result on every node at any time.
     let from = Timestamp::constant(1_767_225_600, 0);
@@ -146,6 +151,7 @@ fn schedule(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<(Sched
     let gaps = times
         .windows(2)
         .map(|pair| pair[0].duration_until(pair[1]).unsigned_abs());
+
     let schedule = Schedule {
         cron: text.into(),
         zone: zone.iana_name().unwrap_or("UTC").into(),

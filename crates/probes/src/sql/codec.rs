@@ -22,6 +22,7 @@ pub(crate) fn encode(w: &mut Writer, probe: &Settings) {
             w.field_bytes(tag, text.as_bytes());
         }
     }
+
     let sslmode = probe.sslmode.map(|mode| choice_number(&SSL_MODES, mode));
     let family = Some(choice_number(&FAMILIES, probe.family));
     for (tag, number) in [
@@ -34,6 +35,7 @@ pub(crate) fn encode(w: &mut Writer, probe: &Settings) {
             w.field_number(tag, number);
         }
     }
+
     put_flag(w, 11, !probe.is_url);
     if let Some(source) = &probe.password {
         w.field(12, |w| put_source(w, source));

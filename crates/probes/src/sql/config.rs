@@ -50,6 +50,7 @@ fn mapping<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Sett
         let message = format!("'{}' requires exactly one of 'url' and 'address'", D::NAME);
         decoder.error(fields.at, message);
     }
+
     let url = fields.text(decoder, "url", url_check::<D>());
     let address = fields.text(decoder, "address", Check::ANY_PORT);
     let user = fields.text(decoder, "user", Check::ANY);
@@ -64,6 +65,7 @@ fn mapping<D: Dialect>(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Sett
         .and_then(|n| Expect::parse(decoder, n));
     let family = options::family(decoder, &mut fields);
     fields.finish(decoder, &[]);
+
     Some(Settings {
         server: url.or(address)?,
         is_url,

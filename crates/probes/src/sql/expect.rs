@@ -100,6 +100,7 @@ impl Expect<Pattern> {
             let detail = format!("the query returned {found}, expected {expected}");
             Err(ProbeError::new(Reason::Unexpected, detail))
         };
+
         let rows = format!("{count} row{}", if count == 1 { "" } else { "s" });
         if let Some(expected) = self.rows.filter(|&expected| count != expected) {
             return mismatch(&rows, expected.to_string());
@@ -107,6 +108,7 @@ impl Expect<Pattern> {
         if let Some(least) = self.min_rows.filter(|&least| count < least) {
             return mismatch(&rows, format!("at least {least}"));
         }
+
         let value = result.first.as_deref();
         let found = match (count, value) {
             (0, _) => rows,
@@ -118,6 +120,7 @@ impl Expect<Pattern> {
         {
             return mismatch(&found, format!("\"{}\"", escaped(expected, 80)));
         }
+
         let Some(pattern) = &self.matches else {
             return Ok(());
         };

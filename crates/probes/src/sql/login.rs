@@ -48,6 +48,7 @@ impl<D: Dialect> Login<D> {
         } else {
             (endpoint::<D>(&server)?, Parameters::default())
         };
+
         for (name, written) in [("user", &probe.user), ("dbname", &probe.database)] {
             if let Some(written) = written {
                 given.add::<D>(name, expand(written)?)?;
@@ -59,6 +60,7 @@ impl<D: Dialect> Login<D> {
         if probe.password.is_some() && given.get("password").is_some() {
             return Err(duplicate("password"));
         }
+
         let (sslmode, tls) = encryption(probe, given.choice("sslmode", &SSL_MODES)?)?;
         let user = given.get("user").ok_or_else(|| {
             format!(
@@ -93,12 +95,14 @@ fn encryption(probe: &Settings, mode: Option<SslMode>) -> Result<(SslMode, Optio
     } else {
         SslMode::Prefer
     });
+
     let name = choice_name(&SSL_MODES, mode);
     if needs_tls && mode < SslMode::Require {
         return Err(format!(
             "'tls' and 'cert_valid_for' require TLS; remove sslmode '{name}'"
         ));
     }
+
     let verify = mode > SslMode::Require;
     let tls = probe.tls.clone().unwrap_or(Tls {
         verify,
@@ -136,14 +140,17 @@ pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters)
         let starts = Vec::from_iter(D::SCHEMES.iter().map(|it| format!("{}://", it.name)));
         return Err(format!("the URL must start with {}", starts.join(" or ")));
     };
+
     let tail = rest.find(['/', '?']).map_or("", |at| &rest[at..]);
     if tail.contains('@') || rest.contains(|c: char| c == '#' || c.is_control()) {
         let remedy = "percent-encode '/', '?', '#' and '@' in the URL's password and parameters";
         return Err(remedy.to_owned());
     }
+
     let url = Url::parse(text).map_err(|error| format!("invalid URL: {error}"))?;
     let host = url.host_str().ok_or("the URL has no host")?;
     let endpoint = endpoint::<D>(&format!("{host}:{}", url.port().unwrap_or(D::PORT)))?;
+
     let parts = [
         ("user", url.username()),
         ("password", url.password().unwrap_or_default()),
@@ -151,6 +158,7 @@ pub(super) fn parse_url<D: Dialect>(text: &str) -> Result<(Endpoint, Parameters)
     ];
     let query = url.query().into_iter().flat_map(|query| query.split('&'));
     let query = query.map(|pair| pair.split_once('=').unwrap_or((HIDDEN, pair)));
+
     let mut given = Parameters::default();
     for (name, value) in parts.into_iter().chain(query) {
         if value == HIDDEN {

@@ -129,6 +129,7 @@ impl Settings {
         let expect = self.expect.prepare(preparer);
         preparer.hide_variables(&self.query);
         let query = preparer.expanded(&self.query);
+
         let mut login = preparer.value(Login::<D>::of(self, &preparer.expander()))?;
         let mut password_file = None;
         match &self.password {
@@ -139,6 +140,7 @@ impl Settings {
         if let Some(password) = &login.password {
             preparer.secrets.add(password);
         }
+
         let base = TlsOptions {
             names: login.name_rule(),
             keeps_rejected: D::KEEPS_REJECTED_TLS,
@@ -151,6 +153,7 @@ impl Settings {
             close: Close::Fin,
             ..preparer.options_with(login.endpoint, self.family, tls)?
         };
+
         let prepared = Prepared {
             session: login.session,
             password: login.password.map(Arc::from),

@@ -18,6 +18,7 @@ pub(crate) fn read(
         notify: notify(decoder, fields).unwrap_or_else(|| inherited.into()),
         ..Alerting::default()
     };
+
     if let Some(node) = fields.take("warn")
         && let Some(mut warn) = decoder.fields("'warn'", node)
     {
@@ -26,6 +27,7 @@ pub(crate) fn read(
         alerting.domain_valid_for = warn.read(decoder, "domain_valid_for", Decoder::duration);
         warn.finish(decoder, &[]);
     }
+
     if let Some(node) = fields.take("depends_on") {
         let at = node.at;
         let mut names: Vec<Arc<str>> = Vec::new();
@@ -45,6 +47,7 @@ pub(crate) fn read(
         );
         alerting.depends_on = names.into();
     }
+
     (alerting != Alerting::default()).then(|| Box::new(alerting))
 }
 

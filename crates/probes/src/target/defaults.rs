@@ -80,6 +80,7 @@ impl Defaults {
                 self.from.is_some() && none(&|it| it.from == self.from),
             ),
         ];
+
         let unused = keys.into_iter().filter(|(_, is_unused)| *is_unused);
         unused.map(|(key, _)| key).collect()
     }

@@ -74,6 +74,7 @@ fn each(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> 
     let rules = DownIf::ALL.map(|rule| (rule.name(), rule));
     let down_if = fields.read_at(decoder, "down_if", |r, k, n| r.choice(k, n, &rules));
     fields.finish(decoder, &[]);
+
     let Some(node) = each else {
         return match down_if {
             Some((_, at)) => {
@@ -85,6 +86,7 @@ fn each(decoder: &mut Decoder<'_>, mut fields: Fields<'_>) -> Option<Locations> 
             ),
         };
     };
+
     let zones = match keyword(decoder, "each", &node)?.as_str() {
         ALL => None,
         ANY => {

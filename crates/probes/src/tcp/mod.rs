@@ -105,6 +105,7 @@ impl ProbeKind for Tcp {
             let address = decoder.text("tcp", &node, Check::ADDRESS)?;
             return Some(Self::connect(&address));
         }
+
         let mut fields = decoder.fields("'tcp'", node)?;
         let address = fields.required_text(decoder, "address", Check::ADDRESS);
         let is_disabled =
@@ -121,6 +122,7 @@ impl ProbeKind for Tcp {
         let family = options::family(decoder, &mut fields);
         let close = options::close(decoder, &mut fields);
         fields.finish(decoder, &[]);
+
         let tls = match tls {
             Some((at, true, _)) if starttls.is_some() => {
                 decoder.fail(at, "'starttls' conflicts with 'tls: false'; remove one")

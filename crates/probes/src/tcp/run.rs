@@ -97,6 +97,7 @@ async fn expect<M: Matcher>(
             let detail = format!("received 64 KiB without a match of {pattern}");
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
+
         let count = socket.receive_into(buffer).await;
         is_closed = count.map_err(|error| io_error(&error, Phase::Processing))? == 0;
         if !is_closed {
@@ -156,20 +157,24 @@ impl Matcher for StreamMatcher {
             buffer.drain(..end);
             self.is_within_line = false;
         }
+
         let Some(found) = pattern.find(run, buffer).await? else {
             return Ok(false);
         };
+
         // Binary protocols have no lines, so the next step continues right after the match.
         if pattern.is_binary() && !found.is_empty() {
             buffer.drain(..found.end);
             return Ok(true);
         }
+
         let end = line_end(buffer, found.end);
         // A pattern that matches empty input waits for a whole line.
         let is_complete = end.is_some() || is_closed && !buffer.is_empty();
         if !is_complete && pattern.is_match(b"") {
             return Ok(false);
         }
+
         self.is_within_line = end.is_none();
         buffer.drain(..end.unwrap_or(found.end));
         Ok(true)

@@ -80,12 +80,14 @@ async fn expect(
     let to_error = |error: io::Error| ProbeError::io(&error, Phase::Processing, Some(address));
     let mut other = None;
     let mut buffer = vec![0; 64 << 10];
+
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
             for bytes in sent {
                 socket.send(bytes).await.map_err(to_error)?;
             }
         }
+
         // This ends just before the check's timeout, so that an unexpected reply can be reported.
         let now = Instant::now() - run.trace.untimed_total();
         let left = run.until.saturating_duration_since(now) / 20 * 19;
@@ -99,6 +101,7 @@ async fn expect(
             other = Some(datagram[..datagram.len().min(400)].to_vec());
         }
     }
+
     Err(match other {
         Some(other) => {
             let detail = format!("no match of {pattern}{}", received(&other));

@@ -17,6 +17,7 @@ pub(super) fn oauth(section: &mut Section<'_>) -> Option<OAuth2> {
     let tls = tls(&mut inner);
     let proxy = proxy(&mut inner);
     let decoder = inner.finish();
+
     let Some(secret) = secret.filter(|_| !client.is_empty() && !url.is_empty()) else {
         return decoder.fail(
             at,

@@ -53,6 +53,7 @@ pub(super) fn dns(mut section: Section<'_>) -> DnsModule {
         );
         section.parser.warn(section.at, message);
     }
+
     let module = DnsModule {
         ip: ip_protocol(&mut section),
         source: source(&mut section),
@@ -73,6 +74,7 @@ pub(super) fn dns(mut section: Section<'_>) -> DnsModule {
         authority: rules(&mut section, "validate_authority_rrs"),
         additional: rules(&mut section, "validate_additional_rrs"),
     };
+
     let at = section.at;
     let decoder = section.finish();
     if module.name.is_empty() {

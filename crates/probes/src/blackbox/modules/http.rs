@@ -109,6 +109,7 @@ pub(super) fn header_sources(
         if is_bare(&node) {
             continue;
         }
+
         // The exporter's own examples have plain values here.
         if let Kind::Scalar { .. } = node.kind {
             let value = section.text_of(&name.text, &node).unwrap_or_default();
@@ -118,6 +119,7 @@ pub(super) fn header_sources(
             ));
             continue;
         }
+
         let Some(mut inner) = section.parser.open("a header", node) else {
             continue;
         };
@@ -187,6 +189,7 @@ fn header_matches(section: &mut Section<'_>, key: &'static str) -> Vec<HeaderMat
         let node = inner.fields.take("regexp").map(Node::into_owned);
         let allow_missing = inner.flag("allow_missing");
         inner.finish();
+
         if name.is_empty() {
             section
                 .parser
@@ -202,6 +205,7 @@ fn header_matches(section: &mut Section<'_>, key: &'static str) -> Vec<HeaderMat
                 .error(at, "a header rule requires 'regexp'");
             continue;
         };
+
         matches.extend(section.regex("regexp", &node).map(|regex| HeaderMatch {
             name,
             regex,
@@ -306,6 +310,7 @@ pub(super) fn tls(section: &mut Section<'_>) -> TlsModule {
     let Some(mut inner) = section.nested("tls_config") else {
         return TlsModule::default();
     };
+
     let [min_version, max_version] = ["min_version", "max_version"].map(|key| {
         match &*inner.text(key) {
             "TLS10" => return Some(TlsVersion::V1_0),
@@ -320,6 +325,7 @@ pub(super) fn tls(section: &mut Section<'_>) -> TlsModule {
     if max_version.is_some() && max_version < min_version {
         inner.error("'max_version' must not be lower than 'min_version'");
     }
+
     let tls = TlsModule {
         min_version,
         max_version,

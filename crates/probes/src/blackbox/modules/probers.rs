@@ -50,6 +50,7 @@ pub(super) fn websocket(mut section: Section<'_>) -> WebSocketModule {
         dialogue: dialogue(&mut section),
         ..WebSocketModule::default()
     };
+
     let unused =
         |key: &str| format!("'{key}' has no effect on a WebSocket, as in blackbox_exporter");
     for entry in &module.dialogue {
@@ -62,6 +63,7 @@ pub(super) fn websocket(mut section: Section<'_>) -> WebSocketModule {
             section.parser.warn(section.at, unused(key));
         }
     }
+
     if let Some(mut client) = section.nested("http_config") {
         module.credentials = credentials(&mut client);
         module.tls = tls(&mut client);
@@ -72,6 +74,7 @@ pub(super) fn websocket(mut section: Section<'_>) -> WebSocketModule {
         }
         client.finish();
     }
+
     section.finish();
     module
 }
@@ -87,6 +90,7 @@ fn query_response(parser: &mut Parser, node: Node<'_>) -> Option<QueryResponse> 
     if is_bare(&node) {
         return None;
     }
+
     let mut section = parser.open("an entry of 'query_response'", node)?;
     // An empty pattern is set, and waits for any line.
     let expected = section.fields.take("expect").filter(|node| !is_empty(node));
@@ -96,6 +100,7 @@ fn query_response(parser: &mut Parser, node: Node<'_>) -> Option<QueryResponse> 
         let message = "'^+' repeats the start of the line instead of matching '+'; use '^\\+'";
         section.parser.warn(node.at, message);
     }
+
     let entry = QueryResponse {
         expect: expected.and_then(|node| section.regex("expect", &node)),
         expect_bytes: section.bytes("expect_bytes"),
@@ -103,6 +108,7 @@ fn query_response(parser: &mut Parser, node: Node<'_>) -> Option<QueryResponse> 
         send: section.bytes("send"),
         starts_tls: section.flag("starttls"),
     };
+
     if entry.expect.is_some() && !entry.expect_bytes.is_empty() {
         section.error("'expect' and 'expect_bytes' are both set; remove one");
     }
@@ -118,11 +124,13 @@ fn labels(section: &mut Section<'_>) -> Vec<(String, String)> {
             continue;
         };
         let [name, value] = ["name", "value"].map(|key| label.text(key));
+
         // The exporter's text format replaces these characters too.
         let mut name = name.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
         if name.starts_with(|c: char| c.is_ascii_digit()) {
             name.replace_range(..1, "_");
         }
+
         if name.is_empty() || name.starts_with("__") || labels.iter().any(|it| it.0 == name) {
             let message = format!(
                 "the label name {} is empty, reserved or repeated",
@@ -133,6 +141,7 @@ fn labels(section: &mut Section<'_>) -> Vec<(String, String)> {
         label.finish();
         labels.push((name, value));
     }
+
     labels.sort();
     labels
 }
@@ -157,6 +166,7 @@ pub(super) fn icmp(mut section: Section<'_>) -> IcmpModule {
                 0
             })
     };
+
     let payload = number("payload_size", PAYLOAD_MAX);
     let ttl = number("ttl", 255);
     let module = IcmpModule {

@@ -35,6 +35,7 @@ fn take_in(section: &mut Node<'_>, more: &[&str], used: &mut Vec<(Position, Stri
     let Kind::Map(pairs) = &mut section.kind else {
         return;
     };
+
     pairs.retain(|(key, value)| {
         // The exporter loads such a module and fails its probes.
         if let ("source_ip_address", Kind::Scalar { text, .. }) = (&*key.text, &value.kind)
@@ -50,6 +51,7 @@ fn take_in(section: &mut Node<'_>, more: &[&str], used: &mut Vec<(Position, Stri
         }
         !is_unsupported
     });
+
     // The rest of an unsupported grant would be reported as incomplete.
     pairs.retain_mut(|(key, value)| {
         let before = used.len();

@@ -121,6 +121,7 @@ fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
         given.extend(fields.take(name).map(|node| (name, compare, node)));
     }
     fields.finish(decoder, &[]);
+
     if given.len() > 1 {
         let message = "a 'json' rule allows only one comparison; use a list of rules";
         return decoder.fail(at, message);
@@ -130,10 +131,12 @@ fn json_rule(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<JsonRule> {
         let message = format!("'json' requires a comparison: {}", one_of(&names));
         return decoder.fail(at, message);
     };
+
     let is_about_values = !matches!(compare, Compare::Exists | Compare::Absent);
     if let Some((true, at)) = any.filter(|_| !is_about_values) {
         decoder.error(at, format!("'any' has no effect with '{name}'; remove it"));
     }
+
     let value = compared(decoder, name, compare, &node)?;
     Some(JsonRule {
         path: path?,
@@ -159,6 +162,7 @@ fn compared(
         }
         return Some("".into());
     }
+
     if compare == Compare::Matches {
         let is_text = matches!(node.kind, Kind::Scalar { .. });
         let pattern = is_text.then(|| decoder.text(name, node, Check::PATTERN));
@@ -166,6 +170,7 @@ fn compared(
         let pattern = decoder.value(node.at, pattern)??;
         return Some(Value::from(&*pattern).to_string().into());
     }
+
     let value = json_value(decoder, node)?;
     let is_ordering = matches!(
         compare,
@@ -235,6 +240,7 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
         let pattern = decoder.text(name, &node, Check::PATTERN);
         return pattern.map(HeaderCondition::Matches).into_iter().collect();
     }
+
     let before = decoder.errors.count();
     let Some(mut fields) = decoder.fields("a header rule", node) else {
         return Vec::new();
@@ -244,6 +250,7 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     let not_matches = patterns(decoder, &mut fields, "not_matches");
     let at = fields.at;
     fields.finish(decoder, &[]);
+
     let mut all: Vec<HeaderCondition> = present
         .iter()
         .map(|&(present, _)| {
@@ -262,6 +269,7 @@ fn conditions(decoder: &mut Decoder<'_>, name: &str, node: Node<'_>) -> Vec<Head
     }
     all.extend(matches.into_iter().map(HeaderCondition::Matches));
     all.extend(not_matches.into_iter().map(HeaderCondition::NotMatches));
+
     if all.is_empty() && decoder.errors.count() == before {
         let message = "a header rule requires 'present', 'matches' or 'not_matches'";
         decoder.error(at, message);

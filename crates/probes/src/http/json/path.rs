@@ -167,6 +167,7 @@ impl Path {
             );
             return Err(ProbeError::new(Reason::TooLarge, detail));
         }
+
         DEADLINE.set(Some(deadline));
         let selected = self.query.query(&document.root).all();
         REGEXES.take();

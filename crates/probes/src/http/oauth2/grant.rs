@@ -73,6 +73,7 @@ impl Grant {
         if secret.is_empty() {
             return self.attempt(run, secret, Style::Body).await;
         }
+
         let error = match self.attempt(run, secret, first).await {
             Err(Denied {
                 error,
@@ -80,6 +81,7 @@ impl Grant {
             }) if may_be_wrong_style(&error) => error,
             result => return result,
         };
+
         let (other, place) = match first {
             Style::Header => (Style::Body, "body"),
             Style::Body => (Style::Header, "header"),
@@ -108,9 +110,11 @@ impl Grant {
                 result => break result,
             }
         };
+
         let retry_after = response.as_ref().ok().and_then(retry_after);
         let retry_after = retry_after.map(|delay| delay.min(RETRY_AFTER_MAX));
         let result = response.and_then(|response| issued(&response, style));
+
         result.map_err(|error| {
             let mut secrets = Redactor::default();
             secrets.url(&request.path);
@@ -123,6 +127,7 @@ impl Grant {
                     secrets.add(value);
                 }
             }
+
             let detail = error.detail.map(|detail| secrets.redact(&detail).into());
             let error = ProbeError { detail, ..error };
             Denied { error, retry_after }
@@ -139,6 +144,7 @@ impl Grant {
             form.append_pair("scope", &self.scopes.join(" "));
         }
         form.extend_pairs(&self.parameters);
+
         let header = |name: &str, value: &str| (name.to_owned(), value.to_owned());
         let mut headers = vec![
             header("Accept", "application/json"),
@@ -154,6 +160,7 @@ impl Grant {
                 form.append_pair("client_secret", secret);
             }
         }
+
         Request::new("POST", &self.url, headers, Some(&form.finish()), false)
     }
 }

@@ -24,6 +24,7 @@ impl Framing {
             close: false,
             keep_alive: false,
         };
+
         for header in headers {
             // Comparing lengths first skips most headers cheaply.
             match header.name.len() {
