@@ -123,12 +123,14 @@ impl Table {
             let separator = if query.is_empty() { "" } else { "?" };
             Some(format!("{base}{separator}{}", query.join("&")))
         })?;
+
         if url.starts_with("opsgenie:") || url.starts_with("signl4:") {
             sink.warn("a recovery no longer closes the service's alert");
         }
         if self.has_variables && url.contains("${") {
             sink.warn("its variables are now part of a URL; percent-encode '/', '?', '#' and '%' in their values");
         }
+
         let mut keys = Keys::default();
         keys.put("url", Node::plain(SERVER));
         keys.put("urls", Node::Text(url));

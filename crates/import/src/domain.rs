@@ -64,6 +64,7 @@ impl Domains {
         if !self.0.is_empty() {
             builder.comment(NOTE);
         }
+
         for (domain, mut usage) in self.0 {
             let mut target = Entry::named(format!("domain {domain}"));
             target.noun = Some(Noun::Domain);
@@ -71,6 +72,7 @@ impl Domains {
             if let Some(note) = config::expiry::manual_date_note(&domain) {
                 target.warn(Warning::new(Harm::LostCheck, Message::foreign(&note)));
             }
+
             target.keys.put("domain", Node::Text(domain));
             let period = Duration::from_hours(usage.period.as_secs() / 3_600);
             if period != DEFAULT_PERIOD {
@@ -78,9 +80,11 @@ impl Domains {
                 let warn = Node::single("domain_valid_for", period);
                 target.keys.put("warn", warn);
             }
+
             let paused = usage.is_paused.then_some(true);
             target.keys.put_plain("paused", paused);
             target.keys.put_text("enabled", usage.enabled);
+
             usage.sinks.sort();
             usage.sinks.dedup();
             target.sinks = usage.sinks;

@@ -301,6 +301,7 @@ impl<'a> Importer<'a> {
         let name = encode_segment(&target.name);
         let mut push = Keys::default();
         let every = Span::read(input.get("heartbeat").get("interval"));
+
         let remedy = Message::new(
             "send its results to {}",
             [Message::value(format!("/v1/push/{name}"))],
@@ -313,6 +314,7 @@ impl<'a> Importer<'a> {
                 [remedy],
             )),
         }
+
         let short = match every {
             Some(Span::Millis(millis @ ..INTERVAL)) => Some(millis),
             _ => None,
@@ -324,11 +326,13 @@ impl<'a> Importer<'a> {
         );
         push.put_text("token", input.get("token").text());
         target.keys.put("push", push.short("every"));
+
         // A node evaluates the deadline once per interval, and Gatus once per heartbeat interval.
         if let Some(millis) = short {
             let timeout = Span::Millis(millis.min(TIMEOUT));
             endpoint::schedule(Span::Millis(millis), timeout, None, target);
         }
+
         self.providers
             .route(&input.get("alerts").items(), None, target);
     }

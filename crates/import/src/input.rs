@@ -197,6 +197,7 @@ impl<'a> Input<'a> {
         if !self.exists() || mark >= Some(enough) {
             return;
         }
+
         let is_open = mark == Some(Mark::Opened) || path.is_empty();
         match self.value {
             Value::Object(entries) if is_open => {

@@ -226,6 +226,7 @@ fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError
             found.push(path.clone());
             continue;
         }
+
         let entries = std::fs::read_dir(path);
         let entries = entries.map_err(|error| file_error(path, &error.to_string()))?;
         let entries = entries.flatten().map(|entry| entry.path());
@@ -237,6 +238,7 @@ fn expand_directories(files: &[PathBuf]) -> Result<Vec<PathBuf>, Vec<ConfigError
                     .any(|known| extension == *known)
         };
         let mut inside: Vec<PathBuf> = entries.filter(is_config).collect();
+
         if inside.is_empty() {
             let message = "this directory contains no .yaml, .yml or .json file";
             return Err(file_error(path, message));

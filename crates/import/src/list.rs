@@ -55,12 +55,14 @@ pub(crate) fn add(
             )
         }))
     })?;
+
     for note in list.notes {
         builder.skip(warning(note.effect, &format!("{prefix}{}", note.text)));
     }
     builder
         .columns
         .extend(list.columns.iter().map(|it| format!("{prefix}{it}")));
+
     builder.targets.extend(list.targets.into_iter().map(entry));
     for name in list.heartbeats {
         let mut skipped = Entry::named(name);

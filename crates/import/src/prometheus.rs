@@ -71,6 +71,7 @@ pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError
     let (configs, others): (Vec<&Document>, Vec<&Document>) = documents
         .iter()
         .partition(|it| has(it, "scrape_configs") || has(it, "scrape_config_files"));
+
     if let Some(first) = others.first()
         && configs.is_empty()
         && !others.iter().any(|it| has(it, "modules"))
@@ -79,6 +80,7 @@ pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError
             "expected a Prometheus config with 'scrape_configs' or a module file with 'modules'";
         return Err(file_error(first.file(), message));
     }
+
     // The global settings also apply to the files that a config includes.
     let main = configs.iter().find(|it| has(it, "scrape_config_files"));
     let global = |document: &Document| {
@@ -86,6 +88,7 @@ pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError
         let global = owner.map_or(document, |it| *it).root().get("global");
         Schedule::PROMETHEUS.overridden(global)
     };
+
     let mut builder = Builder::default();
     let modules = Modules::read(&others, &mut builder);
     let first = configs.first().map(|it| global(it));
@@ -95,6 +98,7 @@ pub(crate) fn convert(documents: &[Document]) -> Result<Builder, Vec<ConfigError
         defaults: first.unwrap_or(Schedule::PROMETHEUS).supported(),
         notes: BTreeSet::new(),
     };
+
     for &document in &configs {
         importer.settings(document.root());
         importer.jobs(document, global(document));
@@ -143,6 +147,7 @@ impl Importer<'_> {
             .iter()
             .map(|it| it.file().canonicalize().ok())
             .collect();
+
         for pattern in document.root().get("scrape_config_files").strings() {
             let files = matching(&folder(document).join(&pattern));
             if files.is_empty() {
@@ -152,6 +157,7 @@ impl Importer<'_> {
                     [Message::quoted(pattern)],
                 ));
             }
+
             for path in files {
                 if seen.contains(&path.canonicalize().ok()) {
                     continue;
@@ -181,6 +187,7 @@ impl Importer<'_> {
                 return self.builder.targets.push(report);
             }
         };
+
         let mut targets = self.static_targets(&job);
         let mut sources = self.sources(&job);
         report.report_unread(input);
@@ -188,12 +195,14 @@ impl Importer<'_> {
             report.warn(Warning::predicate("has no targets"));
             return self.builder.targets.push(report);
         }
+
         for entry in targets.iter_mut().chain(&mut sources) {
             entry.warnings.extend_from_slice(&report.warnings);
             // The entries of a list cause the same warnings.
             let mut seen = BTreeSet::new();
             entry.warnings.retain(|it| seen.insert(it.clone()));
         }
+
         self.builder.targets.append(&mut targets);
         self.builder.discover.append(&mut sources);
     }

@@ -29,21 +29,25 @@ impl Builder {
     pub(super) fn write(self, headline: String) -> Imported {
         let (warnings, places) = self.warnings();
         let causes = warnings::group(&warnings);
+
         let mut head = String::new();
         for line in &self.header {
             comment(&mut head, 0, line);
         }
         let comments = self.comments(&mut head, &causes, &warnings, &places);
+
         let mut parts = vec![head, sections(&self.sections.0)];
         for ((section, entries), comments) in self.lists().into_iter().zip(&comments) {
             parts.push(self.list(section, entries, comments));
         }
         parts.push(sections(&self.final_sections.0));
         parts.retain(|part| !part.is_empty());
+
         let mut config = parts.join("\n");
         if self.has_variables {
             config.insert_str(0, &required_variables(&config));
         }
+
         Imported {
             errors: validate("output", &config).err().unwrap_or_default(),
             config,
@@ -98,6 +102,7 @@ impl Builder {
         let lists = self.lists();
         let mut comments = lists.map(|(_, entries)| vec![Vec::<String>::new(); entries.len()]);
         let mut number = 0;
+
         for (cause, members) in causes {
             let own = BTreeSet::from_iter(members.iter().map(|&at| places[at]));
             if let (1, Some(&Some((section, at)))) = (own.len(), own.first()) {
@@ -113,6 +118,7 @@ impl Builder {
                 }));
                 continue;
             }
+
             number += 1;
             describe(head, number, cause);
             for (section, at) in own.into_iter().flatten() {

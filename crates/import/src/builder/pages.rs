@@ -32,6 +32,7 @@ impl Page {
         let mut positions = HashMap::new();
         let mut listed = HashSet::new();
         let mut grouped = HashSet::new();
+
         for service in self.services.iter().filter(|it| listed.insert(&it.target)) {
             let target = Node::text(&*service.target);
             let name = Node::text(&*service.name);
@@ -43,6 +44,7 @@ impl Page {
                     ("name".to_owned(), name.clone()),
                 ])
             });
+
             let group = service.group.as_deref();
             if let Some(group) = group.filter(|_| grouped.insert(&service.name)) {
                 let at = *positions.entry(group).or_insert_with(|| {
@@ -53,12 +55,14 @@ impl Page {
                 services.push(name);
             }
         }
+
         let groups = groups.into_iter().map(|(name, services)| {
             Node::Map(vec![
                 ("name".to_owned(), Node::text(name)),
                 ("services".to_owned(), Node::List(services)),
             ])
         });
+
         let mut keys = self.keys.clone();
         keys.put("targets", Node::List(targets));
         keys.put("groups", Node::List(groups.collect()));
@@ -80,9 +84,11 @@ impl Builder {
         for page in self.page.iter_mut().chain(&mut self.named_pages) {
             page.services.retain(|it| valid.contains_key(&it.target));
         }
+
         if let Some(page) = self.page.take().filter(|_| !valid.is_empty()) {
             self.publish_default(page, &valid);
         }
+
         let mut nodes = Vec::new();
         for page in std::mem::take(&mut self.named_pages) {
             nodes.push(self.escaped(&page.node()));
@@ -110,6 +116,7 @@ impl Builder {
         // The section's lists are limited, whereas any number of targets may have the labels.
         let node = self.escaped(&page.node());
         let is_large = |limit| node.to_json().to_string().len() > limit;
+
         if self.page_bytes_max.is_some_and(is_large) || check_section("status_page", &node).is_err()
         {
             // A node must learn that the labels belong to a page, and an empty page would be omitted.
@@ -136,6 +143,7 @@ impl Builder {
                 }
             }
         }
+
         let node = self.escaped(&page.node());
         self.final_sections.put("status_page", node);
     }

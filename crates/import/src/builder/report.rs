@@ -89,6 +89,7 @@ impl Builder {
         if self.may_lack_log {
             to_check.push(Warning::new(Harm::LostCheck, LOG_NOTE));
         }
+
         let (warnings, _) = self.warnings();
         for mut warning in warnings {
             if let Some(message) = warning.for_node.take() {
@@ -101,6 +102,7 @@ impl Builder {
                 Topic::Omitted => {}
             }
         }
+
         Summary {
             headline: String::new(),
             left_behind: match self.noun {
@@ -118,6 +120,7 @@ impl Builder {
         if self.targets.iter().any(|it| it.is_valid) {
             return None;
         }
+
         let noun = self.noun.singular();
         let first = self.targets.iter().find_map(|target| {
             let item = Some(target.name.clone());
@@ -129,6 +132,7 @@ impl Builder {
                 .line(),
             )
         });
+
         let cause = match (first, self.noun) {
             (Some(why), _) => format!("no {noun} can be converted; for example, {why}"),
             _ if self.may_lack_log => format!("the database has no monitors; {LOG_NOTE}"),

@@ -87,6 +87,7 @@ impl Builder {
             .enumerate()
             .filter(|(_, it)| it.is_valid);
         let by_name: HashMap<_, _> = valid.map(|(at, it)| (it.name.clone(), at)).collect();
+
         let mut covered = HashSet::new();
         let mut windows = std::mem::take(&mut self.windows);
         for window in windows.iter_mut().filter(|it| it.is_valid) {
@@ -113,6 +114,7 @@ impl Builder {
             }
         }
         self.windows = windows;
+
         for target in &mut self.targets {
             rename_ambiguous_label(target, &covered);
         }

@@ -280,6 +280,7 @@ impl<'a> Providers<'a> {
                 self.sinks.push((kind.to_owned(), unused));
                 continue;
             };
+
             // An override for a group without endpoints has no effect.
             for unused in provider.get("overrides").items() {
                 unused.irrelevant(&["group"]);
@@ -287,6 +288,7 @@ impl<'a> Providers<'a> {
             }
             first.report_unread(provider);
         }
+
         self.sinks.into_iter().map(|(_, sink)| sink).collect()
     }
 }

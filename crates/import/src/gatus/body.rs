@@ -291,6 +291,7 @@ impl Rules {
         if duration(&it.literal).is_some() {
             return None;
         }
+
         // Gatus removes the fraction, which rounds toward zero.
         let (comparison, limit) = match it.bound() {
             Some(Bound::AtLeast(least @ 1..)) => ("at_least", least),
@@ -313,6 +314,7 @@ impl Rules {
                 return Some(());
             }
         };
+
         self.rule(path, comparison, Node::plain(limit));
         if it.compares("0") {
             stricter(entry, it, "the value is missing or not a number");
@@ -351,6 +353,7 @@ pub(super) fn json_path(path: &str) -> Option<String> {
             }
             _ => converted.push_str(&format!("[{}]", quoted(name))),
         }
+
         for index in indexes.split_inclusive(']') {
             let index: u32 = index.strip_prefix('[')?.strip_suffix(']')?.parse().ok()?;
             converted.push_str(&format!("[{index}]"));

@@ -45,6 +45,7 @@ impl<'a> Importer<'a> {
     fn domain(&mut self, owner: Input<'a>, endpoint: Input<'a>) -> bool {
         let conditions = endpoint.get("conditions").strings();
         let parsed = conditions.iter().filter_map(|text| Condition::parse(text));
+
         let mut required = Vec::new();
         let mut warnings = Vec::new();
         for condition in parsed {
@@ -56,6 +57,7 @@ impl<'a> Importer<'a> {
         let Some((domain, period)) = required.iter().max().cloned() else {
             return false;
         };
+
         // The key makes the sinks subscribe to warnings. Only the sinks of this entry are kept.
         let mut routed = Entry::default();
         routed.keys.put("domain", Node::text(&*domain));
@@ -63,11 +65,13 @@ impl<'a> Importer<'a> {
         let alerts = endpoint.get("alerts").items();
         let interval = Span::Millis(INTERVAL);
         self.providers.route(&alerts, Some(&interval), &mut routed);
+
         let is_alone = required.len() == conditions.len();
         for warning in routed.warnings.into_iter().filter(|_| is_alone) {
             let part = Message::words(format!("domain {domain}"));
             self.builder.skip(warning.within(part));
         }
+
         let enabled = Switch::read(owner.get("enabled"));
         let usage = Usage {
             period,

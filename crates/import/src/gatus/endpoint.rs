@@ -163,6 +163,7 @@ fn unused_settings(scheme: &str, endpoint: Input<'_>, entry: &mut Entry) {
     let client = endpoint.get("client");
     let is_http = matches!(scheme, "http" | "https");
     let is_grpc = matches!(scheme, "grpc" | "grpcs");
+
     if (is_http || is_grpc) && client.get("tunnel").text().is_some() {
         entry.pause("an SSH tunnel is not supported");
     }
@@ -179,6 +180,7 @@ fn unused_settings(scheme: &str, endpoint: Input<'_>, entry: &mut Entry) {
     if scheme != "icmp" {
         client.irrelevant(&["network"]);
     }
+
     let ui = endpoint.get("ui");
     ui.irrelevant(&[
         "hide-conditions",
@@ -207,6 +209,7 @@ pub(super) fn schedule(
         entry.warn("the interval is reduced to the limit of 24h");
         interval = Span::Millis(INTERVAL_MAX);
     }
+
     if let (Span::Millis(every), Span::Millis(limit)) = (&interval, &timeout)
         && limit > every
     {
@@ -220,6 +223,7 @@ pub(super) fn schedule(
         }
         timeout = interval.clone();
     }
+
     for (key, span, default) in [
         ("interval", interval, INTERVAL),
         ("timeout", timeout, TIMEOUT),
@@ -315,6 +319,7 @@ fn tls(
     let options = http::tls(endpoint.get("client"), false);
     let valid_for = http::valid_for(conditions, entry);
     keys.put_plain("cert_valid_for", valid_for.as_ref());
+
     if scheme == "starttls" {
         keys.put("starttls", Node::text("smtp"));
     } else if let Some(body) = http::request_body(endpoint, entry) {
@@ -327,6 +332,7 @@ fn tls(
         keys.put("dialogue", Node::List(steps));
         return "tcp";
     }
+
     keys.put_plain("verify", options.has("verify").then_some(false));
     "tls"
 }
@@ -342,6 +348,7 @@ fn grpc(
     if scheme == "grpcs" {
         keys.put_tls(http::tls(client, true));
     }
+
     let mut requires_serving = false;
     for it in [Subject::Body, Subject::Json]
         .map(|it| conditions.take(it))
@@ -360,6 +367,7 @@ fn grpc(
             ));
         }
     }
+
     if !requires_serving {
         entry.warn("Gatus passes for NOT_SERVING, but the imported check then fails");
     }
@@ -401,8 +409,10 @@ fn ssh(address: &str, endpoint: Input<'_>, conditions: &mut Conditions, entry: &
             it.drop_from(entry);
         }
     }
+
     // Without a login, the status is 0 if the greeting arrives.
     conditions.assume(Subject::Status, "0", entry);
+
     let port = if address.contains(':') { "" } else { ":22" };
     let mut keys = Keys::default();
     keys.put("address", Node::text(format!("{address}{port}")));

@@ -57,6 +57,7 @@ pub(crate) fn load_text(file: &str, text: &str) -> Result<Loaded, Vec<ConfigErro
 pub(crate) fn load(paths: &[PathBuf]) -> Result<Loaded, Vec<ConfigError>> {
     let mut merged = Map::new();
     let mut warnings = Vec::new();
+
     for path in paths {
         let mut files = Vec::new();
         if path.is_dir() {
@@ -68,6 +69,7 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<Loaded, Vec<ConfigError>> {
             let message = "this directory contains no .yaml or .yml file";
             return Err(file_error(path, message));
         }
+
         for file in files {
             let (name, text) = source::read_named(&file)?;
             let mut conflicts = Vec::new();
@@ -83,6 +85,7 @@ pub(crate) fn load(paths: &[PathBuf]) -> Result<Loaded, Vec<ConfigError>> {
             warnings.extend(conflicts.into_iter().map(warn));
         }
     }
+
     let file = paths.first().cloned().unwrap_or_default();
     Ok(Loaded {
         file,
@@ -120,6 +123,7 @@ fn parse(
     let text = variables.hide(text.trim_start_matches('\u{feff}'));
     let tree = crate::yaml(file, &text)?.map(|node| variables.value(node));
     warnings.append(&mut variables.warnings);
+
     let mut sections = match tree {
         None | Some(Value::Null) => Map::new(),
         Some(Value::Object(sections)) => sections,
@@ -130,6 +134,7 @@ fn parse(
             ));
         }
     };
+
     // A key that only defines anchors is accounted for where the anchors are used.
     let anchor = Regex::new(r"(?m)^([\w.-]+):\s*(?:#.*\s*)*(?:\s(?:-|[\w.-]+:)\s*)?&");
     let anchor = anchor.expect("the regex is valid");
@@ -211,6 +216,7 @@ impl Variables {
                 restored.push_str(&part.replace('$', "$$"));
                 continue;
             };
+
             let (converted, is_exact) = convert(written);
             let warning = Warning::from(match &*converted {
                 "" => Message::new(

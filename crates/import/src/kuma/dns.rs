@@ -86,6 +86,7 @@ fn condition(item: Input<'_>, kind: &str) -> Option<(String, bool)> {
         .filter(|name| name == "record")?;
     let value = regex::escape(&item.get("value").string()?);
     let operator = item.get("operator").text()?;
+
     // The text around the one field that Kuma compares, and a pattern for any part of that field.
     let (start, any, end) = match kind {
         "A" | "AAAA" => ("^", r"\S*", "$"),
@@ -96,6 +97,7 @@ fn condition(item: Input<'_>, kind: &str) -> Option<(String, bool)> {
         "CAA" => (" issue \"", ".*", "\"$"),
         _ => return None,
     };
+
     let positive = operator.strip_prefix("not_");
     let (before, after) = match positive.unwrap_or(&operator) {
         "equals" => ("", ""),

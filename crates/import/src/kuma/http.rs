@@ -283,6 +283,7 @@ fn statuses(monitor: &mut Monitor<'_>, follows_redirects: bool) -> Node {
 fn final_statuses(monitor: &mut Monitor<'_>, ranges: Vec<(u16, u16)>) -> Vec<(u16, u16)> {
     let mut kept = Vec::new();
     let mut loses_redirect = false;
+
     for &(from, to) in &ranges {
         let contains = |status: &u16| (from..=to).contains(status);
         if from < 300 || to > 399 || !REDIRECTS.iter().any(contains) {
@@ -295,6 +296,7 @@ fn final_statuses(monitor: &mut Monitor<'_>, ranges: Vec<(u16, u16)>) -> Vec<(u1
             kept.extend(contains(&304).then_some((304, 304)));
         }
     }
+
     if loses_redirect && kept.is_empty() {
         let warning = "the accepted redirect is checked, whereas Uptime Kuma follows it";
         monitor.entry.warn_weaker(warning);

@@ -112,9 +112,11 @@ fn condition(entry: &mut Entry, query: &str) -> Option<Vec<Node>> {
         "=" => "==",
         other => other,
     };
+
     if subject.starts_with("$count(") {
         return count(entry, subject, operator, literal);
     }
+
     let (text, value) = match literal.strip_prefix(['"', '\'']) {
         Some(rest) => {
             let text = &rest[..rest.len() - 1];
@@ -122,6 +124,7 @@ fn condition(entry: &mut Entry, query: &str) -> Option<Vec<Node>> {
         }
         None => (literal, Node::plain(literal)),
     };
+
     let path = path(subject)?;
     let comparisons = match operator {
         "==" => vec![("equals", value)],
@@ -139,6 +142,7 @@ fn count(entry: &mut Entry, query: &str, operator: &str, expected: &str) -> Opti
     let argument = query.strip_prefix("$count(")?.strip_suffix(')')?.trim();
     let path = path(argument)?;
     let number = u64::from(expected.parse::<u32>().ok()?);
+
     let (least, most) = match operator {
         "==" => (number, Some(number)),
         "!=" if number == 0 => (1, None),
@@ -148,6 +152,7 @@ fn count(entry: &mut Entry, query: &str, operator: &str, expected: &str) -> Opti
         ">=" => (number, None),
         _ => return None,
     };
+
     let bounds = [("exists", least.checked_sub(1)), ("absent", most)];
     let mut rules = Vec::new();
     for (key, index) in bounds {
@@ -162,6 +167,7 @@ fn count(entry: &mut Entry, query: &str, operator: &str, expected: &str) -> Opti
         };
         rules.push(rule(&item, (key, Node::plain(true))));
     }
+
     // A value that is not a list satisfies every upper bound.
     match most {
         Some(_) => entry.warn_weaker(COUNT),
@@ -205,6 +211,7 @@ fn path(query: &str) -> Option<String> {
         None if matches!(query, "true" | "false" | "null") => return None,
         None => format!(".{query}"),
     };
+
     let mut path = "$".to_owned();
     let mut rest = &*steps;
     let mut follows_filter = false;
@@ -228,6 +235,7 @@ fn path(query: &str) -> Option<String> {
 fn comparisons(operator: &str, expected: &str) -> Option<Vec<Comparison>> {
     let is_number = serde_json::from_str::<Value>(expected).is_ok_and(|it| it.is_number());
     let is_boolean = matches!(expected, "true" | "false");
+
     // As a string, `1.1` equals the number 1.1 but not the string "1.10".
     let value = match operator {
         "==" | "!=" => Node::text(expected),
@@ -245,6 +253,7 @@ fn comparisons(operator: &str, expected: &str) -> Option<Vec<Comparison>> {
         "contains" => vec![("matches", Node::text(escape(expected)))],
         _ => return None,
     };
+
     // Kuma fails on a null, a list or a mapping.
     rules.push(("not_equals", Node::plain("null")));
     rules.push(("matches", Node::text(PRIMITIVE)));

@@ -35,6 +35,7 @@ impl Excerpt {
         let mut excerpt = Self::default();
         let mut is_escaped = false;
         let mut previous = None;
+
         for (at, next) in keyword.char_indices() {
             let is_gap = |before| PUNCTUATION.contains(&before) || PUNCTUATION.contains(&next);
             if !is_in_string && previous.is_some_and(is_gap) {
@@ -47,11 +48,13 @@ impl Excerpt {
                 excerpt.syntax.push(next);
                 excerpt.is_removed |= next.is_whitespace();
             }
+
             is_escaped = next == '\\' && !is_escaped;
             excerpt.is_removed |= is_escaped && REMOVED_ESCAPE.is_match(&keyword[at..]);
             excerpt.pattern += &character(next, is_in_string);
             previous = Some(next);
         }
+
         let is_separator = |c: char| c.is_whitespace() || PUNCTUATION.contains(&c);
         let is_value = |word: &str| {
             "true false null".contains(word)

@@ -133,15 +133,18 @@ impl<'a> Monitors<'a> {
     fn read(tables: Input<'a>, names: &mut Names) -> Self {
         let rows = tables.get("monitor").items().into_iter();
         let mut all: Vec<Monitor<'a>> = rows.map(Monitor::new).collect();
+
         let ids = all.iter().enumerate();
         let ids = ids.filter_map(|(at, monitor)| Some((monitor.get("id").text()?, at)));
         let by_id: HashMap<String, usize> = ids.collect();
+
         let mut children: HashMap<usize, Vec<usize>> = HashMap::new();
         for at in 0..all.len() {
             if let Some(parent) = all[at].get("parent").parse(|id| by_id.get(id).copied()) {
                 children.entry(parent).or_default().push(at);
                 all[at].entry.group = all[parent].get("name").text();
             }
+
             let is_group = all[at].is_group();
             let entry = &mut all[at].entry;
             if is_group {
@@ -149,6 +152,7 @@ impl<'a> Monitors<'a> {
             }
             entry.name = names.unique(&entry.name, entry.group.as_deref());
         }
+
         Self {
             all,
             by_id,

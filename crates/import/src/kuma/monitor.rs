@@ -202,6 +202,7 @@ impl<'a> Monitor<'a> {
         if interval != 60 {
             self.entry.keys.put("interval", seconds(interval));
         }
+
         let most = interval as f64;
         let timeout = timeout.unwrap_or((interval * 8) as f64 / 10.0);
         if timeout > most {
@@ -214,6 +215,7 @@ impl<'a> Monitor<'a> {
         if timeout.min(most) != 48.0 {
             self.entry.keys.put("timeout", seconds(timeout.min(most)));
         }
+
         let (retries, pause) = self.retries();
         if retries > 0 {
             self.entry
@@ -235,6 +237,7 @@ impl<'a> Monitor<'a> {
         if !is_listed("http keyword json-query port", &self.kind) {
             return;
         }
+
         let is_on = self.get("expiry_notification").flag().unwrap_or(true);
         let url = self.get("url").peek().as_str().unwrap_or_default();
         let has_certificate = match &*self.kind {
@@ -244,6 +247,7 @@ impl<'a> Monitor<'a> {
         if !has_certificate {
             return;
         }
+
         // Kuma sends no expiry notification for a monitor that ignores TLS errors, despite its switch.
         let period = if !is_on || self.get("ignore_tls").is_true() {
             // The switch is off in Kuma's form by default, so the user may not have chosen this.
@@ -257,6 +261,7 @@ impl<'a> Monitor<'a> {
         } else {
             return;
         };
+
         let warn = Node::single("cert_valid_for", Node::plain(period));
         self.entry.keys.put("warn", warn);
     }

@@ -67,6 +67,7 @@ fn conditions(monitor: &mut Monitor<'_>) -> Keys {
     if items.is_empty() {
         return expect;
     }
+
     let patterns = items.iter().enumerate().map(|(index, item)| {
         let is_or = item.get("andOr").text().as_deref() == Some("or");
         pattern(*item).filter(|_| is_or || index == 0)
@@ -82,6 +83,7 @@ fn conditions(monitor: &mut Monitor<'_>) -> Keys {
             monitor.entry.warn_weaker(warning);
         }
     }
+
     expect.put("rows", Node::plain(1));
     expect
 }

@@ -89,6 +89,7 @@ fn links(tables: Input<'_>, monitors: &Monitors<'_>) -> BTreeMap<String, Recipie
                 .zip(link.get("notification_id").text()),
         );
     }
+
     let mut reminders = Vec::new();
     for (at, monitor) in monitors.all.iter().enumerate() {
         let ids = monitor.get("notificationIDList").entries().into_iter();
@@ -103,6 +104,7 @@ fn links(tables: Input<'_>, monitors: &Monitors<'_>) -> BTreeMap<String, Recipie
             .filter(|&it| it > 0);
         reminders.push(count.map(|count| count.saturating_mul(monitor.interval)));
     }
+
     let mut links: BTreeMap<String, Recipients> = BTreeMap::new();
     for (at, id) in pairs {
         let recipients = links.entry(id).or_default();
@@ -120,6 +122,7 @@ fn sink(row: Input<'_>) -> Entry {
     let mut sink = Entry::named(row.get("name").text().unwrap_or_default());
     let config = row.get("config");
     let provider = config.get("type").text().unwrap_or_default();
+
     let Some((kind, channel)) = channel(&provider, config, &mut sink) else {
         let reason = Message::new(
             "its service {} is not supported; {}",
@@ -128,10 +131,12 @@ fn sink(row: Input<'_>) -> Entry {
         skip(&mut sink, row, reason);
         return sink;
     };
+
     sink.keys.put(kind, channel.map());
     if kind == "mail" && config.get("smtpIgnoreTLSError").is_true() {
         sink.keys.put_unverified_tls();
     }
+
     ignore(config, IRRELEVANT);
     // The form also saves the options that are turned off.
     for (_, value) in config.entries() {
@@ -240,6 +245,7 @@ fn mail(config: Input<'_>, sink: &mut Entry) -> Keys {
     let is_secure = config.get("smtpSecure").is_true();
     let port = config.get("smtpPort").integer();
     let port = port.unwrap_or(if is_secure { 465 } else { 587 });
+
     let mut mail = Keys::default();
     mail.put_text("server", text("smtpHost").map(|host| address(&host, port)));
     match (is_secure, config.get("smtpIgnoreSTARTTLS").is_true()) {
@@ -252,6 +258,7 @@ fn mail(config: Input<'_>, sink: &mut Entry) -> Keys {
             "set Encryption to None",
         )),
     }
+
     mail.put_text("user", text("smtpUsername"));
     mail.put_text("password", text("smtpPassword"));
     mail.put_text("from", text("smtpFrom"));
@@ -271,11 +278,13 @@ fn webhook(config: Input<'_>, sink: &mut Entry) -> Keys {
         "set 'body'",
         "fill in Body",
     ));
+
     let mut webhook = Keys::default();
     webhook.put(
         "url",
         Node::text(config.get("webhookURL").text().unwrap_or_default()),
     );
+
     let headers = config.get("webhookAdditionalHeaders").parse(|text| {
         let headers: BTreeMap<String, Value> = serde_json::from_str(text).ok()?;
         let text = |value: Value| {

@@ -39,6 +39,7 @@ struct Row {
 pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &mut Builder) {
     let rows = tables.get("status_page").items().into_iter();
     let mut pages = Vec::from_iter(rows.filter_map(|row| public(row, builder)));
+
     for row in tables.get("status_page_cname").items() {
         row.irrelevant(&["id"]);
         let id = row.get("status_page_id").text();
@@ -47,6 +48,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             page.domains.extend(domain);
         }
     }
+
     add_rows(tables, monitors, &mut pages);
     pages.sort_by_key(|page| page.slug.as_deref() != Some(DEFAULT_SLUG));
     for mut page in pages {
@@ -58,6 +60,7 @@ pub(super) fn convert(tables: Input<'_>, monitors: &mut Monitors<'_>, builder: &
             named_page(page, monitors, builder);
         }
     }
+
     for incident in tables.get("incident").items() {
         incident.skip_all();
         if incident.get("pin").is_true() && incident.get("active").flag() != Some(false) {
@@ -86,6 +89,7 @@ fn drop_shared_domains(
         .as_ref()
         .and_then(url::Url::host_str)
         .unwrap_or_default();
+
     for domain in page
         .domains
         .extract_if(.., |it| has_jobs || it.eq_ignore_ascii_case(own_host))
@@ -164,6 +168,7 @@ fn add_rows(tables: Input<'_>, monitors: &Monitors<'_>, pages: &mut [Public]) {
             groups.insert(id, (page, name));
         }
     }
+
     let mut names = Vec::from_iter(pages.iter().map(|_| Names::new(150)));
     let mut listed = HashSet::new();
     for link in tables.get("monitor_group").items() {
@@ -194,6 +199,7 @@ fn default_page(page: Public, monitors: &mut Monitors<'_>, builder: &mut Builder
             // The label would read a name such as "1" or "Private" as a switch.
             format!("{} (service)", row.name)
         };
+
         for member in monitors.members(row.monitor) {
             let labels = &mut monitors.all[member].labels;
             if member == row.monitor || !labels.contains_key(LABEL) {
@@ -202,6 +208,7 @@ fn default_page(page: Public, monitors: &mut Monitors<'_>, builder: &mut Builder
             }
         }
     }
+
     if let Some(slug) = page.slug.filter(|slug| slug != DEFAULT_SLUG) {
         builder.skip(moved(&slug, "/status"));
     }
@@ -243,12 +250,14 @@ fn address(page: &Public, builder: &mut Builder) -> Keys {
         let list = Node::List(vec![Node::pairs(keys.collect())]);
         check_section("status_pages", &list).is_ok()
     };
+
     let slug = page.slug.as_deref().unwrap_or_default();
     let mut name = slug.to_lowercase();
     if !is_valid(&[("name", &*name)]) {
         name = format!("page-{}", builder.named_pages.len() + 1);
         builder.skip(moved(slug, &format!("/status/{name}")));
     }
+
     let mut domains = page.domains.iter();
     let host = domains.find(|it| is_valid(&[("name", &*name), ("host", it.as_str())]));
     for other in page.domains.iter().filter(|it| Some(*it) != host) {
@@ -257,6 +266,7 @@ fn address(page: &Public, builder: &mut Builder) -> Keys {
             [Message::quoted(other), Message::quoted(&name)],
         ));
     }
+
     let mut keys = Keys::default();
     keys.put("name", Node::Text(name));
     keys.put_text("host", host.cloned());

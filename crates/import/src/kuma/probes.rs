@@ -95,12 +95,14 @@ pub(super) fn ping(monitor: &mut Monitor<'_>) -> Option<f64> {
 pub(super) fn smtp(monitor: &mut Monitor<'_>) -> Option<f64> {
     let mut probe = Keys::default();
     probe.put("address", host_and_port(monitor, 25).0);
+
     let mut dialogue = vec![
         Node::step("expect", "^220 "),
         Node::step("send", "EHLO localhost\r\n"),
         Node::step("expect", "^250 "),
         Node::step("send", "QUIT\r\n"),
     ];
+
     match monitor.get("smtp_security").text().as_deref() {
         Some("secure") => probe.put("tls", Node::plain(true)),
         Some("starttls") => {
@@ -113,6 +115,7 @@ pub(super) fn smtp(monitor: &mut Monitor<'_>) -> Option<f64> {
             .entry
             .warn_weaker("STARTTLS is not used; to require it, set 'starttls: smtp'"),
     }
+
     probe.put("dialogue", Node::List(dialogue));
     probe.put("close", Node::plain("fin"));
     monitor.entry.keys.put("tcp", probe.map());
@@ -122,6 +125,7 @@ pub(super) fn smtp(monitor: &mut Monitor<'_>) -> Option<f64> {
 pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
     let (retries, pause) = monitor.retries();
     let token = monitor.get("push_token").text();
+
     let mut probe = Keys::default();
     probe.put("every", seconds(monitor.interval));
     probe.put(
@@ -130,12 +134,14 @@ pub(super) fn push(monitor: &mut Monitor<'_>) -> Option<f64> {
     );
     probe.put_text("token", token);
     monitor.entry.keys.put("push", probe.map());
+
     // Kuma notices a late heartbeat at once, whereas a node evaluates the deadline once per interval.
     let interval = (monitor.interval / 20).max(1);
     if interval < 60 {
         monitor.entry.keys.put("interval", seconds(interval));
         monitor.entry.keys.put("timeout", seconds(1));
     }
+
     let path = format!("/v1/push/{}", encode_segment(&monitor.entry.name));
     monitor.entry.warn(Warning::action(Warning::predicate(Message::new(
         "is a push target: put a node's address in its push URL, or send its heartbeats with its \
@@ -150,6 +156,7 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
     let text = monitor.get("database_connection_string").text();
     let text = text.unwrap_or_default();
     let (url, query) = text.trim().split_once('?').unwrap_or((text.trim(), ""));
+
     let mut sslmode = "disable";
     let mut others = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -163,6 +170,7 @@ pub(super) fn postgres(monitor: &mut Monitor<'_>) -> Option<f64> {
             _ => others.push(pair),
         }
     }
+
     let mut probe = Keys::default();
     if others.is_empty() {
         probe.put("url", Node::text(url));

@@ -71,6 +71,7 @@ fn tables(tree: Value) -> Option<Value> {
         _ => tree,
     };
     let tables = tree.as_object_mut()?;
+
     for (alias, table) in [
         ("monitorList", "monitor"),
         ("monitors", "monitor"),
@@ -83,8 +84,10 @@ fn tables(tree: Value) -> Option<Value> {
             tables.insert(table.to_owned(), rows);
         }
     }
+
     let monitors = tables.get("monitor")?.as_array()?;
     monitors.iter().all(Value::is_object).then_some(())?;
+
     for (table, columns) in JSON_COLUMNS {
         let rows = tables.get_mut(table).and_then(Value::as_array_mut);
         for row in rows.into_iter().flatten().filter_map(Value::as_object_mut) {
@@ -94,6 +97,7 @@ fn tables(tree: Value) -> Option<Value> {
             cells.for_each(|(_, cell)| decode(cell));
         }
     }
+
     if let Some(Value::Array(rows)) = tables.get("setting") {
         let settings = settings(rows);
         tables.insert("setting".to_owned(), settings.into());

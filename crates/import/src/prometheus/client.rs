@@ -40,6 +40,7 @@ impl Client {
         let mut bearer = Keys::default();
         bearer.put_text("token", input.get("bearer_token").text());
         bearer.put_text("token_file", path(input.get("bearer_token_file"), folder));
+
         let authorization = input.get("authorization");
         let scheme = authorization.get("type").text();
         let credentials = authorization.get("credentials").text();
@@ -59,6 +60,7 @@ impl Client {
         if !bearer.is_empty() {
             self.auth = Some(Node::single("bearer", bearer.map()));
         }
+
         let basic = input.get("basic_auth");
         if let Some(username) = basic.get("username").string() {
             let mut keys = Keys::default();

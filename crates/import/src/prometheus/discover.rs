@@ -261,6 +261,7 @@ fn schedule(
     {
         report.warn_weaker("'__scrape_timeout__' applies even if the module's timeout is shorter");
     }
+
     let timeout = |probe: &Probe| job.schedule.for_module(probe.timeout_ms).timeout_ms;
     let longest = probes.values().map(timeout).max();
     let default = job.parameter_labels().remove("__param_module");
@@ -332,6 +333,7 @@ fn rule(rule: &Value) -> Option<Node> {
 fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
     let mut patterns = Vec::new();
     let mut listed = Vec::new();
+
     for written in config.get("files").strings() {
         let pattern = locate(folder, &written);
         let files = matching(&pattern);
@@ -342,6 +344,7 @@ fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
                 [Message::quoted(written)],
             ));
         }
+
         for file in files {
             match groups::in_file(&file) {
                 Ok(found) => listed.extend(found.into_iter().map(|mut target| {
@@ -357,6 +360,7 @@ fn file_sd(config: Input<'_>, folder: &Path, report: &mut Entry) -> Source {
         }
         patterns.push(Node::text(pattern.display().to_string()));
     }
+
     let mut keys = Keys::default();
     keys.put("files", Node::List(patterns));
     (keys, listed)

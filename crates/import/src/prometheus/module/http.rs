@@ -15,6 +15,7 @@ const REDIRECTS: [u64; 5] = [301, 302, 303, 307, 308];
 pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Message> {
     let settings = request.settings;
     let mut keys = Keys::default();
+
     let url = request.target.map(|target| {
         let lower = target.to_lowercase();
         if lower.starts_with("http://") || lower.starts_with("https://") {
@@ -28,12 +29,14 @@ pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Mes
         // Otherwise port 443 would select HTTPS.
         None => keys.put("scheme", Node::text("http")),
     }
+
     keys.put_text(
         "method",
         settings.get("method").text().filter(|it| it != "GET"),
     );
     keys.put_text("body", settings.get("body").text());
     let client = client(request, report)?;
+
     let mut expect = Keys::default();
     expect.put("status", statuses(settings, &client, report));
     expect.put("headers", response_headers(settings, &client, report));
@@ -41,10 +44,12 @@ pub(super) fn http(request: Request<'_>, report: &mut Entry) -> Result<Keys, Mes
     if requires_tls(settings, &client, url.as_deref(), report) {
         expect.put("cert_valid_for", Node::plain("1s"));
     }
+
     versions(settings, &client, report);
     settings.get("fail_if_ssl").accept(&["false"]);
     settings.get("enable_http3").accept(&["false"]);
     settings.irrelevant(&["skip_resolve_phase_with_proxy"]);
+
     client.put_probe(&mut keys, url.as_deref());
     request.put_family(&mut keys);
     keys.put("expect", expect.map());
@@ -56,9 +61,11 @@ fn client(request: Request<'_>, report: &mut Entry) -> Result<Client, Message> {
     let settings = request.settings;
     let mut client = Client::read(settings, Path::new(""), report);
     client.read_oauth2(settings.get("oauth2"), Path::new(""));
+
     if let Some(stays) = settings.get("no_follow_redirects").flag() {
         client.follows_redirects = !stays;
     }
+
     for (name, value) in settings.get("headers").pairs() {
         client.add_header(&name, Node::Text(value), report);
     }
@@ -72,6 +79,7 @@ fn client(request: Request<'_>, report: &mut Entry) -> Result<Client, Message> {
         }
         _ => {}
     }
+
     // The exporter also uses this name for the certificate.
     if let Some(Node::Text(host)) = client.header("host").cloned()
         && !client.tls.has("server_name")
@@ -243,6 +251,7 @@ pub(super) fn websocket(request: Request<'_>, report: &mut Entry) -> Keys {
     let settings = request.settings;
     let mut keys = Keys::default();
     keys.put_text("url", request.target.map(str::to_owned));
+
     // The exporter ignores the client's proxy and redirect settings here.
     let mut client = Client::read(settings.get("http_config"), Path::new(""), report);
     client.read_headers(settings.get("headers"), Path::new(""), report);
@@ -251,6 +260,7 @@ pub(super) fn websocket(request: Request<'_>, report: &mut Entry) -> Keys {
     }
     client.put_request(&mut keys);
     request.put_family(&mut keys);
+
     // A probe sends one message and then expects one. Further steps stay unread.
     for step in settings.get("query_response").items() {
         if let Some(pattern) = regex(step.get("expect")) {

@@ -18,6 +18,7 @@ pub(super) fn tcp(
     let settings = request.settings;
     let mut keys = Keys::default();
     keys.put_text("address", request.target.map(str::to_owned));
+
     let steps = settings.get("query_response").items();
     let upgrade = steps.iter().position(|step| step.get("starttls").is_true());
     let (before, after) = steps.split_at(upgrade.map_or(0, |at| at + 1));
@@ -29,6 +30,7 @@ pub(super) fn tcp(
             [Message::words(protocol)],
         ));
     }
+
     let has_tls = settings.get("tls").is_true() || upgrade.is_some();
     request.put_tls(&mut keys, has_tls, request.hostname);
     keys.put("dialogue", Node::List(dialogue(after, binary, report)));
@@ -66,16 +68,19 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
         // The labels only add a metric.
         step.irrelevant(&["labels"]);
         step.get("starttls").accept(&["false"]);
+
         let expect = regex(step.get("expect"));
         let send = step.get("send").text();
         let bytes = step.get("expect_bytes").text();
         let mut texts = send.iter().chain(&bytes);
         let is_binary = texts.any(|text| binary.iter().any(|it| text.starts_with(it)));
         let has_groups = expect.is_some() && send.as_ref().is_some_and(|it| it.contains('$'));
+
         let bytes = bytes.filter(|_| !is_binary);
         let bytes = bytes.map(|bytes| format!(r"\A{}", regex::escape(&bytes)));
         let patterns = expect.into_iter().chain(bytes);
         dialogue.extend(patterns.map(|it| Node::step("expect", it)));
+
         if is_binary || has_groups {
             let feature = if is_binary {
                 "'!!binary'"
@@ -89,6 +94,7 @@ fn dialogue(steps: &[Input<'_>], binary: &BTreeSet<String>, report: &mut Entry) 
             steps[index + 1..].iter().for_each(|step| step.skip_all());
             break;
         }
+
         // The exporter appends a newline to everything that it sends.
         dialogue.extend(send.map(|it| Node::step("send", format!("{it}\n"))));
     }
