@@ -521,9 +521,10 @@ impl Cluster {
 
     fn poll_owners(&mut self) -> Option<ownership::Output> {
         self.ownership.poll_targets().or_else(|| {
-            let may_move = match self.ownership.is_ranking_next() {
-                true => self.slice.take_many(RANKING_COST),
-                false => self.ownership.has_moves() && self.slice.take(),
+            let may_move = if self.ownership.is_ranking_next() {
+                self.slice.take_many(RANKING_COST)
+            } else {
+                self.ownership.has_moves() && self.slice.take()
             };
             may_move.then(|| self.ownership.poll())?
         })

@@ -147,9 +147,10 @@ impl View {
     /// Like [`Self::get`], but also finds one zone's check of a target with `each`, named by target and zone.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<&Row> {
-        match is_zone_check(name) {
-            true => self.search(&self.zone_checks, name),
-            false => self.get(name),
+        if is_zone_check(name) {
+            self.search(&self.zone_checks, name)
+        } else {
+            self.get(name)
         }
     }
 
@@ -164,9 +165,10 @@ impl View {
         let all = &self.zone_checks;
         // A per-zone check's name is the target's name, a separator and the zone. The separator sorts before
         // every character allowed in names, so one target's checks are adjacent.
-        let from = match target.is_overall() {
-            true => all.partition_point(|&slot| self.at(slot).name() < name),
-            false => all.len(),
+        let from = if target.is_overall() {
+            all.partition_point(|&slot| self.at(slot).name() < name)
+        } else {
+            all.len()
         };
         all[from..].iter().map_while(move |&slot| {
             let (of, zone) = split_zone(self.at(slot).name());

@@ -112,9 +112,10 @@ impl Harness {
                     if (self.hangs)(&message) {
                         continue;
                     }
-                    let answer = match (self.unaffected)(&message) {
-                        true => Answer::Delivered,
-                        false => self.answer.clone(),
+                    let answer = if (self.unaffected)(&message) {
+                        Answer::Delivered
+                    } else {
+                        self.answer.clone()
                     };
                     if answer == Answer::Delivered {
                         self.received.push(*message);

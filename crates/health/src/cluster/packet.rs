@@ -307,10 +307,7 @@ fn section(tag: u64, mut r: Reader<'_>) -> Result<Option<Section>, PacketError> 
         4 => Section::VoteReply(VoteReply {
             vote_round: r.number()?,
             result: get_result(&mut r)?,
-            members: match r.is_empty() {
-                true => 0,
-                false => r.small("members")?,
-            },
+            members: if r.is_empty() { 0 } else { r.small("members")? },
         }),
         5 => Section::Ping,
         6 => Section::Pong,

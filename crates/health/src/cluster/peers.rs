@@ -387,10 +387,11 @@ impl Peers {
         for id in &former {
             self.remembered.remove(id);
         }
-        match former.is_empty() {
-            true => self.former_ids_by_node.remove(&node),
-            false => self.former_ids_by_node.insert(node, former),
-        };
+        if former.is_empty() {
+            self.former_ids_by_node.remove(&node);
+        } else {
+            self.former_ids_by_node.insert(node, former);
+        }
     }
 
     /// Whether this id's data directory is now used under another id.

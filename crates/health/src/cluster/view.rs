@@ -239,9 +239,10 @@ impl Vote {
         Ok(Self {
             passed: Some(r.number()?).filter(|it| *it < 2).map(|it| it == 1),
             node: r.text()?.into(),
-            reason: match r.is_empty() {
-                true => Reason::None,
-                false => Reason::from_stored(r.small("reason")?),
+            reason: if r.is_empty() {
+                Reason::None
+            } else {
+                Reason::from_stored(r.small("reason")?)
             },
         })
     }

@@ -104,10 +104,11 @@ impl Items {
 
     fn set_exists(&mut self, id: &ItemId, exists: bool) {
         let names = self.0.entry(Arc::clone(&id.section)).or_default();
-        match exists {
-            true => names.insert(Arc::clone(&id.name)),
-            false => names.remove(&id.name),
-        };
+        if exists {
+            names.insert(Arc::clone(&id.name));
+        } else {
+            names.remove(&id.name);
+        }
     }
 }
 

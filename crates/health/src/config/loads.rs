@@ -82,10 +82,11 @@ impl Comparison {
         let row = file_row(cx, self.next_slot);
         if let Some(row) = row.filter(|row| !self.targets.contains(row.name())) {
             let is_in_api = row.shadowed() || cx.targets.is_set_aside(row.slot);
-            match cx.members().is_sole && is_in_api {
-                true => self.uncovered.insert(row.shared_name()),
-                false => self.removed.insert(row.shared_name()),
-            };
+            if cx.members().is_sole && is_in_api {
+                self.uncovered.insert(row.shared_name());
+            } else {
+                self.removed.insert(row.shared_name());
+            }
         }
         self.next_slot += 1;
         true

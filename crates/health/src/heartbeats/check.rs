@@ -48,9 +48,10 @@ impl Heartbeats {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
             self.settle_failure(cx, verdicts, (slot, &name), status.is_outage(), has_sinks);
         }
-        let proof = match writes && !status.is_outage() {
-            true => self.prove_reachable(cx, verdicts, slot, &name, push),
-            false => Proof::Given,
+        let proof = if writes && !status.is_outage() {
+            self.prove_reachable(cx, verdicts, slot, &name, push)
+        } else {
+            Proof::Given
         };
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
         let is_settled = self.is_settled(cx);
@@ -227,9 +228,10 @@ impl Heartbeats {
         if is_test_due {
             self.tested_at = cx.now;
             self.effects
-                .push_back(Effect::TestUplink(match is_overdue || has_become_late {
-                    true => uplink::Input::Suspicion(None, false),
-                    false => uplink::Input::Glance,
+                .push_back(Effect::TestUplink(if is_overdue || has_become_late {
+                    uplink::Input::Suspicion(None, false)
+                } else {
+                    uplink::Input::Glance
                 }));
         }
         proof

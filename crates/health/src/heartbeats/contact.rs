@@ -101,16 +101,16 @@ impl Heartbeats {
         };
         let me = hash64(cx.members().name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
-        let may_be_lost = match is_restart {
-            // If the job is long overdue, all nodes must have been down, because a running owner would have
-            // noticed. The heartbeat may then have been lost, whichever node the job reports to.
-            true if job.record.last.is_some() => {
-                reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
-            }
-            true => is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP,
+        let may_be_lost = if !is_restart {
             // This node has refused requests, which matters only if the job reports to this node. In a
             // cluster, that is not known before the job's first heartbeat.
-            false => reports_here && (is_alone || job.record.last.is_some()),
+            reports_here && (is_alone || job.record.last.is_some())
+        } else if job.record.last.is_some() {
+            // If the job is long overdue, all nodes must have been down, because a running owner would have
+            // noticed. The heartbeat may then have been lost, whichever node the job reports to.
+            reports_here || job.overdue(&push, now) > row.pace().0 + CATCH_UP
+        } else {
+            is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP
         };
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
         // A backup may show an extension as used up, although the job reported in time afterwards.
@@ -118,9 +118,10 @@ impl Heartbeats {
         let is_extended = may_be_lost && !is_planted && job.extend(&push, now, is_limited);
         let may_finish_here = may_be_lost || job.record.starts.iter().any(|it| it.receiver == me);
         // A restart cannot have lost the finish of a run that started after it.
-        let ago = match is_restart {
-            true => cx.now.since(cx.members().began()),
-            false => Duration::ZERO,
+        let ago = if is_restart {
+            cx.now.since(cx.members().began())
+        } else {
+            Duration::ZERO
         };
         if may_finish_here && job.extend_runs(&push, now, ago) || is_extended {
             self.store_job(cx, name);

@@ -86,13 +86,14 @@ impl Record {
     /// The record that replaces `previous` when a heartbeat arrives.
     pub(crate) fn after(previous: Option<&Self>, heartbeat: Heartbeat, now: Wall) -> Self {
         let order = previous.map_or(now.0, |last| now.0.max(last.order.saturating_add(1)));
-        let failure = match heartbeat.is_well {
-            true => previous.and_then(|previous| previous.failure.clone()),
-            false => Some(Failure {
+        let failure = if heartbeat.is_well {
+            previous.and_then(|previous| previous.failure.clone())
+        } else {
+            Some(Failure {
                 order,
                 is_settled: false,
                 words: heartbeat.words.clone(),
-            }),
+            })
         };
         Self {
             order,

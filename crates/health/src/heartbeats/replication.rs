@@ -46,9 +46,10 @@ impl Heartbeats {
                 self.finish(cx, &target, &push, heartbeat, run)
             }
         };
-        match has_changed {
-            true => Reply::WhenDurable(self.store_job(cx, &target), Answer::Accepted),
-            false => Reply::Now(Answer::Accepted),
+        if has_changed {
+            Reply::WhenDurable(self.store_job(cx, &target), Answer::Accepted)
+        } else {
+            Reply::Now(Answer::Accepted)
         }
     }
 

@@ -362,9 +362,10 @@ impl Accumulator {
             down_ms: stored.down_ms.saturating_sub(self.saved.down_ms),
             ..stored
         };
-        match others.is_empty() {
-            true => self.cell().rounded(Ring::Minutes),
-            false => Sum::of([others, self.cell()]).within(Ring::Minutes),
+        if others.is_empty() {
+            self.cell().rounded(Ring::Minutes)
+        } else {
+            Sum::of([others, self.cell()]).within(Ring::Minutes)
         }
     }
 

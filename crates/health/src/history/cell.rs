@@ -89,9 +89,10 @@ impl Cell {
 
     /// The inverse of [`Self::encode`]. Returns an empty cell if the bytes were encoded for another period.
     pub(super) fn decode(ring: Ring, period: u32, bytes: &[u8; BYTES]) -> Self {
-        match bytes[0] == tag(ring, period) {
-            true => Self::unpack(ring, bytes).with_flags(0),
-            false => Self::default(),
+        if bytes[0] == tag(ring, period) {
+            Self::unpack(ring, bytes).with_flags(0)
+        } else {
+            Self::default()
         }
     }
 

@@ -324,11 +324,12 @@ impl CellStore {
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
         // The new sum is more precise than the stored one, so prefer it. But if the stored sum is larger than
         // rounding explains, the shorter periods have lost data. In that case, merge the two sums.
-        match stored.up_ms <= sum.up_ms
+        if stored.up_ms <= sum.up_ms
             && stored.down_ms <= sum.down_ms.next_multiple_of(ring.unit_ms())
         {
-            true => sum.with_flags(sum.flags() | stored.flags()),
-            false => stored.or(sum),
+            sum.with_flags(sum.flags() | stored.flags())
+        } else {
+            stored.or(sum)
         }
     }
 

@@ -36,9 +36,12 @@ impl Layout {
         peers.retain(|peer| **peer != *me);
         peers.sort_unstable();
         peers.dedup();
-        let index = |node: &Arc<str>| match **node == *me {
-            true => Some(ME),
-            false => u16::try_from(peers.binary_search(node).ok()?).ok(),
+        let index = |node: &Arc<str>| {
+            if **node == *me {
+                Some(ME)
+            } else {
+                u16::try_from(peers.binary_search(node).ok()?).ok()
+            }
         };
         let mut targets: Vec<_> = targets
             .map(|(name, replicas)| {

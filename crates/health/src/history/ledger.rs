@@ -557,9 +557,10 @@ impl Ledger {
         let has_just_begun = self.now.since(self.began.0) < STALLED * 6;
         match self.gossip.has_older_peer() {
             Some(true) if open.is_empty() => {
-                let at = match has_just_begun {
-                    true => Wall(self.began.1.0 - 1),
-                    false => Wall(self.wall.0 - NOTES_LAG),
+                let at = if has_just_begun {
+                    Wall(self.began.1.0 - 1)
+                } else {
+                    Wall(self.wall.0 - NOTES_LAG)
                 };
                 self.append(Month::UNDATED, [Record::Older(at, None)]);
             }

@@ -141,12 +141,13 @@ impl History {
     /// Applies the clock correction to a note's timestamp. For 2 s after a clock jump, returns the current
     /// time instead, because the note may have been stamped before the jump.
     fn corrected_time(&self, local: Wall) -> Wall {
-        match self
+        if self
             .jumped_at
             .is_some_and(|at| self.now.since(at) < Duration::from_secs(2))
         {
-            true => self.wall,
-            false => self.clock.correct(local),
+            self.wall
+        } else {
+            self.clock.correct(local)
         }
     }
 

@@ -136,10 +136,12 @@ impl Path {
     }
 
     pub(super) fn prove_heartbeat(&self, due: Time, previous: Option<Time>) -> Option<Proof> {
-        match self.is_cut() {
-            true if previous > Some(self.cut_at) => Some(Proof::Given),
-            false if self.restored <= Some(due) => self.prove_since(due, true),
-            _ => Some(Proof::Missing),
+        if self.is_cut() && previous > Some(self.cut_at) {
+            Some(Proof::Given)
+        } else if !self.is_cut() && self.restored <= Some(due) {
+            self.prove_since(due, true)
+        } else {
+            Some(Proof::Missing)
         }
     }
 
@@ -395,9 +397,10 @@ impl Path {
         let mut running = all.iter().filter(is_probed).count();
         for it in all.iter_mut().rev() {
             let is_next = is_open && running < most && it.contacted < self.last_round;
-            let is_due = match it.is_target() {
-                true => is_next && !it.is_running() && (needs_silent || !it.has_failed()),
-                false => is_round || it.is_silent() && is_old(it.contacted),
+            let is_due = if it.is_target() {
+                is_next && !it.is_running() && (needs_silent || !it.has_failed())
+            } else {
+                is_round || it.is_silent() && is_old(it.contacted)
             };
             if is_due {
                 running += usize::from(it.is_target());
@@ -406,9 +409,10 @@ impl Path {
         }
         // The hosts that were silent may have been removed from the config.
         let is_empty = !all.iter().any(|it| it.is_target() || it.has_failed());
-        match is_empty && self.is_cut() {
-            true => self.restore(now),
-            false => self.update(now, false),
+        if is_empty && self.is_cut() {
+            self.restore(now);
+        } else {
+            self.update(now, false);
         }
     }
 

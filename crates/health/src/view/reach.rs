@@ -36,13 +36,15 @@ impl View {
         let Some(cluster_view) = self.cluster() else {
             // A view that was built directly from rows has no cluster state, so compare with `self.version`.
             let own = self.version;
-            return match own.origin == write.origin {
-                true if write.seq <= own.seq => Reach::Shown,
-                true => Reach::Behind {
+            return if own.origin != write.origin {
+                Reach::Unknown
+            } else if write.seq <= own.seq {
+                Reach::Shown
+            } else {
+                Reach::Behind {
                     upto: own.seq,
                     last: own.seq,
-                },
-                false => Reach::Unknown,
+                }
             };
         };
         // In older releases, a standalone node used its event counter (`own`) as the version of a write.

@@ -155,17 +155,17 @@ impl Watermarks {
             old.origin == new.origin && old.seq < new.seq
                 || old == new && self.pending.contains(&key)
         };
-        let is_newer =
-            |known: &Received| match known.sum == watermark.sum && at <= known.at.plus(SLACK) {
+        let is_newer = |known: &Received| {
+            if known.sum == watermark.sum && at <= known.at.plus(SLACK) {
                 // The new watermark has the same checksum and no later time, so keep it only if it excludes
                 // fewer targets. Dropping that one could leave a checked target uncovered for an hour.
-                true => {
-                    at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
-                }
+                at.plus(SLACK) >= known.at && is_strict_subset(&watermark.except, &known.except)
+            } else {
                 // The owner's targets can change while the watermark's time stays the same. Network jitter
                 // can then make the newer watermark look slightly older, so also compare the store versions.
-                false => at >= known.at || at.plus(SLACK) >= known.at && wins_tie(known),
-            };
+                at >= known.at || at.plus(SLACK) >= known.at && wins_tie(known)
+            }
+        };
         if !known.is_none_or(is_newer) {
             return false;
         }

@@ -77,10 +77,11 @@ impl Sightings {
             *start = record.max(*start);
         }
         self.over.remove(&entry.id);
-        match sighting.is_open() {
-            true => self.open.insert(entry.id.clone()),
-            false => self.open.remove(&entry.id),
-        };
+        if sighting.is_open() {
+            self.open.insert(entry.id.clone());
+        } else {
+            self.open.remove(&entry.id);
+        }
     }
 
     /// The records with the starts of the sightings that `record` ends.
@@ -168,10 +169,12 @@ impl Sightings {
             else {
                 continue;
             };
-            let wait = match *observer == cx.members().name {
-                true => Duration::ZERO,
-                false if cx.members().living(observer).is_some() => ABANDONED_AFTER,
-                false => TURN + turn,
+            let wait = if *observer == cx.members().name {
+                Duration::ZERO
+            } else if cx.members().living(observer).is_some() {
+                ABANDONED_AFTER
+            } else {
+                TURN + turn
             };
             let wait = wait + PATH_FOUND_WITHIN * u32::from(id.0.kind == IncidentKind::Uplink);
             let (since, end) = before.get(id).copied().unwrap_or((cx.now, end));

@@ -127,10 +127,12 @@ impl Ledger {
         let gossip = &self.gossip;
         let mut peers = gossip.peers.values();
         peers.find(|it| it.has_ledger == Some(true))?;
-        let wait = match gossip.has_news {
-            true => SOON,
-            false if self.awaits_digest() => RETRY,
-            false => IDLE,
+        let wait = if gossip.has_news {
+            SOON
+        } else if self.awaits_digest() {
+            RETRY
+        } else {
+            IDLE
         };
         Some(gossip.sent_at + wait + EACH_PEER * gossip.peers.len() as u32)
     }

@@ -30,9 +30,10 @@ fn transitions_that_arrive_together_with_their_target_are_emitted() {
         cluster
             .file
             .extend((!through_api).then(|| target("new", 0)));
-        match through_api {
-            true => cluster.handle(0, Input::Put(Request(1), target("new", 0))),
-            false => cluster.reload(0, Cause::Requested),
+        if through_api {
+            cluster.handle(0, Input::Put(Request(1), target("new", 0)));
+        } else {
+            cluster.reload(0, Cause::Requested);
         }
         cluster.run(5);
         cluster.all_see("new", REFUSED);

@@ -150,9 +150,10 @@ fn a_first_sync_from_a_dead_peer_can_be_ended_by_forgetting_the_peer_or_forcing_
         cluster.partition(0, 1);
         cluster.kill(1);
         cluster.run(30);
-        match forgets {
-            true => cluster.handle(0, Input::Forget(Request(1), "n1".into())),
-            false => cluster.reload(0, Cause::Forced),
+        if forgets {
+            cluster.handle(0, Input::Forget(Request(1), "n1".into()));
+        } else {
+            cluster.reload(0, Cause::Forced);
         }
         cluster.run(15);
         assert!(cluster.cluster_view(0).is_ready);

@@ -53,9 +53,10 @@ fn assert_paused(cluster: &mut TestCluster, paused: &[&str]) {
         for row in view.rows(None) {
             let checks = cluster.probes_of(row.name(), from, cluster.now());
             let is_stale = cluster.is_stale(at, row.name());
-            let expected = match paused.contains(&row.name()) {
-                true => (State::Paused, 0, false),
-                false => (State::Up, 4, false),
+            let expected = if paused.contains(&row.name()) {
+                (State::Paused, 0, false)
+            } else {
+                (State::Up, 4, false)
             };
             let name = row.name();
             assert_eq!((row.state(), checks, is_stale), expected, "{name}, n{at}");

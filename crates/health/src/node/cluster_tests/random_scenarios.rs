@@ -58,9 +58,10 @@ impl Scenario {
             3 | 4 => cluster.handle(at, Input::Delete(Request(2), name.as_str().into())),
             5 | 6 => {
                 let copies_peer = rng.chance(30);
-                files[at] = match copies_peer {
-                    true => files[other].clone(),
-                    false => file(rng),
+                files[at] = if copies_peer {
+                    files[other].clone()
+                } else {
+                    file(rng)
                 };
                 cluster.load_file(at, files[at].clone());
             }
@@ -81,9 +82,10 @@ impl Scenario {
             _ => {
                 let passes = rng.chance(60);
                 let result = if passes { CheckResult::Passed } else { REFUSED };
-                match rng.chance(50) {
-                    true => cluster.all_see(&name, result),
-                    false => cluster.sees(at, &name, result),
+                if rng.chance(50) {
+                    cluster.all_see(&name, result);
+                } else {
+                    cluster.sees(at, &name, result);
                 }
             }
         }
@@ -130,9 +132,10 @@ fn after_random_changes_all_nodes_agree_and_check_each_target_once_per_interval(
             let checks = scenario
                 .cluster
                 .probes_of(name, from, scenario.cluster.now());
-            let (due, state) = match definition.paused {
-                true => (0, State::Paused),
-                false => (12 / interval, State::Up),
+            let (due, state) = if definition.paused {
+                (0, State::Paused)
+            } else {
+                (12 / interval, State::Up)
             };
             assert_eq!(status.state, state, "seed {seed}, {name}");
             assert_eq!(checks as u64, due, "seed {seed}, {name}");

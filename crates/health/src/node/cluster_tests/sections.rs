@@ -89,9 +89,10 @@ fn a_node_that_receives_file_changes_late_never_restores_an_older_version() {
     ] {
         cluster.file = vec![target(&format!("t{version}"), 0)];
         write(&mut cluster.hosts[at], &format!("a={version}"));
-        match restarts {
-            true => cluster.boot(at),
-            false => cluster.reload(at, Cause::Changed),
+        if restarts {
+            cluster.boot(at);
+        } else {
+            cluster.reload(at, Cause::Changed);
         }
         cluster.run(20);
         assert_applies(&cluster, &format!("a={expected}"));

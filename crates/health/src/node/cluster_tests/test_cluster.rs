@@ -204,9 +204,10 @@ impl TestCluster {
             forget_unlisted_after: self.hosts[at].forget_unlisted_after,
             seed,
             // The node uses this ID if its disk holds none. A host at a new address gets a different ID.
-            fresh_id: match self.world.address(host(at)) == address(at) {
-                true => NodeId(at as u64 + 1),
-                false => NodeId(at as u64 + 101),
+            fresh_id: if self.world.address(host(at)) == address(at) {
+                NodeId(at as u64 + 1)
+            } else {
+                NodeId(at as u64 + 101)
             },
             wire: self.hosts[at].wire,
             origin_limit: ClusterConfig::ORIGINS_MAX,

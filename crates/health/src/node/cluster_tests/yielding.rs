@@ -57,9 +57,10 @@ fn nodes_retry_a_yielded_target_when_the_only_node_that_can_probe_it_dies_or_dra
         let mut cluster = all_unable(None);
         cluster.sees(2, "t0", CheckResult::Passed);
         cluster.run(6);
-        match dies {
-            true => cluster.kill(2),
-            false => cluster.handle(2, Input::Drain(Request(1))),
+        if dies {
+            cluster.kill(2);
+        } else {
+            cluster.handle(2, Input::Drain(Request(1)));
         }
         cluster.run(10);
         assert!(checkers(&mut cluster).starts_with(&[0, 1]), "dies: {dies}");

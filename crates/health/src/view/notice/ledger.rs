@@ -156,14 +156,13 @@ impl Ledger {
     ) -> Result<Vec<Write>, Answer> {
         let known = self.get(id).ok_or(Answer::NotFound)?;
         let key = update_key(id, known.update(update).ok_or(Answer::NotFound)?);
-        let latest = known
-            .updates
-            .iter()
-            .rev()
-            .find_map(|u| match u.id == update {
-                true => value.as_ref().map(|new| new.progress),
-                false => Some(u.progress),
-            });
+        let latest = known.updates.iter().rev().find_map(|u| {
+            if u.id == update {
+                value.as_ref().map(|new| new.progress)
+            } else {
+                Some(u.progress)
+            }
+        });
         let reopens = !known.is_open() && latest != Some(Progress::Resolved);
         if reopens && self.visible().filter(|one| one.is_open()).count() >= OPEN_MAX {
             return Err(Answer::Full);
