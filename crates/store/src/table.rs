@@ -647,9 +647,12 @@ mod tests {
                     table.remove(at);
                 } else {
                     let key = format!("k{}", rng.below(40)).into_bytes();
-                    let value = rng.chance(70).then(|| match rng.chance(50) {
-                        true => vec![7; rng.below(9) as usize],
-                        false => [b".", &key[1..], b"!"].concat(),
+                    let value = rng.chance(70).then(|| {
+                        if rng.chance(50) {
+                            vec![7; rng.below(9) as usize]
+                        } else {
+                            [b".", &key[1..], b"!"].concat()
+                        }
                     });
                     let at = table.insert(origin, seq, &key, value.as_deref());
                     if rng.chance(50) {
