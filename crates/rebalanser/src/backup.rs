@@ -201,9 +201,12 @@ impl FromStr for Backup {
                 "not a valid backup ({why}); use a file from `rebalanser backup`"
             ))
         };
-        let unreadable = |error: serde_json::Error| match error.is_eof() {
-            true => InvalidBackup("the backup is truncated; use a complete copy".to_owned()),
-            false => invalid(&error),
+        let unreadable = |error: serde_json::Error| {
+            if error.is_eof() {
+                InvalidBackup("the backup is truncated; use a complete copy".to_owned())
+            } else {
+                invalid(&error)
+            }
         };
         let text = text.trim_start_matches('\u{feff}');
         let Header { format, version } = serde_json::from_str(text).map_err(unreadable)?;

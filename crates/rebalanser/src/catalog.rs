@@ -76,9 +76,10 @@ pub async fn groups(registry: impl Registry) -> Result<Vec<GroupSummary>, Error>
 async fn summarize(group: Group, entries: Vec<Entry>) -> Result<GroupSummary, Error> {
     let view = View::of(&group.keys(), &entries);
     // If all members have crashed, no member evicts them, and their locks remain.
-    let silent = match view.ranks().next().is_some() && check_version(&view).is_ok() {
-        true => group.silent().await?,
-        false => BTreeMap::new(),
+    let silent = if view.ranks().next().is_some() && check_version(&view).is_ok() {
+        group.silent().await?
+    } else {
+        BTreeMap::new()
     };
     let is_live = |session| {
         view.name_of(session)
@@ -131,9 +132,10 @@ impl Group {
         for _ in 0..TRIES {
             let entries = self.read(keys.root()).await?;
             if !exists(&keys, &entries) {
-                return Ok(match has_begun {
-                    true => Deletion::Deleted,
-                    false => Deletion::NoSuchGroup,
+                return Ok(if has_begun {
+                    Deletion::Deleted
+                } else {
+                    Deletion::NoSuchGroup
                 });
             }
             let view = View::of(&keys, &entries);

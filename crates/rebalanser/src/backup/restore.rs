@@ -123,9 +123,10 @@ impl Saved {
             None => view.is_declared(),
         };
         if let count @ 1.. = self.resources.iter().filter(differs).count() {
-            let why = match view.is_declared() {
-                true => "the members declare another list",
-                false => "they exist with another weight",
+            let why = if view.is_declared() {
+                "the members declare another list"
+            } else {
+                "they exist with another weight"
             };
             warnings.push(format!(
                 "skipped {count} of the backup's resources, because {why}"
