@@ -64,9 +64,10 @@ pub(crate) fn read(
         }
         // `$(cat list)` and `xargs` pass on the byte order mark, carriage returns and empty lines
         // of a Windows file.
-        let bare = match is_exact(name) {
-            true => name,
-            false => name.trim_matches([BOM, '\r']),
+        let bare = if is_exact(name) {
+            name
+        } else {
+            name.trim_matches([BOM, '\r'])
         };
         if name.is_empty() || !bare.is_empty() {
             check_name(bare).map_err(Failure::input)?;

@@ -56,9 +56,10 @@ pub(crate) async fn restore(
     min_token: Option<u64>,
     json: bool,
 ) -> Result<ExitCode, Failure> {
-    let source = match arguments.file == Path::new("-") {
-        true => "standard input".to_owned(),
-        false => arguments.file.display().to_string(),
+    let source = if arguments.file == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        arguments.file.display().to_string()
     };
     let invalid = |why: &dyn std::fmt::Display| {
         Failure::input(out::plain(&format!("cannot restore from {source}: {why}")))
@@ -119,9 +120,10 @@ fn require_groups(backup: &Backup, arguments: &BackupFile, source: &str) -> Resu
 }
 
 fn read(file: &Path) -> io::Result<String> {
-    let reader: Box<dyn Read> = match file == "-" {
-        true => Box::new(io::stdin()),
-        false => Box::new(File::open(file)?),
+    let reader: Box<dyn Read> = if file == "-" {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(file)?)
     };
     let mut reader = reader.take(MAX_BYTES);
     let mut bytes = Vec::new();

@@ -83,9 +83,10 @@ async fn add(
     let set = changed(&group, group.upsert(weighted).await).await?;
     if let Some(weight) = weight {
         let is_uniform = listed.iter().all(|(_, stated)| stated.is_none());
-        let text = match is_uniform {
-            true => format!("set the weight of {set} resources to {weight}"),
-            false => format!("set the weight of {set} resources"),
+        let text = if is_uniform {
+            format!("set the weight of {set} resources to {weight}")
+        } else {
+            format!("set the weight of {set} resources")
         };
         let document = json!({ "set": set, "given": given, "weight": weight });
         return Ok((text, document));
@@ -153,12 +154,14 @@ async fn forget(location: &Location, member: &str, force: bool) -> Result<Done, 
     let group = group(location)?;
     let waits =
         format!("waiting up to the TTL of {member} for a heartbeat; --force skips this check");
-    let forgotten = match force {
-        false => announce_wait(group.forget(member), &waits)
+    let forgotten = if !force {
+        announce_wait(group.forget(member), &waits)
             .await
-            .map_err(explain)?,
-        true if group.declare_gone(member).await.map_err(explain)? => Forgotten::Removed,
-        true => Forgotten::NoSuchMember,
+            .map_err(explain)?
+    } else if group.declare_gone(member).await.map_err(explain)? {
+        Forgotten::Removed
+    } else {
+        Forgotten::NoSuchMember
     };
     match forgotten {
         Forgotten::Removed => {

@@ -216,9 +216,10 @@ impl Source for Report {
         ];
         for (name, value, help) in values {
             let name = format!("rebalanser_log_{name}");
-            match name.ends_with("_total") {
-                true => metrics.counter(&name, help).value(value),
-                false => metrics.gauge(&name, help).value(value),
+            if name.ends_with("_total") {
+                metrics.counter(&name, help).value(value);
+            } else {
+                metrics.gauge(&name, help).value(value);
             }
         }
     }

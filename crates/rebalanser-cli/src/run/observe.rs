@@ -91,16 +91,18 @@ fn health(statistics: &Statistics) -> Check {
 
 fn readiness(statistics: &Statistics) -> Check {
     if statistics.ready {
-        let watch = match statistics.watch_stalled {
-            true => ", but its watch is stalled, so it polls the registry",
-            false => "",
+        let watch = if statistics.watch_stalled {
+            ", but its watch is stalled, so it polls the registry"
+        } else {
+            ""
         };
         return Ok(format!("the member holds a valid lease{watch}"));
     }
     health(statistics)?;
-    let state = match statistics.joined {
-        true => "the member's lease has expired",
-        false => "the member has not joined the group",
+    let state = if statistics.joined {
+        "the member's lease has expired"
+    } else {
+        "the member has not joined the group"
     };
     let reason = match &statistics.last_error {
         Some(error) => error,

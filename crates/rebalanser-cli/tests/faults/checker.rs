@@ -105,9 +105,10 @@ impl Checker {
         for line in BufReader::new(reader).lines().map_while(Result::ok) {
             let mut ledger = self.ledger();
             let known = ledger.violations.len();
-            let answer = match ledger.accept(&line, is_first) {
-                true => "yes\n",
-                false => "no\n",
+            let answer = if ledger.accept(&line, is_first) {
+                "yes\n"
+            } else {
+                "no\n"
             };
             for details in &ledger.violations[known..] {
                 let message = "an invariant is violated";
