@@ -202,9 +202,12 @@ impl<B: Backend> Pool<B> {
             if progress != before && is_read {
                 until = latest.min(Instant::now() + REQUEST_TIMEOUT);
             }
-            self.update(|state| match progress == before {
-                true => state.expect_response(link),
-                false => state.finish(link, None),
+            self.update(|state| {
+                if progress == before {
+                    state.expect_response(link)
+                } else {
+                    state.finish(link, None)
+                }
             });
             match timeout_at(until.min(Instant::now() + TICK), &mut response).await {
                 Ok(response) => break response,

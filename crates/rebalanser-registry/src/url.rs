@@ -79,9 +79,10 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
         return postgres(&url, tls);
     }
     let Some((scheme, rest)) = url.split_once("://") else {
-        return Err(match url.starts_with("memory") {
-            true => UrlError::Memory,
-            false => UrlError::Unknown(redacted(url)),
+        return Err(if url.starts_with("memory") {
+            UrlError::Memory
+        } else {
+            UrlError::Unknown(redacted(url))
         });
     };
     if matches!(scheme, "etcd" | "http" | "zookeeper") && *tls != Tls::default() {

@@ -181,9 +181,10 @@ fn query(config: &Config, question: Query) -> io::Result<Vec<SocketAddr>> {
     let servers = (0..config.attempts.clamp(1, 5)).flat_map(|_| &config.nameservers);
     for mut server in servers.filter_map(|server| parse_ip(&server.to_string())) {
         server.set_port(53);
-        let response = match config.use_vc {
-            true => over_tcp(server, &request, timeout),
-            false => over_udp(server, &request, timeout),
+        let response = if config.use_vc {
+            over_tcp(server, &request, timeout)
+        } else {
+            over_udp(server, &request, timeout)
         };
         let Ok(response) = response else { continue };
         let code = response.metadata.response_code;

@@ -28,9 +28,10 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
         loop {
             let mut wakeups = servers.wakeups.subscribe();
             let is_verified = Instant::now() < verified_until;
-            let request = match is_verified {
-                true => Request::MoreEvents(prefix.clone(), after),
-                false => Request::Events(prefix.clone(), after),
+            let request = if is_verified {
+                Request::MoreEvents(prefix.clone(), after)
+            } else {
+                Request::Events(prefix.clone(), after)
             };
             let Ok(response) = servers.request(&request).await else {
                 sleep(IDLE_POLL).await;

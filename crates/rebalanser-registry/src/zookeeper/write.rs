@@ -101,12 +101,13 @@ fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Re
         .iter()
         .map(|folder| 3 * size(names::keys(folder)))
         .sum::<usize>();
-    match bytes > MAX_REQUEST {
-        true => Err(Refusal::Invalid(format!(
+    if bytes > MAX_REQUEST {
+        Err(Refusal::Invalid(format!(
             "the write is too large for ZooKeeper: {bytes} bytes (limit: {MAX_REQUEST}); \
                  split the write"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -39,9 +39,10 @@ pub(super) async fn check(
                  {place}, which cannot be reached, so if there are any, put their host and port in the URL"
             );
             // Most machines have no local server, and a URL without a host is meant for PGHOST.
-            match old.hosts.is_empty() {
-                true => tracing::info!(target: LOG_TARGET, event = "registry_from_environment", "{text}"),
-                false => tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}"),
+            if old.hosts.is_empty() {
+tracing::info!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
+} else {
+tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}");
             }
             None
         })
@@ -69,9 +70,10 @@ async fn search(settings: &Arc<Settings>) -> Option<Found> {
     for server in settings.servers().map(str::to_owned) {
         let settings = settings.clone();
         searches.spawn(async move {
-            let address = match is_socket(&server) {
-                true => None,
-                false => Some(net::connect(&server).await.ok()?.peer_addr().ok()?),
+            let address = if is_socket(&server) {
+                None
+            } else {
+                Some(net::connect(&server).await.ok()?.peer_addr().ok()?)
             };
             registry(&settings, &Target { server, address }).await.ok()
         });

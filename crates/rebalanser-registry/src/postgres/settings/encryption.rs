@@ -78,9 +78,10 @@ fn reconcile(given: &mut Parameters, tls: &Tls) -> Result<&'static str, String> 
     if given.get("sslmode").is_some_and(is_weaker) {
         given.overrule("sslmode", "the URL or a flag specifies a certificate");
     }
-    let default = match verifies || given.get("sslrootcert") == Some("system") {
-        true => "verify-full",
-        false => "prefer",
+    let default = if verifies || given.get("sslrootcert") == Some("system") {
+        "verify-full"
+    } else {
+        "prefer"
     };
     let mode = given.choice("sslmode", &MODES.map(|mode| (mode, mode)))?;
     let mode = mode.unwrap_or(default);

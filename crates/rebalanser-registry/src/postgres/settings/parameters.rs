@@ -191,9 +191,10 @@ impl Parameters {
     /// Adds the origins of `names` to an error, because its reader would look only at the URL.
     pub(super) fn blame(&self, names: &[&str], error: String) -> String {
         let origins: Vec<&str> = names.iter().filter_map(|it| self.origin(it)).collect();
-        match origins.is_empty() {
-            true => error,
-            false => format!("{error} (see {})", origins.join(", ")),
+        if origins.is_empty() {
+            error
+        } else {
+            format!("{error} (see {})", origins.join(", "))
         }
     }
 

@@ -59,10 +59,11 @@ fn password(line: &str, wanted: [&str; 4]) -> Option<String> {
     for (at, wanted) in wanted.into_iter().enumerate() {
         let (text, rest) = field(line);
         let is_local = at == 0 && is_socket(wanted) && text == "localhost";
-        line = match line.starts_with("*:") || text == wanted || is_local {
-            true => rest?,
+        line = if line.starts_with("*:") || text == wanted || is_local {
+            rest?
+        } else {
             // libpq also matches an IPv6 address whose colons are not escaped.
-            false => line.strip_prefix(wanted)?.strip_prefix(':')?,
+            line.strip_prefix(wanted)?.strip_prefix(':')?
         };
     }
     Some(field(line).0)
