@@ -403,19 +403,22 @@ impl Environment {
         let from = self.nodes[node].1;
         let to = self.targets[target].site;
         let fault = self.route_to_target(node, target).fault();
-        match self.original(target).local {
-            true => Path::CLEAR,
-            false if fault.is_some_and(|it| self.is(it, from, at)) => Path::SourceOffline,
-            false => self.path(from, to, at),
+        if self.original(target).local {
+            Path::CLEAR
+        } else if fault.is_some_and(|it| self.is(it, from, at)) {
+            Path::SourceOffline
+        } else {
+            self.path(from, to, at)
         }
     }
 
     /// The kind of path on which a node reaches hosts of this site that have no special address.
     #[must_use]
     pub fn route_to_site(&self, node: usize, site: usize) -> Route {
-        match site != 0 && site == self.nodes[node].1 {
-            true => Route::Link,
-            false => Route::Ipv4,
+        if site != 0 && site == self.nodes[node].1 {
+            Route::Link
+        } else {
+            Route::Ipv4
         }
     }
 
@@ -451,9 +454,10 @@ impl Environment {
     pub fn path_to_sink(&self, node: usize, sink: usize, at: Time) -> Path {
         let from = self.nodes[node].1;
         let to = self.sink_sites[sink];
-        match self.scenario.sinks[sink].private && from != to {
-            true => Path::Unreachable,
-            false => self.path(from, to, at),
+        if self.scenario.sinks[sink].private && from != to {
+            Path::Unreachable
+        } else {
+            self.path(from, to, at)
         }
     }
 

@@ -32,9 +32,10 @@ fn held() -> (usize, usize) {
 
 /// A cluster with `targets` targets. If `is_rich`, each has a 40-character name, a label and a longer URL.
 fn scenario(nodes: u32, targets: u32, is_rich: bool) -> Scenario {
-    let target = match is_rich {
-        true => "frontend.shop.eu-central.cloud1.host team=payments path=60",
-        false => "host",
+    let target = if is_rich {
+        "frontend.shop.eu-central.cloud1.host team=payments path=60"
+    } else {
+        "host"
     };
     // Add the targets after the cluster has formed. Otherwise a node that starts early would briefly own
     // extra targets and keep the memory allocated for them, so the result would depend on the start order.

@@ -215,9 +215,12 @@ fn warnings(
     node: usize,
     (target, edition): (usize, &Target),
 ) -> impl Iterator<Item = (&'static str, Spans)> {
-    let applies = move |(alertname, _): &(&str, Action)| match *alertname == DOMAIN_ENDS {
-        true => edition.domain,
-        false => edition.warn && !edition.domain,
+    let applies = move |(alertname, _): &(&str, Action)| {
+        if *alertname == DOMAIN_ENDS {
+            edition.domain
+        } else {
+            edition.warn && !edition.domain
+        }
     };
     // A warning needs results, and a node without file descriptors gets too few.
     let unable = truth.spans(Action::NoDescriptors, node);

@@ -49,9 +49,10 @@ impl Member<'_> {
     }
 
     fn onset(&self, truth: &Truth<'_>) -> Onset {
-        match self.is_gap() {
-            true => truth.onset_of_gap(self.target, self.sender, self.began),
-            false => truth.onset_of_outage(self.target, self.began),
+        if self.is_gap() {
+            truth.onset_of_gap(self.target, self.sender, self.began)
+        } else {
+            truth.onset_of_outage(self.target, self.began)
         }
     }
 

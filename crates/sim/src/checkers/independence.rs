@@ -117,10 +117,12 @@ pub fn check_independence(
             - &lost.map(Spans::since).unwrap_or_default();
         // Chance decides which side of a partition receives a job's heartbeat or a `forget` command, so
         // ignore the differences that this can cause.
-        let differs = match target.is_some_and(|it| env.original(it).is_job()) {
-            true => differs - &truths[0].united.complement().recently(limit),
-            false if alertname == NODE_DOWN => differs - &forgotten_apart(name),
-            false => differs,
+        let differs = if target.is_some_and(|it| env.original(it).is_job()) {
+            differs - &truths[0].united.complement().recently(limit)
+        } else if alertname == NODE_DOWN {
+            differs - &forgotten_apart(name)
+        } else {
+            differs
         };
         // A restart empties the DNS cache. If the name server is unreachable then, the node cannot check
         // targets that have host names, so the two runs may differ.

@@ -29,12 +29,13 @@ impl Truth<'_> {
         let env = self.env;
         let has_power = |site| self.is_dark(node, site).complement();
         let sinks = (0..env.sink_sites.len()).filter(|it| env.route_to_sink(node, *it) == route);
-        let sinks = sinks.map(
-            |it| match env.scenario.sinks[it].api || route == Route::Vpn {
-                true => Spans::default(),
-                false => has_power(env.sink_sites[it]) - &self.spans(Action::SinkDown, it),
-            },
-        );
+        let sinks = sinks.map(|it| {
+            if env.scenario.sinks[it].api || route == Route::Vpn {
+                Spans::default()
+            } else {
+                has_power(env.sink_sites[it]) - &self.spans(Action::SinkDown, it)
+            }
+        });
         let peers = (0..env.nodes.len()).filter(|it| *it != node);
         let peers = peers.filter(|it| env.route_to_site(node, env.nodes[*it].1) == route);
         let cuts = self.during(|it| matches!(it, Action::Partition | Action::Cut | Action::Lose));
@@ -47,9 +48,10 @@ impl Truth<'_> {
     /// The times when the hosts of `site` do not respond to `node`, through no fault of its own network.
     fn is_dark(&self, node: usize, site: usize) -> Spans {
         let dark = self.spans(Action::Blackout, site);
-        match site == self.env.nodes[node].1 {
-            true => dark,
-            false => dark | &self.spans(Action::Offline, site) | &self.spans(Action::Congest, site),
+        if site == self.env.nodes[node].1 {
+            dark
+        } else {
+            dark | &self.spans(Action::Offline, site) | &self.spans(Action::Congest, site)
         }
     }
 
@@ -291,9 +293,10 @@ impl Truth<'_> {
             });
             let waits = is_alone & &Spans::from_iter([(from, next)]) & &self.runs[node];
             let mut probes = self.probes_in(target, (from, until));
-            match probes.any(|it| it.response == Response::Good) {
-                true => waits,
-                false => waits.clone() - &waits.held(RESTART_MAX),
+            if probes.any(|it| it.response == Response::Good) {
+                waits
+            } else {
+                waits.clone() - &waits.held(RESTART_MAX)
             }
         };
         periods.iter().zip(ends).map(of).collect::<Spans>() & &shown

@@ -148,9 +148,10 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
     let is_older = |node| truth.is_older(node, end);
     let source = env.nodes[from].1;
     let destination = env.nodes[to].1;
-    let allowed = match source == destination {
-        true => &["udp"],
-        false => transports(env.access(source, end), env.access(destination, end)),
+    let allowed: &[&str] = if source == destination {
+        &["udp"]
+    } else {
+        transports(env.access(source, end), env.access(destination, end))
     };
     let Some(&(transport, rtt)) = record.links.get(&to) else {
         return (!is_older(from)).then(|| "does not exist".to_owned());

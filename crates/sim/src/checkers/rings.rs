@@ -106,9 +106,10 @@ fn memberships<'a>(
 /// Returns the times when the ring of a group stands for one of its members.
 fn covered(truth: &Truth<'_>, group: &Group<'_>, member: &Member<'_>) -> Spans {
     // Single passed checks do not divide a gap, whereas any recovery that is shown ends an outage.
-    let until = match member.is_gap() {
-        true => member.closed,
-        false => member.recovered,
+    let until = if member.is_gap() {
+        member.closed
+    } else {
+        member.recovered
     };
 
     if member.is_first {

@@ -200,9 +200,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
         // If the interval is over 10 s, a node that is cut off may retry an inconclusive check early.
-        let may_retry = |cut_off: &Spans| match interval > SECOND * 10 {
-            true => cut_off.recently(interval + SECOND * 10),
-            false => Spans::default(),
+        let may_retry = |cut_off: &Spans| {
+            if interval > SECOND * 10 {
+                cut_off.recently(interval + SECOND * 10)
+            } else {
+                Spans::default()
+            }
         };
         let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost) | &rechecks;
         let may_retry = Vec::from_iter(cut_off.iter().map(may_retry));

@@ -25,9 +25,12 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
         let apart =
             truth.united.complement() | &truth.broken_links() | &truth.windows(event.target);
         let apart = apart.recently(job.every + Target::GRACE);
-        let reported = || match job.is_job() {
-            true => truth.has_reported(event.target, job) - &apart,
-            false => Spans::since(Time::ZERO),
+        let reported = || {
+            if job.is_job() {
+                truth.has_reported(event.target, job) - &apart
+            } else {
+                Spans::since(Time::ZERO)
+            }
         };
         if !resets(event.target).meets(Time::ZERO, event.at)
             && reported().contains(event.at + SECOND)

@@ -65,9 +65,10 @@ impl Api<'_> {
             Reason::None
         };
         Status {
-            state: match row.awaits_first_heartbeat() {
-                true => State::New,
-                false => state(row.state(), reason),
+            state: if row.awaits_first_heartbeat() {
+                State::New
+            } else {
+                state(row.state(), reason)
             },
             is_stale: self.recency().is_stale(row),
             number: row.transition(),

@@ -342,9 +342,10 @@ impl Network {
             .unwrap_or(FRAME_TIMEOUT);
         let is_doubled = self.happens(self.share(Action::Duplicate, now, link));
         for bytes in is_doubled.then(|| bytes.clone()).into_iter().chain([bytes]) {
-            let packet = match is_control {
-                true => Packet::Router(Input::Control(source, bytes)),
-                false => Packet::Message(source, Way::Datagram, bytes, is_older),
+            let packet = if is_control {
+                Packet::Router(Input::Control(source, bytes))
+            } else {
+                Packet::Message(source, Way::Datagram, bytes, is_older)
             };
             // The first datagram to a peer needs an extra round trip, to set up the encrypted session.
             let delay = self

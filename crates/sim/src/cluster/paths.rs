@@ -147,10 +147,13 @@ impl Cluster {
             () if sink.is_some() && dial.is_ipv6 => (Connection::Untestable, Duration::ZERO),
             () if self.is_reset(node, path) && is_proxied => (failed(), ROUND_TRIP),
             () if self.is_reset(node, path) => (Connection::Refused, ROUND_TRIP),
-            () if self.is_prompt(path) => match is_down {
-                true => (Connection::Refused, ROUND_TRIP),
-                false => (Connection::Prompt, ROUND_TRIP),
-            },
+            () if self.is_prompt(path) => {
+                if is_down {
+                    (Connection::Refused, ROUND_TRIP)
+                } else {
+                    (Connection::Prompt, ROUND_TRIP)
+                }
+            }
             () if self.gets_through(path) => (Connection::Slow, RETRANSMITTED),
             () => (failed(), SINK_CONNECT_TIMEOUT),
         };

@@ -263,9 +263,10 @@ impl Cluster {
             self.feed(node, input);
         }
         let process = self.process(node);
-        match process.queue.is_empty() {
-            true => process.queue.shrink_to(64),
-            false => self.await_idle(node),
+        if process.queue.is_empty() {
+            process.queue.shrink_to(64);
+        } else {
+            self.await_idle(node);
         }
     }
 

@@ -107,9 +107,10 @@ impl Cluster {
         let days = if is(Action::Expiring) { 10 } else { 900 };
         let at = Wall(EPOCH_MS.cast_signed() + days * DAY_MS);
         let target = self.env.original(target);
-        match target.domain {
-            true => (!is(Action::RegistrarDown)).then_some(Expiry::domain(at)),
-            false => target.warn.then_some(Expiry::certificate(at)),
+        if target.domain {
+            (!is(Action::RegistrarDown)).then_some(Expiry::domain(at))
+        } else {
+            target.warn.then_some(Expiry::certificate(at))
         }
     }
 

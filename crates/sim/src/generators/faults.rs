@@ -87,9 +87,10 @@ impl Draw {
             .filter(|_| self.rng.chance(40))
             .map(|nth| format!("n{nth}"))
             .collect();
-        match chosen.is_empty() || chosen.len() == count {
-            true => self.node().as_str().into(),
-            false => chosen.into_iter().collect(),
+        if chosen.is_empty() || chosen.len() == count {
+            self.node().as_str().into()
+        } else {
+            chosen.into_iter().collect()
         }
     }
 
@@ -158,10 +159,11 @@ impl Draw {
                     == 1;
                 let online_at = until + self.millis(1_000, 8_000);
                 self.add(span, Action::Stall, &laptop.name);
-                match is_alone {
-                    true => self.add((at, online_at), Action::Offline, &laptop.site),
-                    false => self.add((at, online_at), Action::Partition, &laptop.name),
-                };
+                if is_alone {
+                    self.add((at, online_at), Action::Offline, &laptop.site);
+                } else {
+                    self.add((at, online_at), Action::Partition, &laptop.name);
+                }
             }
             Family::PowerReturns => {
                 let returns_at = at + self.millis(3_000, 20_000);

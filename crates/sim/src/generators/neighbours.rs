@@ -132,9 +132,10 @@ impl Draw {
 
     /// Picks the end of a failure that begins at `from`. Half of them never end.
     fn repair(&mut self, from: Duration) -> Duration {
-        match self.rng.chance(50) {
-            true => FOREVER,
-            false => from + self.millis(60_000, 400_000),
+        if self.rng.chance(50) {
+            FOREVER
+        } else {
+            from + self.millis(60_000, 400_000)
         }
     }
 
@@ -157,9 +158,10 @@ impl Draw {
     fn power_cut(&mut self) {
         let from = self.millis(65_000, 150_000);
         let is_long = self.scenario.end > seconds(1_200) && self.rng.chance(70);
-        let power = match is_long {
-            true => from + self.millis(1_150_000, 1_700_000),
-            false => from + self.millis(40_000, 280_000),
+        let power = if is_long {
+            from + self.millis(1_150_000, 1_700_000)
+        } else {
+            from + self.millis(40_000, 280_000)
         };
         let broken_percent = self.pick(&[0, 20, 50]);
 

@@ -21,9 +21,10 @@ impl Truth<'_> {
     /// Returns the times when this node's packets can be lost or late.
     pub(crate) fn lossy_link(&self, node: usize) -> Spans {
         let site = self.env.nodes[node].1;
-        match self.env.sites[site].loss > 0 && self.env.nodes.iter().any(|it| it.1 != site) {
-            true => Spans::since(Time::ZERO),
-            false => self.on_links(&LOSSY, node),
+        if self.env.sites[site].loss > 0 && self.env.nodes.iter().any(|it| it.1 != site) {
+            Spans::since(Time::ZERO)
+        } else {
+            self.on_links(&LOSSY, node)
         }
     }
 

@@ -224,9 +224,10 @@ impl Truth<'_> {
             let down = self.any_shows(target, |status| status.state.is_outage());
 
             // An outage that follows a gap is a new problem.
-            match down.contains(write.at) {
-                true => since_write(self.next_recovery(target, write.at)),
-                false => since_write(self.end_of_gap(target, write.node, write.at)) - &down,
+            if down.contains(write.at) {
+                since_write(self.next_recovery(target, write.at))
+            } else {
+                since_write(self.end_of_gap(target, write.node, write.at)) - &down
             }
         };
 
