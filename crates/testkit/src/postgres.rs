@@ -251,11 +251,12 @@ fn run(line: &[String], input: &str) -> io::Result<String> {
     }
     let output = child.wait_with_output()?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(io::Error::other(format!(
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(io::Error::other(format!(
             "{line:?}: {}",
             text(&output.stderr)
-        ))),
+        )))
     }
 }

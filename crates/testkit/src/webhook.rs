@@ -55,9 +55,10 @@ impl Webhook {
             for item in message["items"].as_array().expect("items") {
                 let key = item["key"].as_str().expect("a key");
                 let (starts, ends) = incidents.entry(key.to_owned()).or_default();
-                match message["event"] == "problem" {
-                    true => *starts += 1,
-                    false => *ends += 1,
+                if message["event"] == "problem" {
+                    *starts += 1;
+                } else {
+                    *ends += 1;
                 }
             }
         }
