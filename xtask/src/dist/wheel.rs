@@ -78,10 +78,11 @@ fn platforms(program: &Path) -> Result<String> {
     let machine = read(Command::new("uname").arg("-m"))?;
     let machine = machine.trim();
     let headers = read(Command::new("readelf").arg("-l").arg(program))?;
-    Ok(match headers.contains("INTERP") {
-        true => format!("linux_{machine}"),
-        false => ["manylinux2014", "manylinux_2_17", "musllinux_1_1"]
+    Ok(if headers.contains("INTERP") {
+        format!("linux_{machine}")
+    } else {
+        ["manylinux2014", "manylinux_2_17", "musllinux_1_1"]
             .map(|system| format!("{system}_{machine}"))
-            .join("."),
+            .join(".")
     })
 }
