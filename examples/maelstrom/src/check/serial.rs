@@ -180,9 +180,10 @@ fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, S
     let mut orders: BTreeMap<u64, Vec<u64>> = BTreeMap::new();
     for (key, list) in transactions.iter().flat_map(|t| &t.reads) {
         let longest = orders.entry(*key).or_default();
-        let (short, long) = match list.len() > longest.len() {
-            true => (&*longest, list),
-            false => (list, &*longest),
+        let (short, long) = if list.len() > longest.len() {
+            (&*longest, list)
+        } else {
+            (list, &*longest)
         };
         if !long.starts_with(short) {
             return Err(format!("list {key} was {short:?} and {long:?}"));
