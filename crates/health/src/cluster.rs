@@ -130,6 +130,7 @@ impl Cluster {
         join.retain(|address| *address != config.address);
         join.sort_unstable();
         join.dedup();
+
         let expects_peers = config.seeks || !join.is_empty();
         let membership = Membership::new(config.membership(me, expects_peers))?;
         let is_sole = config.is_alone && known.is_never_clustered();
@@ -138,11 +139,13 @@ impl Cluster {
             ..config.store(me)
         };
         let store = Store::new(store, records)?;
+
         let remembered = known.others.values();
         let sources = remembered
             .filter(|_| known.first_sync == FirstSync::Running)
             .map(|other| (Arc::clone(&other.name), first_sync::Source::Serving))
             .collect();
+
         let mut members = Members {
             me,
             name: Arc::clone(&config.name),
@@ -161,10 +164,12 @@ impl Cluster {
             total: 1,
             defect: None,
         };
+
         // Targets are restored before any member is seen, but a target with `each: all` is checked from every
         // zone and so needs the list of zones. Take the zones from the members remembered on disk.
         let remembered = members.peers.unseen(&members.membership);
         members.count_zones(remembered.into_iter().chain([me]));
+
         Ok(Self {
             members,
             store,
@@ -248,6 +253,7 @@ impl Cluster {
     ) {
         freshness.detect_stall(self, now);
         (self.members.now, self.members.last_packet) = (now, now);
+
         let (sender, sections) = match unpack(self.outgoing.versions.newest(), bytes) {
             Ok(packet) => packet,
             Err(PacketError::TooNew(version)) => {
@@ -267,6 +273,7 @@ impl Cluster {
         if !self.accepts_packet(sender, from, &sections) {
             return;
         }
+
         self.note_contact();
         self.outgoing.versions.note_supported(from);
         if self.members.membership.member(sender).is_none() {
@@ -275,9 +282,11 @@ impl Cluster {
         }
         self.members.quorum.record(sender, now);
         self.members.peers.record(now, sender);
+
         let member = self.members.membership.member(sender);
         let member = member.filter(|_| way == Way::Datagram);
         self.outgoing.rewritten = member.map(|member| (from, member.address));
+
         for section in sections {
             self.section(freshness, sender, (from, way), section);
         }
@@ -465,6 +474,7 @@ impl Cluster {
             release: self.release_of(m.id),
             file: file(m.id),
         });
+
         let remembered = self
             .members
             .peers
@@ -483,6 +493,7 @@ impl Cluster {
                 release: self.release_of(*id),
                 file: None,
             });
+
         let mut member_views: Vec<MemberView> = members.chain(remembered).collect();
         member_views.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         member_views

@@ -183,6 +183,7 @@ impl OwnerStats {
         let mut w = Writer::new();
         w.field_bytes(1, self.by.as_bytes());
         put_explanation(&mut w, now, &self.explanation);
+
         let RecentResults {
             recent,
             phases,
@@ -196,6 +197,7 @@ impl OwnerStats {
         let skip = recent.len().saturating_sub(RECORDS_MAX);
         w.field(8, |w| put_records(w, &recent[skip..]));
         w.field(9, |w| phases.0.iter().for_each(|&p| w.number(p.into())));
+
         if let Some(detail) = detail {
             w.field_bytes(10, truncate(detail).as_bytes());
         }
@@ -226,6 +228,7 @@ impl OwnerStats {
         if let Some(job) = &self.job {
             w.field(19, |w| job.put(w));
         }
+
         w.finish()
     }
 
@@ -239,6 +242,7 @@ impl OwnerStats {
         let mut heartbeat_age = None;
         let mut path = None;
         let mut job = None;
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => by = Some(field.rest_text()?.into()),
@@ -269,6 +273,7 @@ impl OwnerStats {
                 _ => {}
             }
         }
+
         Ok(Self {
             by: by.ok_or(DecodeError::Missing("by"))?,
             explanation,
@@ -385,6 +390,7 @@ pub(crate) mod tests {
             result,
             latency: Duration::from_micros(1_234),
         };
+
         OwnerStats {
             by: "n2".into(),
             explanation: Explanation {

@@ -266,6 +266,7 @@ impl History {
             // The wall clock has jumped. Restart replication, which gives all peers new clock readings.
             self.resync();
         }
+
         let silence = now.since(self.now);
         (self.now, self.local_wall, self.wall) = (now, wall, self.clock.correct(wall));
         if let Some(ledger) = &mut self.ledger {
@@ -276,12 +277,14 @@ impl History {
             self.jump(expected);
         }
         self.cell_store.pager.now = self.wall;
+
         self.note_absence(silence);
         // Notes describe past events, which may belong to a period that has ended. Record the notes before
         // that period is closed.
         if !matches!(input, Input::Notes(_)) {
             self.close_ended_periods(self.wall);
         }
+
         match input {
             Input::Notes(notes) => notes.into_iter().for_each(|note| self.note(note)),
             Input::Received(peer, bytes) => self.receive(&peer, &bytes),
@@ -314,6 +317,7 @@ impl History {
                 self.cell_store.pager.is_urgent = true;
             }
         }
+
         self.close_ended_periods(self.wall);
         self.work();
     }

@@ -129,6 +129,7 @@ impl Uplink {
             input,
             Input::Subnets(_) | Input::Configured(_) | Input::Sinks(_)
         ) || matches!(&input, Input::Peers(peers) if *peers != self.peers);
+
         match input {
             Input::Subnets(subnets) => {
                 self.subnets = subnets;
@@ -159,6 +160,7 @@ impl Uplink {
             Input::Forget(slot) => self.paths.values_mut().for_each(|it| it.forget(slot)),
             Input::Tick => {}
         }
+
         if moves {
             self.place_witnesses(now);
         }
@@ -166,6 +168,7 @@ impl Uplink {
         while self.seek_indirect_proof(now) {
             self.run_paths(now);
         }
+
         let is_newly_cut = |it: &Path| is_private(it.id) && it.outputs.contains(&Output::Cut(true));
         if self.paths.values().any(is_newly_cut) {
             // The alert must say whether one network is lost, or the whole uplink.
@@ -174,9 +177,11 @@ impl Uplink {
                 path.run(now);
             }
         }
+
         for path in self.paths.values_mut() {
             self.outputs.extend(path.outputs.drain(..));
         }
+
         self.deadline = self.paths.values().filter_map(Path::deadline).min();
         let works = |it: &Path| !it.is_cut() && it.may_respond();
         self.is_lost = self.outermost().any(Path::is_cut) && !self.outermost().any(works);

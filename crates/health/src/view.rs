@@ -414,6 +414,7 @@ impl View {
     ) -> Self {
         let mut next = self.clone();
         next.version = version;
+
         let mut renamed = Vec::new();
         let mut retitled = Vec::new();
         let mut is_redefined = false;
@@ -421,12 +422,14 @@ impl View {
         let changes: BTreeMap<Slot, Option<Row>> = changes.into_iter().collect();
         for (slot, row) in changes {
             let old = self.row(slot);
+
             if let Some(old) = old.filter(|row| row.zone().is_none()) {
                 next.counts.remove(old.state());
             }
             if let Some(new) = row.as_ref().filter(|row| row.zone().is_none()) {
                 next.counts.add(new.state());
             }
+
             if old.map(Row::packed) != row.as_ref().map(Row::packed) {
                 is_redefined = true;
                 if old.and_then(names::title_key) != row.as_ref().and_then(names::title_key) {
@@ -436,13 +439,16 @@ impl View {
             if old.map(Row::name) != row.as_ref().map(Row::name) {
                 renamed.push(slot);
             }
+
             if !chunks.contains(&place(slot).0) {
                 next.rows.set(slot, row);
             }
         }
+
         for &chunk in chunks {
             next.rows.take_chunk(chunk, rows);
         }
+
         if is_redefined {
             next.index = index::Index::default();
             next.placement = Placement::default();

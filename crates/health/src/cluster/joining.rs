@@ -288,6 +288,7 @@ impl Cluster {
                 if let Some((name, holder)) = self.members.peers.gone(id) {
                     self.update_holder(name, holder);
                 }
+
                 self.effects.push_back(Effect::Gone(id));
                 self.search.live_addresses.retain(|_, holder| *holder != id);
                 self.needs_recount = true;
@@ -331,6 +332,7 @@ impl Cluster {
             let former = self.outgoing.former.entry(Arc::clone(&member.name));
             former.or_insert(member.address);
         }
+
         self.note_source(member);
         let change = self.members.peers.changed(self.members.now, member);
         if let Some(before) = change.moved_from
@@ -339,6 +341,7 @@ impl Cluster {
             self.search.live_addresses.remove(&before);
         }
         self.update_live_address(member, matches!(state, State::Alive | State::Suspect));
+
         // Several node ids may have used this name. Record the wire versions only for the id that has it now.
         if change.holder == Some(member.id) {
             let members = self.members.membership.known();
@@ -355,6 +358,7 @@ impl Cluster {
                 .versions
                 .learn(at, member.meta.wire, members, is_live_there);
         }
+
         if change.holder_changed || change.holder == Some(member.id) {
             self.update_holder(Arc::clone(&member.name), change.holder);
         }
@@ -364,6 +368,7 @@ impl Cluster {
         {
             self.effects.push_back(Effect::Usable(member.id));
         }
+
         self.needs_recount = true;
         self.effects.push_back(Effect::Members);
         if change.state {

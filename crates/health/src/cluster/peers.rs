@@ -106,6 +106,7 @@ impl Known {
         let mut r = Reader::new(bytes);
         let mut known = Self::nobody(NodeId(0));
         (known.never_had_peers, known.first_sync) = (false, FirstSync::Done);
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => known.me = NodeId(field.number()?),
@@ -142,6 +143,7 @@ impl Known {
                 _ => {}
             }
         }
+
         if known.me == NodeId(0) {
             return Err(DecodeError::Missing("id"));
         }
@@ -511,6 +513,7 @@ impl Peers {
         let mut others: BTreeMap<NodeId, StoredMember> = self.remembered.clone();
         others.extend(self.aside.clone());
         let mut departed = self.departed.clone();
+
         for member in members.filter(|m| m.id != me) {
             let list = match member.state {
                 State::Left if self.living(&member.name).is_some() => continue,
@@ -529,6 +532,7 @@ impl Peers {
                 },
             );
         }
+
         let mut w = Writer::new();
         w.field_number(1, me.0);
         w.field(3, |w| {
@@ -543,6 +547,7 @@ impl Peers {
             FirstSync::Running => w.field_bytes(8, &[]),
             FirstSync::Done => {}
         }
+
         let former = self.former.iter().map(|(id, other)| (5, *id, other));
         let former = former.chain(departed.iter().map(|(id, other)| (9, *id, other)));
         for (tag, id, other) in others
@@ -557,9 +562,11 @@ impl Peers {
                 other.zone.iter().for_each(|zone| w.bytes(zone.as_bytes()));
             });
         }
+
         for address in &self.met {
             w.field(6, |w| w.bytes(address.to_string().as_bytes()));
         }
+
         w.finish()
     }
 }

@@ -49,11 +49,13 @@ impl Cluster {
         let (Some(after), Some(listed)) = (self.search.roster.after, listed) else {
             return;
         };
+
         let mut vacant: BTreeSet<SocketAddr> = listed.into_iter().collect();
         vacant.remove(&self.members.membership.me().address);
         let counted = self.counted();
         let ids: BTreeSet<NodeId> = counted.iter().map(|member| member.id).collect();
         self.search.roster.external.retain(|id| ids.contains(id));
+
         let mut listed_once = BTreeSet::new();
         let mut gone = Vec::new();
         for member in counted {
@@ -62,10 +64,12 @@ impl Cluster {
                 listed_once.insert(member.address);
                 continue;
             }
+
             let since = before.get(&member.id).copied().unwrap_or(now);
             self.search.roster.unlisted_since.insert(member.id, since);
             let is_due = now.since(since) >= after;
             let is_dead = member.state == State::Dead;
+
             // Only a member that was once in the join list may be forgotten. If a member died before this
             // node started, its past is unknown. Assume that such a member was listed if it is in this node's
             // zone.
@@ -78,9 +82,11 @@ impl Cluster {
                 self.search.roster.external.insert(member.id);
             }
         }
+
         if self.members.peers.replace_met(listed_once) {
             self.effects.push_back(Effect::Members);
         }
+
         // A listed address without a known member may be a replacement node on the other side of a partition.
         // Keep one dead member per such address, so that a minority cannot become a quorum.
         for (member, is_due) in gone.into_iter().skip(vacant.len()) {
@@ -88,6 +94,7 @@ impl Cluster {
                 self.forget_unlisted(member);
             }
         }
+
         self.drain();
     }
 

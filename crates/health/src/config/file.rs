@@ -162,12 +162,14 @@ impl ConfigSync {
         let mut changed = BTreeSet::new();
         let old = &self.own_file.reading;
         let is_upgrade = !old.shares_sections && self.files.readings.contains_key(&cx.members().me);
+
         let mut reading = Reading {
             shares_sections: true,
             unusable: old.unusable.clone(),
             lacking_secrets: old.lacking_secrets.clone(),
             ..Reading::default()
         };
+
         for (part, &(written, sum)) in checksums {
             // Revision numbers are timestamps. Keep the edit's time (`since`) above the current number even
             // if this node's clock is behind, or the edit would look older and never be chosen.
@@ -176,6 +178,7 @@ impl ConfigSync {
                 sum,
                 since: wall.max(self.manifest(part).revision.saturating_add(1)),
             };
+
             let mut previous = Vec::from_iter(old.sum(part).filter(|last| *last != sum));
             previous.extend(old.previous(part));
             // After an upgrade from a release that did not share sections, list the current checksum as an
@@ -186,6 +189,7 @@ impl ConfigSync {
             if !previous.is_empty() {
                 reading.previous.insert(Arc::clone(part), previous);
             }
+
             let last = old.parts.get(part);
             let since = match last.filter(|last| last.is_same(&now)) {
                 Some(last) => last.since,
@@ -198,6 +202,7 @@ impl ConfigSync {
                 .parts
                 .insert(Arc::clone(part), PartChecksums { since, ..now });
         }
+
         self.sections.note_edit(old, &reading);
         self.own_file.reading = reading;
         changed

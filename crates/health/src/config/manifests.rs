@@ -102,6 +102,7 @@ impl ConfigSync {
             self.identity = None;
             return;
         }
+
         let key = manifest_key(TARGETS);
         let held = cx.cluster.store.entries(&key);
         let revisions = held
@@ -109,6 +110,7 @@ impl ConfigSync {
             .filter_map(|held| Manifest::decode(held.value?).ok());
         let last = revisions.map(|one| one.revision).max().unwrap_or(0);
         let siblings = held.len();
+
         let manifest = self.files.revisions.manifest();
         let mut next = manifest.clone();
         // Keep the highest revision number, because older releases ignore the cluster id and pick by number.
@@ -120,15 +122,18 @@ impl ConfigSync {
             // that both sides of a partition get the same id.
             next.root.id = (next.revision.rotate_left(32) ^ next.sum) | 1;
         }
+
         if !next.root.is_young(wall) {
             next.root.size = cx.members().membership.living() as u64;
         }
         let is_first_size = manifest.root.size == 0 && next.root.size > 0;
         self.mark_provisional(cx, manifest.root, &mut next.root);
+
         if next.root == manifest.root && siblings < 2 {
             self.identity = None;
             return self.update_section_identities(cx, next.root);
         }
+
         let since = match &self.identity {
             Some((same, since)) if same.root.size == next.root.size => *since,
             _ => now,
@@ -140,6 +145,7 @@ impl ConfigSync {
             return;
         }
         self.identity = None;
+
         // A peer's newer manifest may be in the store but not yet on disk. Do not overwrite it.
         let described = manifest.clone();
         self.manifest_stored(cx, TARGETS, &key);
@@ -147,6 +153,7 @@ impl ConfigSync {
         if newest.outranks(&described) {
             return;
         }
+
         cx.cluster.write(now, key, Some(next.encode()));
         self.files.revisions.record(now, next);
     }

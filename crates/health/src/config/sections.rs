@@ -113,6 +113,7 @@ impl ConfigSync {
         let last = self.sections.manifest(part);
         let readings = self.files.readings.values();
         let files: BTreeSet<u64> = readings.filter_map(|file| file.sum(part)).collect();
+
         // By default, the revision replaces only earlier versions from this node's file, because other nodes'
         // files may differ on purpose.
         let mut replaced = self.own_file.reading.previous(part).to_vec();
@@ -123,10 +124,12 @@ impl ConfigSync {
         {
             replaced.push(last.sum);
         }
+
         // `replace` drops entries from the front when the list is full. Move the versions that are still in
         // some node's file to the back, so that they are kept.
         next.replaced.sort_by_key(|(old, _)| files.contains(old));
         next.replace(&replaced, sum);
+
         if reload.is_some() {
             // Other nodes may have restarted with their own edit of a version that this revision replaces. A
             // restart writes no revision, so `next.replaced` does not list those edits yet. Add them.
@@ -139,6 +142,7 @@ impl ConfigSync {
             let edits: Vec<u64> = edits.filter_map(|file| file.sum(part)).collect();
             next.replace(&edits, sum);
         }
+
         if !self.is_stored(cx, sum) {
             self.write_chunks(cx, sum);
         }
@@ -286,10 +290,12 @@ impl ConfigSync {
         section
             .nodes
             .insert(Arc::clone(&cx.members().name), unusable);
+
         if cx.is_alone {
             section.items.clone_from(self.sections.contents.get(&own?)?);
             return Some(section);
         }
+
         let mut files = BTreeSet::from_iter(own);
         let changed_since = |file: &Reading| {
             let checksums = file.parts.get(part)?;
@@ -311,6 +317,7 @@ impl ConfigSync {
                 Some(_) | None => section.is_complete = false,
             }
         }
+
         if revision.count == 0 {
             files.retain(|sum| revision.latest(*sum) == *sum);
         }
@@ -319,6 +326,7 @@ impl ConfigSync {
         if files.is_empty() && (revision.count == 0 || part == MAINTENANCE) {
             return None;
         }
+
         // Ignore the versions that the revision replaces, but only once the revision's own content has
         // arrived. Until then, outdated items, such as sinks, are better than none.
         if self.has_content(cx, revision.sum) {
@@ -326,6 +334,7 @@ impl ConfigSync {
             section.is_file_replaced = own.is_some_and(|own| revision.latest(own) != own);
         }
         newer.extend(&files);
+
         let mut names = BTreeSet::new();
         for sum in [revision.sum].into_iter().chain(files) {
             used.insert(sum);
@@ -340,6 +349,7 @@ impl ConfigSync {
             section.items.extend(new.cloned());
             names.extend(items.map(|item| Arc::clone(&item.name)));
         }
+
         section.pending = self.other_items(cx, &newer, &section.items);
         section.lacking_secrets = self.reported_as_lacking(&section);
         used.extend(newer);

@@ -44,6 +44,7 @@ impl Heartbeats {
         let writes = matches!(role, Role::Owner | Role::HandingOver);
         self.refresh_job(cx, &name);
         let defined = cx.now - Duration::from_millis(now.wall.0.abs_diff(status.since.0));
+
         if writes {
             self.ensure_record(cx, &name, push, (status.transition == 0).then_some(defined));
             self.settle_failure(cx, verdicts, (slot, &name), status.is_outage(), has_sinks);
@@ -53,6 +54,7 @@ impl Heartbeats {
         } else {
             Proof::Given
         };
+
         let obstacle = self.obstacle(cx, &name).filter(|_| !status.is_outage());
         let is_settled = self.is_settled(cx);
         let is_listening = obstacle.is_none() && is_settled && cx.continuity.is_current(cx.now);
@@ -61,6 +63,7 @@ impl Heartbeats {
             State::Unknown => awake.min(cx.now.since(defined)),
             State::Up | State::Down | State::Paused => Duration::ZERO,
         };
+
         let waiting = Outcome::new(CheckResult::Inconclusive(InconclusiveReason::Waiting));
         let Some(job) = self.jobs.get_mut(&name) else {
             return waiting;
@@ -73,12 +76,14 @@ impl Heartbeats {
             let detail = Some(AFTER_MAINTENANCE.into());
             return Outcome { detail, ..waiting };
         }
+
         let job = self.jobs.get_mut(&name).expect("it was just evaluated");
         let mut outcome = Outcome::new(result);
         outcome.detail = (!detail.is_empty()).then(|| detail.into());
         if let Some(took) = job.record.took() {
             outcome.phases.add(Phase::Processing, took);
         }
+
         let is_extended = !job.record.extension.is_zero();
         if matches!(result, CheckResult::Failed(it) if it.is_missed()) && !job.record.is_missed {
             if !is_settled {
@@ -95,6 +100,7 @@ impl Heartbeats {
             if proof == Proof::Missing || obstacle.is_some() {
                 let result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 (outcome.result, outcome.detail) = (result, obstacle);
+
                 return outcome;
             }
             if writes {
@@ -133,6 +139,7 @@ impl Heartbeats {
             job.record.is_extension_used = true;
             self.store_job(cx, &name);
         }
+
         if writes {
             self.show_wait(cx, slot, status, &outcome);
         }
@@ -211,20 +218,24 @@ impl Heartbeats {
         if !is_due || Defect::TimeoutNeedsNoWitness.is_in(cx.defect) {
             return Proof::Given;
         }
+
         let previous = job.arrived(now).filter(|at| *at >= cx.members().began());
         let since = cx.now - cx.active[slot.index()].interval - TICK;
         let proof = verdicts.uplink().evaluate_heartbeat(since, previous);
+
         // Rate-limit the uplink tests, because a heartbeat can stay due for a long time: throughout the grace
         // period, or until the job's first run.
         let is_overdue = !job.overdue(push, now).is_zero() || job.has_overrun(push, now);
         let pause = (push.every / 20).min(DUE_TEST_EVERY);
         let has_become_late = job.until_late(push, now) == Some(Duration::ZERO);
         let is_test_due = is_overdue || has_become_late || cx.now.since(self.tested_at) >= pause;
+
         if proof == Proof::Missing
             && (job.extend(push, now, false) | job.extend_runs(push, now, Duration::ZERO))
         {
             self.store_job(cx, name);
         }
+
         if is_test_due {
             self.tested_at = cx.now;
             self.effects

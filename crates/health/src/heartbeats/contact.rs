@@ -78,6 +78,7 @@ impl Heartbeats {
         let Some((slot, push)) = slot.and_then(|slot| Some((slot, self.push_of(cx, slot)?))) else {
             return;
         };
+
         let row = cx.row(slot).clone();
         let now = self.clocks(cx);
         let is_alone = cx.is_alone;
@@ -95,10 +96,12 @@ impl Heartbeats {
             .members()
             .living_members()
             .all(|it| it.incarnation.0 >= booted);
+
         self.refresh_job(cx, name);
         let Some(job) = self.jobs.get_mut(name).filter(|_| is_watched) else {
             return;
         };
+
         let me = hash64(cx.members().name.as_bytes());
         let reports_here = is_alone || job.record.receiver.is_none_or(|node| node == me);
         let may_be_lost = if !is_restart {
@@ -112,10 +115,12 @@ impl Heartbeats {
         } else {
             is_all_new || job.overdue(&push, now) > row.pace().0 + CATCH_UP
         };
+
         let is_planted = Defect::DowntimeBlamesJobs.is_in(cx.defect);
         // A backup may show an extension as used up, although the job reported in time afterwards.
         let is_limited = is_restart && !self.is_from_backup;
         let is_extended = may_be_lost && !is_planted && job.extend(&push, now, is_limited);
+
         let may_finish_here = may_be_lost || job.record.starts.iter().any(|it| it.receiver == me);
         // A restart cannot have lost the finish of a run that started after it.
         let ago = if is_restart {

@@ -282,6 +282,7 @@ impl Job {
                 why.to_owned(),
             );
         }
+
         // Only a heartbeat ends an outage. Raising `every`, a pause or a clock change does not. Before the
         // outage, `is_missed` is the opinion of one owner, whose clock may be wrong, so a voter decides
         // by its own clock.
@@ -291,6 +292,7 @@ impl Job {
         let is_refuted = status.state == State::Up || is_waiting && is_on_time;
         let stays_down = self.record.is_missed && !is_refuted
             || self.record.last.is_none() && status.is_outage();
+
         if !stays_down && is_on_time {
             let last = self.record.last.as_ref();
             let words = last.map_or(FIRST_HEARTBEAT, |last| &last.words);
@@ -303,6 +305,7 @@ impl Job {
                 why.to_owned(),
             );
         }
+
         self.missed(push, now)
     }
 

@@ -196,6 +196,7 @@ impl Record {
             }
             w.field_bytes(4, last.words.as_bytes());
         }
+
         w.field(5, |w| w.signed(self.order));
         if let Some(receiver) = self.receiver {
             w.field_number(6, receiver);
@@ -233,6 +234,7 @@ impl Record {
                 w.field(tag, |w| message.put(w));
             }
         }
+
         w.finish()
     }
 
@@ -243,6 +245,7 @@ impl Record {
         let mut took = None;
         let mut words = None;
         let mut order = None;
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => record.add_stamp(Wall(field.signed()?)),
@@ -270,6 +273,7 @@ impl Record {
                 _ => {}
             }
         }
+
         if record.stamps.is_empty() {
             record.add_stamp(Wall(0));
         }

@@ -79,12 +79,14 @@ impl Heartbeats {
         if last.is_some_and(|last| last.is_well && heartbeat.is_well || *last == heartbeat) {
             return false;
         }
+
         let (took, open) = job.map(|it| it.finish(run, push, now)).unwrap_or_default();
         heartbeat.took = heartbeat.took.or(took);
         let mut record = match job {
             Some(job) => job.next(heartbeat, now),
             None => Record::after(None, heartbeat, now.wall),
         };
+
         match record.last.as_ref().filter(|it| !it.is_well) {
             Some(failed) => {
                 let previous = record.last_failure.as_ref();
@@ -92,17 +94,20 @@ impl Heartbeats {
             }
             None => record.starts = open,
         }
+
         record.received_by(
             hash64(cx.members().name.as_bytes()),
             job.map(|job| &job.record),
             cx.members().missing().next().is_none(),
         );
+
         let is_paused = cx
             .known(target)
             .is_some_and(|it| cx.row(it.slot).is_paused());
         if is_paused || Defect::SuccessHidesFailure.is_in(cx.defect) {
             record.settle_failure();
         }
+
         self.set_job(cx, target, record, true);
         true
     }

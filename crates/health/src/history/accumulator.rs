@@ -151,10 +151,12 @@ impl Accumulator {
             self.counted.is_partial |=
                 i64::from(self.omitted_ms) > millis(self.terms.good_for) * 3 / 2;
         }
+
         self.advance(seen.at);
         (self.is_owner, self.is_excluded, self.inherited) = (true, !seen.counts, None);
         self.has_passed = seen.passed.is_some();
         self.enter(seen.state);
+
         // A result that leaves the state unknown adds no uptime, so it does not end a gap in the history.
         if seen.counts && seen.state != State::Unknown || seen.is_excused || self.checked.is_none()
         {
@@ -162,11 +164,13 @@ impl Accumulator {
         }
         let expiry = Wall(seen.at.0.saturating_add(millis(self.terms.good_for)));
         self.excused_until = if seen.is_excused { expiry } else { Wall(0) };
+
         if !seen.counts {
             self.until = seen.at;
             return;
         }
         self.until = expiry;
+
         if !matches!(seen.state, State::Up | State::Down) || self.terms.content.is_zero() {
             return;
         }
@@ -177,6 +181,7 @@ impl Accumulator {
             Some(_) | None => 0,
         };
         self.content = (self.content.0 + points, self.content.1 + 1);
+
         if let Some(took) = seen.passed.filter(|_| seen.state == State::Up) {
             let step = Step::of(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
             match self.times.binary_search_by_key(&step, |(step, _)| *step) {

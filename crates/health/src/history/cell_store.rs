@@ -59,6 +59,7 @@ impl CellStore {
             }
             Key::Free => {}
         });
+
         let mut cell_store = Self {
             pager,
             // A restored backup may list a target at two locations. The higher location has the newer
@@ -72,6 +73,7 @@ impl CellStore {
             stale: BTreeSet::new(),
             defect,
         };
+
         for (group, used) in used {
             for location in locations_of(group).filter(|location| !names.contains_key(location)) {
                 // No target uses this location. Clear leftover history, or the next target would inherit it.
@@ -84,6 +86,7 @@ impl CellStore {
                 cell_store.free.insert(location);
             }
         }
+
         cell_store.rebuild();
         cell_store
     }

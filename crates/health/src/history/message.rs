@@ -224,6 +224,7 @@ impl Message {
         let Some((tag, mut r)) = fields.field()? else {
             return Ok(None);
         };
+
         let mut message = match tag {
             1 => Self::Cells(get_records(&mut r)?),
             2 => {
@@ -239,11 +240,13 @@ impl Message {
                 if count > SLICES_MAX {
                     return Err(DecodeError::TooLong);
                 }
+
                 let mut slices = Vec::new();
                 for _ in 0..count {
                     let ring = get_ring(&mut r)?;
                     slices.push((ring, r.small("from")?, r.small("to")?));
                 }
+
                 let mut names = Vec::new();
                 while !r.is_empty() {
                     names.push(fixed(&mut r)?);
@@ -253,6 +256,7 @@ impl Message {
             4 => Self::Response(fixed(&mut r)?, get_records(&mut r)?),
             _ => return Ok(None),
         };
+
         let records = match &mut message {
             Self::Cells(records) | Self::Response(_, records) => &mut records[..],
             Self::Pull(_) | Self::Request(..) => &mut [],
@@ -265,6 +269,7 @@ impl Message {
                 .for_each(|record| record.cell.has_exclusion = true);
             return Ok(Some((message, None)));
         };
+
         let extension = Extension::get(r, records)?;
         Ok(Some((message, Some(extension))))
     }

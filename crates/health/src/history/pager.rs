@@ -85,9 +85,11 @@ impl Pager {
             is_urgent: false,
             defect,
         };
+
         if size > 0 {
             pager.open_header();
         }
+
         for position in 0..pager.end {
             let Ok(block) = pager.read(position) else {
                 // The read error may be temporary, so do not mark the block's position as free.
@@ -112,6 +114,7 @@ impl Pager {
                 }
             }
         }
+
         pager
     }
 

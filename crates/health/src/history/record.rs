@@ -55,6 +55,7 @@ impl History {
                 self.update(slot, at, |accumulator| {
                     accumulator.seen(&Seen { at, ..seen })
                 });
+
                 if let Some(name) = self
                     .at(slot)
                     .filter(|_| seen.counts)
@@ -79,6 +80,7 @@ impl History {
                     .estimate_last_check(at, good_for)
                     .max(since)
                     .min(at);
+
                 if let Some(accumulator) = self.at(slot) {
                     accumulator.resume(checked, is_excused);
                 }
@@ -103,6 +105,7 @@ impl History {
                 if to == State::Down && is_old && accumulator.is_some_and(|it| it.sees_up(now)) {
                     return;
                 }
+
                 // The state change may be old, or timed by another node's clock. Clamp `at` to this period.
                 let at = self
                     .corrected_time(at)

@@ -152,6 +152,7 @@ impl History {
         if this.layout == layout {
             return;
         }
+
         if let Some(ledger) = &mut self.ledger {
             ledger.set_layout(&layout);
         }
@@ -164,18 +165,21 @@ impl History {
             self.checkpoint_at = self.now;
             self.gaps.peer_returned(self.wall);
         }
+
         this.links
             .retain(|peer, _| this.layout.peers.binary_search(peer).is_ok());
         self.clock.retain(|peer| this.links.contains_key(peer));
         for peer in &this.layout.peers {
             this.links.entry(Arc::clone(peer)).or_default().share = 0;
         }
+
         let mut has_gained = this.layout.is_joined && !old.is_joined;
         // A starting node loads its targets before it meets the peers that hold their history. When the node
         // first meets peers, it therefore waits for the history of all its targets, not only of new ones.
         let was_apart = old.peers.is_empty() || this.joined_at.is_none();
         this.share = 0;
         this.incoming.retain(|name| this.layout.is_mine(*name));
+
         for name in this.layout.names().collect::<Vec<u64>>() {
             this.for_replicas(name, |_, link| link.share = link.share.wrapping_add(name));
             if this.layout.is_mine(name) {
@@ -191,6 +195,7 @@ impl History {
                 this.offer(location, name, None);
             }
         }
+
         if has_gained {
             this.links.values_mut().for_each(Link::unsettle);
         }
@@ -264,6 +269,7 @@ impl History {
             link.request = Some(request);
             self.replication.links.insert(peer, link);
         }
+
         let is_repair_pending = self.has_new_losses();
         let this = &mut self.replication;
         let is_settled = this.links.values().all(|link| link.is_settled);
@@ -283,6 +289,7 @@ impl History {
                 pager.header.is_replica = true;
             }
         }
+
         let is_done = is_settled || Defect::ReadyAtOnce.is_in(self.defect);
         this.is_ready |= this.ready_by().is_some_and(|limit| is_done || now >= limit);
     }
@@ -295,6 +302,7 @@ impl History {
     ) -> Request {
         let number = self.next_number();
         let is_poll = link.backlog() == 0;
+
         // Requests alternate between checksums to compare (an offer) and history data. The first request is
         // always an offer, because the response shows whether the peer runs an older release.
         let is_offer = link.session.is_none()
@@ -306,6 +314,7 @@ impl History {
         } else {
             !link.wanted.is_empty()
         };
+
         let mut message = Message::Request(number, Vec::new(), Vec::new());
         if is_offer {
             let window = |ring: Ring| {
@@ -328,6 +337,7 @@ impl History {
         } else {
             message = Message::Cells(self.next_records(link));
         }
+
         extension.number = number;
         Request {
             number,
@@ -405,9 +415,11 @@ impl History {
         if (self.ledger.as_mut()).is_some_and(|it| it.receive(peer, bytes)) {
             return;
         }
+
         let Ok(Some((message, extension))) = Message::decode(bytes) else {
             return;
         };
+
         // Every release sends a query without an extension, so a query does not reveal the release.
         if let Some(ledger) = self.ledger.as_mut().filter(|_| !Message::is_read(bytes)) {
             ledger.note_release(peer, extension.as_ref().is_some_and(|it| it.has_ledger));
@@ -415,6 +427,7 @@ impl History {
         if let Some(extension) = &extension {
             self.set_session(peer, Some(extension.session));
         }
+
         match (message, extension) {
             (Message::Cells(records), Some(extension)) => {
                 self.store(records);
@@ -507,8 +520,10 @@ impl History {
         let Some(request) = link.request.take_if(|request| request.number == number) else {
             return;
         };
+
         let is_stalled = this.is_ready && now.since(this.progress_at) > STALLED;
         link.poll_at = now + if is_stalled { POLL * 8 } else { POLL };
+
         if let Some(response) = response {
             link.wanted
                 .extend(response.wanted.into_iter().take(4 * GROUP).rev());
@@ -522,12 +537,14 @@ impl History {
             }
             return;
         }
+
         link.wanted.extend(
             request
                 .offered
                 .iter()
                 .flat_map(|name| Ring::ALL.map(|ring| (*name, ring))),
         );
+
         let lacking: Vec<(u64, u32)> = this
             .incoming
             .range(link.pull_from..)
@@ -542,6 +559,7 @@ impl History {
                 Message::Pull(lacking).encode(),
             ));
         }
+
         self.set_session(peer, None);
     }
 }

@@ -196,6 +196,7 @@ impl Catalogue {
         if known.is_none() && definition.is_none() {
             return (Slot::default(), None, None);
         }
+
         let slot = known.map_or_else(|| self.take_slot(name), |entry| entry.slot);
         let shown = || rows.get(slot).map(Row::definition);
         let Sources { file, api } = self.sources[slot.index()];
@@ -208,6 +209,7 @@ impl Catalogue {
             (false, true) => (None, shown()),
             (false, false) => (None, None),
         };
+
         let was_in_file = file.is_some();
         let before = self.winner(file.as_ref(), api.as_ref());
         match source {
@@ -215,6 +217,7 @@ impl Catalogue {
             Source::Api => api = definition,
         }
         let after = self.winner(file.as_ref(), api.as_ref());
+
         if !is_zone_check(name) {
             self.in_file = self.in_file + usize::from(file.is_some()) - usize::from(was_in_file);
         }
@@ -222,12 +225,14 @@ impl Catalogue {
             file: file.is_some(),
             api: api.is_some(),
         };
+
         if let (Some(file), Some(api), Some(after)) = (file, api, &after) {
             match after.source {
                 Source::File => self.shadowed_by_file.insert(slot, api),
                 Source::Api => self.set_aside.insert(slot, file),
             };
         }
+
         if after.is_none() {
             self.remove_from_index(name, rows);
             self.free.push(slot);

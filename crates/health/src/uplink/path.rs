@@ -377,16 +377,19 @@ impl Path {
             self.round_at = None;
             return;
         }
+
         let is_late = |it: &Witness| it.deadline().is_some_and(|at| at <= now);
         while let Some(peer) = self.witnesses.iter().position(is_late) {
             if self.record(now, peer, &Connection::Failed("".into())) {
                 self.request(false);
             }
         }
+
         let is_old = |at: Option<Time>| at.is_none_or(|at| now >= at + RECHECK);
         let is_retest = self.is_cut() && is_old(self.last_round);
         let is_round = self.round_at.take_if(|at| *at <= now).is_some() || is_retest;
         self.last_round = if is_round { Some(now) } else { self.last_round };
+
         let is_open = self.is_round_open();
         let most = PROBED.max(self.suspects().count());
         let is_strict = self.is_lost() || self.is_lossy(now);
@@ -395,6 +398,7 @@ impl Path {
         let needs_silent = self.level == Level::Lost && all.iter().all(Witness::is_target);
         let is_probed = |it: &&Witness| it.is_target() && it.is_running();
         let mut running = all.iter().filter(is_probed).count();
+
         for it in all.iter_mut().rev() {
             let is_next = is_open && running < most && it.contacted < self.last_round;
             let is_due = if it.is_target() {
@@ -407,6 +411,7 @@ impl Path {
                 self.outputs.extend(it.start(now, false, is_strict));
             }
         }
+
         // The hosts that were silent may have been removed from the config.
         let is_empty = !all.iter().any(|it| it.is_target() || it.has_failed());
         if is_empty && self.is_cut() {

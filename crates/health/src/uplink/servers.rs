@@ -32,6 +32,7 @@ impl Uplink {
             }
         }
         servers.extend(self.sinks.iter().cloned().map(|it| (Some(it.0), it.1)));
+
         let mut wanted: Vec<(PathId, Witness)> = Vec::new();
         for (peer, name, address) in self.peers.iter().cloned() {
             if let Some((id, host)) = self.locate(address)
@@ -40,6 +41,7 @@ impl Uplink {
                 wanted.push((id, Witness::new(Contact::Peer(peer), Some(name), host)));
             }
         }
+
         for (name, server) in servers {
             // A server counts as public until a test has found its address.
             let through = server.proxy.as_ref().map(|it| vec![self.through(it)]);
@@ -51,6 +53,7 @@ impl Uplink {
                 }
             }
         }
+
         for (id, path) in &mut self.paths {
             path.witnesses.retain(|it| {
                 let is_same = |(on, new): &mut (PathId, Witness)| {
@@ -59,6 +62,7 @@ impl Uplink {
                 it.is_target() || wanted.extract_if(.., is_same).next().is_some()
             });
         }
+
         for (id, mut new) in wanted {
             if new.is_server() {
                 self.outputs.extend(new.start(now, false, false));

@@ -183,6 +183,7 @@ impl Witness {
         let Some(mut test) = self.test.take() else {
             return false;
         };
+
         let (response, misses) = match result {
             Connection::Untestable => return false,
             Connection::Refused if is_forgeable => {
@@ -201,9 +202,11 @@ impl Witness {
             Some(_) => self.losses.saturating_sub(2),
             None => LOSSES_MAX.min(self.losses + 1),
         };
+
         if std::mem::take(&mut test.is_brief) && response.is_some() && response == self.finding {
             return false;
         }
+
         (test.misses, test.needed) = (test.misses + misses, test.needed - u8::from(misses == 0));
         test.has_response |= !matches!(result, Connection::Failed(_));
         let finding = match response {
@@ -215,6 +218,7 @@ impl Witness {
                 return false;
             }
         };
+
         if finding != Finding::Responds && self.finding != Some(finding) && !self.is_silent() {
             self.failed = Some(test.started);
         }

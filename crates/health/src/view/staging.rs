@@ -182,6 +182,7 @@ impl Staging {
     pub(crate) fn show(&mut self, rows: &Rows) -> Shown {
         let ready = std::mem::take(&mut self.ready);
         self.is_ready = false;
+
         let has_changed = !ready.changes.is_empty()
             || !ready.owners.is_empty()
             || ready.pauses.is_some()
@@ -192,6 +193,7 @@ impl Staging {
             let complete = self.mark_shown(&ready.changes);
             let version = self.ready_version;
             let view = self.view.settled(version, ready.changes, rows, &complete);
+
             for (slot, _) in &ready.owners {
                 let waiting = self
                     .pending_owners
@@ -203,6 +205,7 @@ impl Staging {
                     self.pending_owners.remove(slot);
                 }
             }
+
             let mut view = view.with_owners(ready.owners).with_pauses(ready.pauses);
             if let Some(notices) = ready.notices {
                 view.notices = notices;
@@ -212,6 +215,7 @@ impl Staging {
                 None => view,
             });
         }
+
         Shown {
             view: has_changed.then(|| Arc::clone(&self.view)),
             events: ready.events,

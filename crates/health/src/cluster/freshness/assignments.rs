@@ -113,12 +113,14 @@ impl Assignments {
             }
             self.counted.resize(slot.index() + 1, NONE);
         }
+
         let foreign = if class == NONE { 0 } else { foreign };
         let before = std::mem::replace(&mut self.counted[slot.index()], class);
         let was_foreign = self.replace_foreign(slot, foreign);
         if (before, was_foreign) == (class, foreign) {
             return None;
         }
+
         self.epoch += 1;
         let hash = hash64(name.as_bytes());
         if before.0 != NOBODY {
@@ -132,12 +134,14 @@ impl Assignments {
                 .wrapping_sub(checksum_term(hash, was_foreign));
             assignment.set_sum(now, self.epoch, sum);
         }
+
         if class.0 != NOBODY {
             let assignment = self.assignments.entry(class).or_default();
             assignment.count += 1;
             let sum = assignment.sum.wrapping_add(checksum_term(hash, foreign));
             assignment.set_sum(now, self.epoch, sum);
         }
+
         Some(self.epoch)
     }
 

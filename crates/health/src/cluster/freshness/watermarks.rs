@@ -147,6 +147,7 @@ impl Watermarks {
         let key = (watermark.owner, watermark.interval, watermark.basis);
         let at = Dated::ago(now, watermark.age);
         let known = self.newest.get(&key);
+
         // At equal versions, the order is unknown. A pending watermark gives way, because its checksum may
         // be from an assignment that this node has missed, and would never match.
         let wins_tie = |known: &Received| {
@@ -155,6 +156,7 @@ impl Watermarks {
             old.origin == new.origin && old.seq < new.seq
                 || old == new && self.pending.contains(&key)
         };
+
         let is_newer = |known: &Received| {
             if known.sum == watermark.sum && at <= known.at.plus(SLACK) {
                 // The new watermark has the same checksum and no later time, so keep it only if it excludes
@@ -169,6 +171,7 @@ impl Watermarks {
         if !known.is_none_or(is_newer) {
             return false;
         }
+
         let known_queued = known.is_some_and(|known| known.queued);
         let is_new = known.is_none();
         if is_new && self.newest.len() >= WATERMARKS_MAX {
@@ -178,6 +181,7 @@ impl Watermarks {
             self.dropped += 1;
             return false;
         }
+
         let received = Received {
             at,
             sum: watermark.sum,

@@ -56,6 +56,7 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if manifest.revision == 0 {
         return Some(most_common);
     }
+
     let holders = files.iter().filter(|file| file.is_in(manifest)).count();
     if manifest.root.is_young(input.now) {
         let votes = files
@@ -70,13 +71,16 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
         let has_won = !most_common.is_in(manifest) && votes > holders + absent.count();
         return has_won.then_some(most_common);
     }
+
     if holders > 0 || input.living.contains(&FileState::Unknown) || !input.is_majority {
         return None;
     }
+
     // Only a file that changed after the current revision was made can replace the revision, because older
     // files already lost to it. Revision numbers are timestamps, like the change time `file.since`.
     let is_newer = |file: &&PartChecksums| file.since > manifest.revision;
     let supports = |file: &PartChecksums| is_newer(&file) && file.is_same(&most_common);
+
     // Accept the most common file content if an edit on some node produced it. If only newly joined nodes
     // brought that content, a rollout may be under way. In that case, wait until every live node's file
     // either has that content or is newer than the revision.
@@ -86,6 +90,7 @@ pub(crate) fn choose(input: &ChoiceInput<'_>) -> Option<PartChecksums> {
     if !(input.edits.iter().any(supports) || is_rolled_out && files.iter().any(supports)) {
         return None;
     }
+
     let newest_change = files.iter().filter(is_newer).map(|file| file.since).max()?;
     let may_come_back = |absent: &Absent| {
         let is_recent = input.now.saturating_sub(absent.since) < ABSENCE_GRACE;

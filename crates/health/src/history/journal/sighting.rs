@@ -223,6 +223,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
             SightingFact::Seen(..) | SightingFact::Ended(_) => {}
         }
     }
+
     let mut all: Vec<(Topic, Incident)> = Vec::new();
     for ((topic, began), (sighting, notifications, acknowledgements)) in sightings {
         // The clock of the node that recorded the end may be behind the observer's.
@@ -230,6 +231,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
         let Some((node, cause)) = sighting.seen else {
             continue;
         };
+
         let observation = Observation {
             summary: Some(cause.summary),
             detail: cause.detail.map(Into::into),
@@ -247,6 +249,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
             notifications,
             acknowledgements,
         };
+
         match all.last_mut() {
             Some((of, last)) if *of == topic && began.0 <= last.until().0.saturating_add(1) => {
                 join(last, incident);
@@ -254,6 +257,7 @@ pub(super) fn assemble(entries: impl Iterator<Item = SightingEntry>) -> Vec<Inci
             _ => all.push((topic, incident)),
         }
     }
+
     let mut all = Vec::from_iter(all.into_iter().map(|(_, incident)| incident));
     for incident in &mut all {
         incident.notifications.sort_by_key(|(at, _)| *at);

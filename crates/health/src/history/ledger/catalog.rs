@@ -115,6 +115,7 @@ impl Catalog {
             && self.token.1 == counts.paused
             && (self.token.2 == counts.unknown || !self.has_new);
         let overrules = own.is_some() && latest.is_some() && !is_mine;
+
         let is_early = own.is_some() && waited < COMPARE_EACH * view.len() as u32
             || is_mine && is_same && waited < COMPARE_EVERY
             || overrules
@@ -124,11 +125,13 @@ impl Catalog {
         if is_early {
             return None;
         }
+
         self.token = (view.placement().clone(), counts.paused, counts.unknown);
         self.pauses = Arc::clone(view.pauses());
         (self.compared_at, self.has_new) = (now, false);
         let before = self.list.take().filter(|_| is_mine);
         let before = before.map(|(_, list)| list).unwrap_or_default();
+
         let mut list = Vec::with_capacity(view.len());
         let mut changed = Vec::new();
         for row in view.rows(None) {
@@ -140,15 +143,18 @@ impl Catalog {
         }
         list.sort_unstable();
         let sum = list.iter().fold(0, |sum, it| it.1.wrapping_add(sum));
+
         let is_gone = |name: &u64| list.binary_search_by_key(name, |it| it.0).is_err();
         let deleted = Vec::from_iter(before.iter().map(|it| it.0).filter(is_gone));
         self.list = Some((sum, list));
+
         if let Some((at, _)) = latest.filter(|it| it.1 == sum && !(is_mixed && own.is_some())) {
             if !is_mine || foreign == at {
                 self.agreed_at = at;
             }
             return None;
         }
+
         if overrules {
             self.overruled_at = Some(now);
         }
@@ -157,6 +163,7 @@ impl Catalog {
         if !is_mine {
             self.agreed_at = foreign;
         }
+
         let changed = changed.into_iter();
         let first = [Record::Checksum(at, sum)].into_iter();
         let records = first

@@ -51,6 +51,7 @@ impl Lineages {
             events.extend(all.map(|(at, event)| (at, event, part.log, position)));
         }
         events.sort_unstable();
+
         let mut lineages = Self::default();
         // The parts that have said which list they keep, with their logs. Release 0.3.0 does not say so.
         let mut holders = BTreeMap::<u64, u32>::new();

@@ -214,6 +214,7 @@ impl Encoder {
             w.raw(&name.to_le_bytes());
             w.signed(at - base.0);
         };
+
         match record {
             Record::Mark(mark) => w.field(1, |w| mark.put(w)),
             Record::Checksum(at, sum) => w.field(2, |w| of_target(w, *sum, at.0)),

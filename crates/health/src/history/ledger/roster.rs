@@ -321,6 +321,7 @@ impl Roster {
             .values()
             .map(|(member, _)| member)
             .filter(|it| it.until.is_none());
+
         let mut recorded = Lineup::new();
         for member in open.clone() {
             recorded
@@ -331,6 +332,7 @@ impl Roster {
         if recorded == *lineup {
             return Vec::new();
         }
+
         // A service that has taken all its targets from another one may be the first step of a rename.
         let is_offshoot = |new: &Arc<str>, old: &Arc<str>| {
             recorded[new]
@@ -339,6 +341,7 @@ impl Roster {
         };
         let mut renames = renames(&recorded, lineup, is_offshoot);
         renames.retain(|_, _| self.renames.len() < RENAMES_MAX);
+
         let new_name_of = |key: &Key| {
             let name = name_of(key);
             renames
@@ -347,6 +350,7 @@ impl Roster {
                 .cloned()
                 .unwrap_or(name)
         };
+
         let mut records = Vec::from_iter(renames.iter().map(|(from, to)| {
             let rename = Rename {
                 page: Arc::clone(page),
@@ -356,6 +360,7 @@ impl Roster {
             };
             Record::Rename(Box::new(rename))
         }));
+
         let mut staying = BTreeSet::new();
         for member in open {
             let service = new_name_of(&member.key);
@@ -371,6 +376,7 @@ impl Roster {
                 })));
             }
         }
+
         let known = BTreeSet::from_iter(self.members.keys().map(new_name_of));
         let public = BTreeSet::from_iter(recorded.values().flatten());
         for (service, targets) in lineup {
@@ -388,6 +394,7 @@ impl Roster {
                 })));
             }
         }
+
         records
     }
 

@@ -316,6 +316,7 @@ impl Course {
         let mut total = Counter::default();
         let mut rows = Vec::<(K, Counter, &Arc<Profile>)>::new();
         let mut folds = Vec::new();
+
         for stretch in &self.stretches {
             let profile = &stretch.profile;
             let inside = stretch.within(range, self.now);
@@ -324,6 +325,7 @@ impl Course {
             let Some(key) = is_reported.then(|| row_of(profile)).flatten() else {
                 continue;
             };
+
             let index = rows.iter().position(|it| it.0 == key).unwrap_or_else(|| {
                 rows.push((key, Counter::default(), profile));
                 rows.len() - 1
@@ -331,12 +333,14 @@ impl Course {
             rows[index].1.add(&addend);
             rows[index].2 = profile;
             total.add(&addend);
+
             if is_fold(stretch) {
                 folds.push((inside, Arc::clone(profile)));
             } else {
                 walk.list(profile);
             }
         }
+
         let is_young = self.first_check.is_none_or(|at| at > range.from + SLACK);
         let finish = |mut tally: Tally| {
             tally.targets = 1;

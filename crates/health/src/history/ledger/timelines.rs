@@ -180,6 +180,7 @@ impl Timelines {
         let part = &context.excerpt.parts[position];
         let reach = &context.reaches[position];
         let lacks_zones = part.zone.is_none() && self.following_any_zone.contains(&name);
+
         // The phase, and the entry and time at which it began.
         let mut open: Option<(Phase, &Entry, Wall)> = None;
         for entry in entries {
@@ -228,6 +229,7 @@ impl Timelines {
                 Fact::Delete => self.add_change(name, entry.at, Change::Delete),
             }
         }
+
         if let Some((phase, start, since)) = open {
             self.add_phase(
                 name,
