@@ -185,6 +185,7 @@ impl Group {
         let keys = self.keys();
         let lead = view.lead.as_ref().map(|lead| lead.revision);
         let guard = unchanged(keys.at(&RecordId::Lead), lead);
+
         let floor = self.floor_step(view, view.largest_token());
         let mut phases = BTreeMap::from([(Phase::Floor, Vec::from_iter(floor))]);
         let delete = |step: Step, entry: &Entry| {
@@ -194,6 +195,7 @@ impl Group {
             .iter()
             .filter_map(|it| Some((keys.session_of(&it.key)?, it)));
         let heartbeats = BTreeMap::from_iter(heartbeats);
+
         for entry in entries {
             let step = delete(Step::default(), entry);
             let (phase, step) = match keys.parse(&entry.key) {
@@ -222,11 +224,13 @@ impl Group {
             };
             phases.entry(phase).or_default().push(step);
         }
+
         for steps in phases.values() {
             if !self.apply(Some(&guard), steps).await? {
                 return Ok(());
             }
         }
+
         // A member that found the settings when it joined does not create them. Earlier releases would then
         // never start work.
         let key = keys.at(&RecordId::Settings);

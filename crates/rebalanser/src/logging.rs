@@ -42,6 +42,7 @@ pub(crate) fn log_event(core: &Member, log_event: &LogEvent) {
         Some((session, None)) => session.to_string(),
         None => "none".to_owned(),
     };
+
     match log_event {
         // The watch may deliver an acquisition before its response, which hides the previous owner.
         LogEvent::Took(name, token, from) if *from == Some(core.session()) => {

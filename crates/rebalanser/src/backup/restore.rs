@@ -111,6 +111,7 @@ impl Saved {
         if self.deleted {
             warnings.push("the backup has only the token of this deleted group".to_owned());
         }
+
         if let (Some(saved), Some(kept)) = (self.settings, Settings::of(view))
             && saved != kept
         {
@@ -118,6 +119,7 @@ impl Saved {
                 "kept the current settings ({kept}), not the backup's ({saved})"
             ));
         }
+
         let differs = |(name, weight): &(&Name, &u32)| match view.resources.get(*name) {
             Some(seen) => seen.value.weight != **weight,
             None => view.is_declared(),
@@ -132,6 +134,7 @@ impl Saved {
                 "skipped {count} of the backup's resources, because {why}"
             ));
         }
+
         for (is_current, effect) in [
             (true, "restarts with larger tokens"),
             (
@@ -148,6 +151,7 @@ impl Saved {
                 warnings.push(format!("the work on {count} resources {effect}"));
             }
         }
+
         warnings
     }
 }
@@ -187,6 +191,7 @@ impl Group {
     fn restore_steps(&self, saved: &Saved, view: &View, floor: u64) -> Vec<Step> {
         let keys = self.keys();
         let create = |step: Step, id, value| step.change(None, Change::Put(keys.at(&id), value));
+
         // In a group with settings, a missing drain may have been undone on purpose. The drains are therefore
         // complete before the settings are written, in case the restore is interrupted.
         let drains = saved.drained.difference(&view.drained).cloned();
@@ -195,6 +200,7 @@ impl Group {
         if !steps.is_empty() {
             return steps;
         }
+
         if let Some(Settings { strategy, paused }) =
             saved.settings.filter(|_| view.charter.is_none())
         {
@@ -211,6 +217,7 @@ impl Group {
                 record::write(&settings),
             ));
         }
+
         let missing = saved.missing(view);
         let known = view.locks.keys().chain(view.resources.keys());
         for name in BTreeSet::from_iter(known.chain(missing.keys().copied())) {
@@ -224,6 +231,7 @@ impl Group {
             }
             steps.extend((!step.is_empty()).then_some(step));
         }
+
         steps
     }
 
