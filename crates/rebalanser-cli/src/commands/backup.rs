@@ -64,12 +64,14 @@ pub(crate) async fn restore(
     let invalid = |why: &dyn std::fmt::Display| {
         Failure::input(out::plain(&format!("cannot restore from {source}: {why}")))
     };
+
     let text = read(&arguments.file).map_err(|error| invalid(&error))?;
     let mut backup: Backup = text.parse().map_err(|error| invalid(&error))?;
     if let Some(name) = &arguments.group {
         backup = backup.only(name);
     }
     require_groups(&backup, arguments, &source)?;
+
     let restored = backup
         .restore(open(&arguments.connection)?, min_token)
         .await;
@@ -79,6 +81,7 @@ pub(crate) async fn restore(
             explain(error).text
         ))
     })?;
+
     if json {
         let object = |group: &Restored| {
             json!({
@@ -91,6 +94,7 @@ pub(crate) async fn restore(
         out::json(&Vec::from_iter(restored.iter().map(object)));
         return Ok(ExitCode::SUCCESS);
     }
+
     for Restored {
         name,
         added,

@@ -227,12 +227,14 @@ fn blocker(
             "no member is sending heartbeats, so the group has no coordinator; start a member";
         return obstacle("no_coordinator", message, remaining);
     }
+
     if silent.get(member) == Some(&Silence::Wait) {
         let message = format!(
             "{member} is unresponsive and runs with --silence wait; if it is down, run `rebalanser forget`"
         );
         return obstacle("member_silent", &message, remaining);
     }
+
     let unmovable: BTreeSet<Name> = view.cannot_move(member).into_iter().collect();
     let available: Vec<&Name> = present
         .filter(|(name, record)| {
@@ -250,6 +252,7 @@ fn blocker(
         }
         return obstacle("no_other_member", message, &stuck);
     }
+
     let fails_elsewhere = |name: &&Name| {
         let fails_on = |other: &&Name| view.failing_on(name).any(|on| on == *other);
         available.iter().all(fails_on)
@@ -260,6 +263,7 @@ fn blocker(
     if let Some(obstacle) = obstacle("fails_elsewhere", message, &failing) {
         return Some(obstacle);
     }
+
     let message = "no other member has capacity for them; start a member, or raise --max-resources";
     obstacle("no_capacity", message, &unmovable)
 }

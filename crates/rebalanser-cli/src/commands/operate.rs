@@ -60,6 +60,7 @@ pub(crate) async fn operate(command: &Operate, json: bool) -> Result<ExitCode, F
             set_strategy(location, (*strategy).into()).await?
         }
     };
+
     out::result(json, &text, &document);
     Ok(ExitCode::SUCCESS)
 }

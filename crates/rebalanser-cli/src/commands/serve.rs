@@ -172,12 +172,14 @@ impl Source for Report {
         metrics
             .gauge("rebalanser_log_ready", help)
             .value(self.readiness().is_ok());
+
         let Ok((it, _)) = self.get() else { return };
         if let Some(identity) = it.identity {
             let mut info =
                 metrics.gauge("rebalanser_log_info", "The identity of this server's log.");
             info.labeled(&[("identity", &identity.to_string())], 1);
         }
+
         let help = "The time to write and fsync one batch.";
         metrics.histogram("rebalanser_log_fsync_duration_seconds", help, &it.fsyncs);
         if let Some(free) = it.disk_free_bytes {
@@ -186,6 +188,7 @@ impl Source for Report {
                 .gauge("rebalanser_log_disk_free_bytes", help)
                 .value(free);
         }
+
         let voters = || it.servers.iter().filter(|server| server.is_voter);
         let all = voters().count();
         let reachable = voters().filter(|it| it.is_reachable).count();
@@ -214,6 +217,7 @@ impl Source for Report {
             ("failed_requests_total", it.failed_requests, "Requests that were declined or have an unknown outcome."),
             ("failed_handshakes_total", it.failed_handshakes, "Connections that ended during the handshake."),
         ];
+
         for (name, value, help) in values {
             let name = format!("rebalanser_log_{name}");
             if name.ends_with("_total") {

@@ -81,6 +81,7 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
         out::json(&status);
         return Ok(ExitCode::SUCCESS);
     }
+
     let served = status.resources.iter().filter(|r| r.served).count();
     let paused = if status.paused { ", paused" } else { "" };
     out::print(format!(
@@ -94,11 +95,13 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
     for line in &status.warnings {
         out::print(out::plain(line));
     }
+
     if !status.members.is_empty() {
         out::print("");
         let rows: Vec<_> = status.members.iter().map(Member::row).collect();
         out::table(["MEMBER", "STATE", "HOLDS", "SHARE", "MOST"], &rows);
     }
+
     if !status.resources.is_empty() {
         out::print("");
         let rows: Vec<_> = status.resources.iter().map(Resource::row).collect();
@@ -107,12 +110,14 @@ pub(crate) async fn status(group: &Group, json: bool) -> Result<ExitCode, Failur
         ];
         out::table(headings, &rows);
     }
+
     if !status.lost.is_empty() {
         out::print("");
         let row = |lost: &Lost| [lost.name.to_string(), lost.weight.to_string()];
         let rows: Vec<_> = status.lost.iter().map(row).collect();
         out::table(["LOST", "WEIGHT"], &rows);
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -146,6 +151,7 @@ impl Status {
         let lead = lead.and_then(|lead| view.name_of(lead.value.life));
         let resource = |name| Resource::of(view, silent, name);
         let resources: Vec<Resource> = view.resources.keys().map(resource).collect();
+
         let mut holds: BTreeMap<&Name, usize> = BTreeMap::new();
         for member in resources.iter().filter_map(|r| r.member.as_ref()) {
             *holds.entry(member).or_default() += 1;
@@ -168,6 +174,7 @@ impl Status {
                 .contains(name)
                 .then(|| Progress::of(view, silent, name)),
         });
+
         let settings = view.charter.as_ref().map(|settings| &settings.value);
         let lost = view.lost().map(|(name, weight)| Lost {
             name: name.clone(),
@@ -183,6 +190,7 @@ impl Status {
             declared: view.is_declared(),
             lost: lost.collect(),
         };
+
         status.warnings = status.group_warnings(silent);
         status.warnings.extend(view.warnings());
         status

@@ -65,18 +65,22 @@ pub(crate) fn guard(
     if let Ok(Ok(mark)) = std::env::var(MARK_VARIABLE).map(|mark| mark.parse()) {
         Mark(mark).apply();
     }
+
     ignore_signals()?;
     adopt_orphans();
+
     let mut control = socket(stdin())?;
     let streams = piped.then(|| Ok([socket(stdout())?, socket(stdout())?]));
     let streams = streams.transpose()?;
     let (sender, messages) = channel();
     listen(socket(stdin())?, sender.clone());
+
     // `run` has died or was paused since it started this guard.
     let until = match messages.recv() {
         Ok(Message::Until(until)) if !until.has_come() => until,
         _ => return Ok(ExitCode::from(KILLED)),
     };
+
     let mut child = Command::new(own_program().map_err(Failure::other)?);
     child.args(["become", "--"]).args(command);
     child.stdin(Stdio::null()).process_group(0);
@@ -87,6 +91,7 @@ pub(crate) fn guard(
     let pid = Pid::from_child(&child);
     // `run` may be gone already.
     let _ = writeln!(control, "{}", pid.as_raw_nonzero());
+
     let code = std::panic::catch_unwind(AssertUnwindSafe(|| {
         if let Some(streams) = streams {
             relay(&mut child, streams, control);
@@ -94,6 +99,7 @@ pub(crate) fn guard(
         thread::spawn(move || reap(&sender));
         watch(pid, until, &messages)
     }));
+
     // Starting a thread panics at the limit of processes. An exit code would report that the command is gone.
     Ok(ExitCode::from(
         code.unwrap_or_else(|_| std::process::abort()),

@@ -84,8 +84,10 @@ pub(crate) async fn run(
         progress: setup.progress_deadline.map(ProgressDeadline::for_command),
     };
     let stop_budget = config.stop_budget;
+
     let files = raise_files();
     let mut signals = Signals::new()?;
+
     let mut joined = None;
     // After a signal, a member that is still joining leaves like any other.
     let is_signaled = tokio::select! {
@@ -95,6 +97,7 @@ pub(crate) async fn run(
     let Some((member, mut events)) = joined else {
         return Ok(ExitCode::SUCCESS);
     };
+
     events.defer_acknowledgements();
     let template = Template {
         command: run.command.clone(),
@@ -113,6 +116,7 @@ pub(crate) async fn run(
             setup.progress_files.take(),
         )),
     };
+
     let is_signaled = is_signaled
         || tokio::select! {
             _ = setup.declaring(&member, observer, member.ended()) => false,

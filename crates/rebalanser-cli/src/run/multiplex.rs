@@ -156,6 +156,7 @@ impl Supervisor {
                 child.unwritten = self.ledger.next_batch();
                 child.progress = Instant::now();
             }
+
             let input = child.input.as_mut().filter(|_| !child.unwritten.is_empty());
             tokio::select! {
                 () = sleep_until(next_tick) => next_tick = self.tick(&mut child).await,
@@ -182,6 +183,7 @@ impl Supervisor {
                 },
             }
         };
+
         self.log_exit(code, child.guarded.time_left().is_zero());
         let ended = child.closed.map_or_else(Instant::now, |(closed, _)| closed);
         child.guarded.finish(code).await;

@@ -185,6 +185,7 @@ impl Ledger {
             has_died,
             ..
         } = std::mem::replace(self, next);
+
         // The guard kills one margin early, and its clock may be slightly faster.
         let is_overdue = held
             .values()
@@ -193,6 +194,7 @@ impl Ledger {
             |start: &Instant| !is_overdue && crashed.saturating_duration_since(*start) < WINDOW;
         let recent = sent.values().filter(|start| is_recent(start)).count();
         let is_isolated = is_overdue || (0 < recent && recent < sent.len());
+
         let mut crashes = BTreeMap::new();
         let mut unstarted = Vec::new();
         for (key, work) in held.into_iter().filter(|(_, work)| !work.is_stopped()) {
@@ -205,6 +207,7 @@ impl Ledger {
                 }
                 _ => {}
             }
+
             match was_recent {
                 Some(false) if is_isolated => work.mark_completed(),
                 // No child has seen this token, so the next one can have it.
@@ -212,6 +215,7 @@ impl Ledger {
                 _ => work.mark_failed(),
             }
         }
+
         self.suspects = Suspects::new(crashes);
         for work in unstarted {
             self.apply(Event::Start(work));
