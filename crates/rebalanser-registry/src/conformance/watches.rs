@@ -12,9 +12,11 @@ use super::steps::{assert_put, batch, delete, events, next, put, read, text, wri
 pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
     const WRITERS: usize = 4;
     const EACH: usize = 40;
+
     let prefix: Key = "order/".into();
     let (start, _) = read(&*subject.registry, &prefix).await;
     let mut watch = subject.registry.watch(prefix.clone(), start);
+
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
             let registry = [&subject.registry, &subject.other][writer % 2].clone();
@@ -34,6 +36,7 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
             })
         })
         .collect();
+
     let mut state = BTreeMap::new();
     let mut last = start;
     let mut puts = 0;
@@ -55,11 +58,13 @@ pub(super) async fn events_come_in_order_and_whole(subject: Arc<Subject>) {
             };
         }
     }
+
     for writer in writers {
         writer.await.expect("a writer");
     }
     let (revision, entries) = read(&*subject.registry, &prefix).await;
     assert!(revision >= last);
+
     // The last deletions may still be on their way.
     while !state.values().eq(&entries) {
         for event in batch(&mut watch).await {

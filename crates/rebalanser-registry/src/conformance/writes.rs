@@ -10,12 +10,14 @@ use super::steps::{delete, op, put, read, text, write, written};
 pub(super) async fn all_changes_are_made_or_none(subject: Arc<Subject>) {
     let registry = &*subject.registry;
     let first = written(registry, vec![put("all/a", "1"), put("all/b", "1")]).await;
+
     let compares = vec![
         Compare::Absent("all/c".into()),
         Compare::Absent("all/a".into()),
         Compare::Unchanged("all/b".into(), first),
     ];
     let reply = write(registry, compares, vec![put("all/c", "2"), delete("all/b")]).await;
+
     let Reply::Refused { revision, present } = reply else {
         panic!("{reply:?}")
     };
@@ -29,6 +31,7 @@ pub(super) async fn all_changes_are_made_or_none(subject: Arc<Subject>) {
         [None, Some(("all/a", first)), Some(("all/b", first))]
     );
     assert_eq!(read(registry, "all/").await.1.len(), 2);
+
     // The same key may be compared and changed, and what is missing may be deleted.
     let compares = vec![
         Compare::Absent("all/c".into()),
@@ -39,6 +42,7 @@ pub(super) async fn all_changes_are_made_or_none(subject: Arc<Subject>) {
         panic!("refused")
     };
     assert!(second > first);
+
     let (revision, entries) = read(&*subject.other, "all/").await;
     let entries: Vec<_> = entries
         .iter()

@@ -25,6 +25,7 @@ pub(super) async fn execute(client: &Client, op: &Op) -> Result<Reply, etcd::Err
         }
         Op::Write { compares, changes } => (compares, changes),
     };
+
     let hold = compares.iter().map(|compare| match compare {
         Compare::Absent(key) => etcd::Compare::version(&**key, CompareOp::Equal, 0),
         Compare::Unchanged(key, revision) => {
@@ -43,11 +44,13 @@ pub(super) async fn execute(client: &Client, op: &Op) -> Result<Reply, etcd::Err
         .when(hold.collect::<Vec<_>>())
         .and_then(then.collect::<Vec<_>>())
         .or_else(look.collect::<Vec<_>>());
+
     let done = client.txn(txn).await?;
     let revision = revision_of(done.header());
     if done.succeeded() {
         return Ok(Reply::Written(revision));
     }
+
     let present = done
         .op_responses()
         .into_iter()
@@ -142,6 +145,7 @@ pub(super) fn classify(error: &etcd::Error) -> Failure {
     };
     let message = status.message().to_owned();
     let is_any = |texts: &[&str]| texts.iter().any(|text| is(error, text));
+
     if is_any(&[
         "user name is empty",
         "authentication failed",
@@ -150,6 +154,7 @@ pub(super) fn classify(error: &etcd::Error) -> Failure {
     ]) {
         return Refusal::Denied(message).into();
     }
+
     if is_any(&[
         "revision of auth store is old",
         "authentication is not enabled",
@@ -158,6 +163,7 @@ pub(super) fn classify(error: &etcd::Error) -> Failure {
     {
         return Failure::Unsent(message);
     }
+
     // Not a refusal: etcd's `quotaApplierV3` applies the write that crosses the quota, and then returns this error.
     if is(error, "database space exceeded") {
         return Failure::Final(Error::Unknown(format!(
@@ -165,6 +171,7 @@ pub(super) fn classify(error: &etcd::Error) -> Failure {
             super::growth::WHEN_FULL
         )));
     }
+
     if is(error, "too many operations") {
         return Refusal::Invalid(format!(
             "{message}; raise etcd's --max-txn-ops to {}",
@@ -175,6 +182,7 @@ pub(super) fn classify(error: &etcd::Error) -> Failure {
     if is_any(&["request is too large", "received message larger than max"]) {
         return Refusal::Invalid(format!("{message}; raise etcd's --max-request-bytes")).into();
     }
+
     match status.code() {
         Code::InvalidArgument => Refusal::Invalid(message).into(),
         _ => Failure::Unknown(message),

@@ -126,6 +126,7 @@ impl Formation {
     ) -> Result<String, String> {
         let mut pending = None;
         let mut provisional = None;
+
         for address in candidates {
             let found = views
                 .contacts()
@@ -145,10 +146,12 @@ impl Formation {
                 Some(_) => self.own = Some(address.clone()),
                 None => {}
             }
+
             if own.is_empty() && others.is_empty() && views.is_connecting(address) {
                 pending = Some(address);
             }
         }
+
         match (self.own.as_ref().or(provisional), pending) {
             (Some(own), _) => Ok(own.clone()),
             (None, Some(address)) => Err(format!("connecting to {address}")),
@@ -173,6 +176,7 @@ impl Formation {
                 listed.join(",")
             ));
         }
+
         let missing = unreachable(views, listed);
         if !missing.is_empty() {
             return Err(format!(
@@ -180,6 +184,7 @@ impl Formation {
                 missing.join(", ")
             ));
         }
+
         let wanted = lock(&node.state).wanted.clone();
         let mut members = BTreeMap::from([(node.id, BasicNode::new(own))]);
         for (target, contact) in views.contacts().filter(|(_, it)| it.greeting.id != node.id) {
@@ -193,6 +198,7 @@ impl Formation {
             }
             members.insert(contact.greeting.id, BasicNode::new(&target.server));
         }
+
         if members.len() > wanted.len() {
             return Err(
                 "a name in the join list resolves to several servers; list each initial \
@@ -200,17 +206,20 @@ impl Formation {
                     .to_owned(),
             );
         }
+
         let is_alone = members.len() == 1;
         // A list with a separate name for each of several empty servers is complete, even if a name has a dead address.
         if is_alone || members.len() < wanted.len() {
             require_all_addresses(views, listed)?;
         }
+
         let is_greeted = is_alone && lock(&node.state).old_greetings > 0;
         if Instant::now() < self.not_before + OLD_CLAIM_WAIT * u32::from(is_greeted) {
             return Err(
                 "waiting for servers of an existing log before forming a new one".to_owned(),
             );
         }
+
         if is_alone {
             self.gate.anticipate();
         }

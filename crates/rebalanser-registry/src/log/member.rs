@@ -235,6 +235,7 @@ async fn open(
         Ok((Machine::open(disk.clone())?, disk, id, log))
     });
     let (machine, disk, id, log) = opened.await.map_err(|error| bad_folder(&error))?;
+
     let caller = Caller {
         id,
         log,
@@ -245,6 +246,7 @@ async fn open(
     let store = machine.store();
     let applied = machine.applied();
     let peers = Peers::new(links.clone(), store.clone());
+
     let started = async {
         let config = Arc::new(timers::config());
         let raft = Raft::new(id, config, peers.clone(), store.clone(), machine).await?;
@@ -252,6 +254,7 @@ async fn open(
         raft.is_initialized().await.map(|_| raft)
     };
     let raft = started.await;
+
     let node = Node {
         id,
         raft: raft.map_err(|error| StartError::Engine(error.to_string()))?,

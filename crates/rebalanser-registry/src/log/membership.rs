@@ -102,10 +102,12 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
             description,
         })
     };
+
     if membership.membership().get_joint_config().len() > 1 {
         let description = "completed an interrupted membership change".to_owned();
         return change(Members::AddVoterIds(BTreeSet::new()), true, description);
     }
+
     let mut voters = voters(membership);
     let mut learners = membership.membership().learner_ids();
     if let Some(learner) = learners.find(|id| has_caught_up(node, membership, *id)) {
@@ -114,6 +116,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         voters.insert(learner);
         return change(voters.into(), false, format!("{at} is now a voter"));
     }
+
     // A voter has moved to the address of a server that is down. That server may still return at another address.
     let superseded = |after| {
         let is_taken = |old: &u64| {
@@ -125,6 +128,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
             .filter(is_taken)
             .collect::<Vec<_>>()
     };
+
     if let Some(old) = superseded(REPLACE_AFTER)
         .into_iter()
         .find(|id| voters.contains(id))
@@ -135,6 +139,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         );
         return change(Members::RemoveVoters([old].into()), true, description);
     }
+
     if let Some(old) = superseded(FORGET_AFTER)
         .pop()
         .filter(|id| contains(membership, *id))
@@ -145,6 +150,7 @@ fn next_change(node: &Node, membership: &Membership) -> Option<Change> {
         );
         return change(Members::RemoveNodes([old].into()), false, description);
     }
+
     let replaced = replaced_voter(node, &voters)?;
     let description = format!(
         "{0} is unreachable and missing from a complete join list, so it no longer votes; \
@@ -204,6 +210,7 @@ impl Node {
         if !self.leads() {
             return self.elsewhere();
         }
+
         let dialer = Dialer {
             server: address.clone(),
             address: None,
@@ -220,6 +227,7 @@ impl Node {
                 return Response::Failed(format!("the leader cannot reach {address}: {error}"));
             }
         };
+
         let _changing = self.changing.lock().await;
         let membership = self.membership();
         let is_foreign = differ(greeting.status.and_then(|it| it.log), self.log());
@@ -232,6 +240,7 @@ impl Node {
         if self::address(&membership, id) == address {
             return Response::Joined;
         }
+
         let change = Change {
             description: format!("a server joined at {address}"),
             // Safe although it may change an address: requests only go to a server that reports the expected id.

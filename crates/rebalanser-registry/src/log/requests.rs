@@ -35,6 +35,7 @@ impl Node {
         let mut stream = BufReader::with_capacity(1, stream);
         // `None` for clients and for 0.1.0 servers.
         let mut peer: Option<Caller> = None;
+
         loop {
             let response = match wire::receive(&mut stream).await? {
                 Request::Greet { caller } => {
@@ -72,6 +73,7 @@ impl Node {
                         .unwrap_or_else(Response::Failed)
                 }
             };
+
             wire::send(&mut stream, &response).await?;
         }
     }

@@ -189,6 +189,7 @@ impl Timers {
                 state.disk_warnings.clone(),
             )
         };
+
         let (has_live_leader, has_quorum) = if leader == Some(node.id) {
             let is_alone = is_quorum(membership, |id| id == node.id);
             let is_confirmed = is_alone || within(self.confirmed, CONFIRMATION);
@@ -200,6 +201,7 @@ impl Timers {
             let is_current = !node.disk.fsyncs().is_stalled();
             (within(contact, SUSPICION), is_connected && is_current)
         };
+
         let is_running =
             node.raft.metrics().borrow().running_state.is_ok() && !node.store.has_failed();
         let may_serve = is_running && refusal.is_none() && contains(membership, node.id);
@@ -209,6 +211,7 @@ impl Timers {
             node.raft.data_metrics().borrow().last_log
         };
         let was_stalled = node.disk.fsyncs().was_stalled();
+
         Status {
             // Clients would otherwise refuse to work with the remaining servers.
             log: node.log().filter(|_| refusal.is_none()),

@@ -25,6 +25,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
         let head = head(&prefix);
         let mut pause = BUSY_POLL;
         let mut verified_until = Instant::now();
+
         loop {
             let mut wakeups = servers.wakeups.subscribe();
             let is_verified = Instant::now() < verified_until;
@@ -37,6 +38,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
                 sleep(IDLE_POLL).await;
                 continue;
             };
+
             let own = response.position.identity;
             let has_gap = response.outcome == Outcome::Gap || *identity.get_or_insert(own) != own;
             match (has_gap, is_verified) {
@@ -48,6 +50,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
                 (false, false) => verified_until = Instant::now() + SAFETY_POLL,
                 (false, true) => {}
             }
+
             after = response.revision();
             pause = match (response.notifies, response.rows.is_empty()) {
                 (true, _) => SAFETY_POLL,
@@ -57,6 +60,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
             if !feed.events(response.rows).await {
                 return;
             }
+
             let until = Instant::now() + pause;
             while let Ok(payload) = timeout_at(until, woken(&mut wakeups, &head)).await {
                 pause = BUSY_POLL;
@@ -64,6 +68,7 @@ pub(super) fn watch(servers: Arc<Servers>, prefix: Key, mut after: Revision) -> 
                 let Some(mut write) = write.filter(|write| write.previous <= after) else {
                     break;
                 };
+
                 (write.events).retain(|it| it.revision() > after && it.key().starts_with(&*prefix));
                 after = after.max(write.revision);
                 servers.notified(response.position, after);

@@ -147,6 +147,7 @@ impl Request {
             Self::Events(prefix, after) if listens => ("subscribe", &**prefix, after.0),
             Self::Events(prefix, after) => ("events", &**prefix, after.0),
         };
+
         let (compared, expected): (Vec<_>, Vec<_>) = compares.iter().map(compare).unzip();
         let (changed, contents): (Vec<_>, Vec<_>) = changes.iter().map(change).unzip();
         let identity = caller.known.map(|known| known.identity.to_string());
@@ -166,9 +167,11 @@ impl Request {
             (&prefix.as_bytes(), Type::BYTEA),
             (&after.cast_signed(), Type::INT8),
         ];
+
         let call = format!("CALL {}", schema.qualify(CALL));
         let row = client.query_typed_one(&call, &arguments).await?;
         let mut response = Response::of(&row, listens)?;
+
         if matches!((self, response.outcome), (Self::Status, Outcome::Done)) {
             let mut facts = array(&row, "revisions")?;
             response.version = Some(facts.pop().unwrap_or(1));
@@ -229,6 +232,7 @@ impl Response {
     fn of(row: &Row, notifies: bool) -> Result<Self, Failure> {
         let invalid =
             || Failure::Unknown("rebalanser_request returned an invalid result".to_owned());
+
         let outcome = match row.try_get("outcome")? {
             "done" => Outcome::Done,
             "refused" => Outcome::Refused,
@@ -238,6 +242,7 @@ impl Response {
             "standby" => return Err(Failure::Standby),
             _ => return Err(invalid()),
         };
+
         let identity = u128::from_str_radix(row.try_get("registry")?, 16).map_err(|_| invalid())?;
         let [system, timeline, epoch, revision, database] = array::<i64>(row, "place")?[..] else {
             return Err(invalid());
@@ -249,6 +254,7 @@ impl Response {
             }),
             _ => None,
         };
+
         Ok(Self {
             outcome,
             position: Position {

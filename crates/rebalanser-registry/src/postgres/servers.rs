@@ -100,6 +100,7 @@ impl Servers {
             let _ = timeout(net::LOOKUP_TIMEOUT, self.resolve()).await;
             self.primary(Instant::now() + REQUEST_TIMEOUT).await?;
         }
+
         let until = Instant::now() + REQUEST_TIMEOUT;
         let keys = request.keys();
         loop {
@@ -107,6 +108,7 @@ impl Servers {
             let result = session
                 .request(request.clone(), self.caller(&keys), until)
                 .await;
+
             let unknown = |why: &str| Error::Unknown(format!("{target}: {why}"));
             match result {
                 Ok(response) => {
@@ -135,6 +137,7 @@ impl Servers {
                     error.map_or(Ok(()), Err)?;
                 }
             }
+
             if Instant::now() + TICK >= until {
                 return Err(self.state().survey.refusal().into());
             }

@@ -139,6 +139,7 @@ impl Session {
         let until = || Instant::now() + REQUEST_TIMEOUT;
         let locate = |session: Arc<Self>| async move { session.home.locate(&session.client).await };
         let schema = self.run(until(), locate).await?;
+
         let status = |session: Arc<Self>| {
             let schema = schema.clone();
             async move {
@@ -148,6 +149,7 @@ impl Session {
             }
         };
         let mut response = self.run(until(), status).await;
+
         if matches!(response, Err(Failure::Missing(_))) {
             let installed = self
                 .run(until(), |it| it.install(schema.clone(), caller))
@@ -158,6 +160,7 @@ impl Session {
         }
         let response = response?;
         self.home.schema.get_or_init(|| schema.clone());
+
         let Some(from) = response.version.filter(|it| *it < VERSION) else {
             return Ok((response, None));
         };
@@ -173,6 +176,7 @@ impl Session {
                  with CREATE on their schema"
             )
         });
+
         if warning.is_none() {
             tracing::info!(
                 event = "registry_migrated",

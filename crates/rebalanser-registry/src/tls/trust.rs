@@ -49,6 +49,7 @@ pub(crate) fn config_with(tls: &Tls, check: Check) -> Result<ClientConfig, Strin
         Check::Nothing => Arc::new(Unverified(provider.signature_verification_algorithms)),
         Check::Issuer | Check::Name => Arc::new(Verifier::new(tls, check)?),
     };
+
     #[expect(
         clippy::disallowed_methods,
         reason = "the registry is published without `net`"
@@ -58,6 +59,7 @@ pub(crate) fn config_with(tls: &Tls, check: Check) -> Result<ClientConfig, Strin
         .map_err(|error| error.to_string())?
         .dangerous()
         .with_custom_certificate_verifier(verifier);
+
     let config = match (&tls.cert, &tls.key) {
         (None, None) => builder.with_no_client_auth(),
         (Some(cert), Some(key)) => {
@@ -197,6 +199,7 @@ impl Verifier {
         let Ok((_, cert)) = X509Certificate::from_der(leaf) else {
             return "cannot parse the server's certificate".to_owned();
         };
+
         // This includes the version 1 certificates that `openssl x509 -req` creates without
         // -extfile.
         let names = names(&cert);
@@ -206,6 +209,7 @@ impl Verifier {
                      subjectAltName for {host}"
             );
         }
+
         match error {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
                 format!(

@@ -198,6 +198,7 @@ impl<'a> Logs<'a> {
         // been notified.
         let complete = self.shown;
         watched.collect();
+
         if std::mem::take(&mut watched.others) {
             let (nodes, _, notification) =
                 session.client.get_and_watch_children(names::LOGS).await?;
@@ -209,6 +210,7 @@ impl<'a> Logs<'a> {
                 self.next.insert(folder, 0);
             }
         }
+
         let grown = std::mem::take(&mut watched.grown).into_iter();
         let tails = grown.map(|(folder, end)| {
             let next = self.next.get(&folder).copied().unwrap_or(0);
@@ -228,6 +230,7 @@ impl<'a> Logs<'a> {
             self.next.insert(folder, next);
             watched.notifications.push(notification);
         }
+
         Ok(Ok(self.until(complete)))
     }
 

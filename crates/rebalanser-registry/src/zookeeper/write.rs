@@ -33,6 +33,7 @@ pub(super) async fn write(
     changes: &[Change],
 ) -> Result<Reply, Failure> {
     check_size(session, compares, changes)?;
+
     let mut latest = None;
     // Only the commit can change keys.
     let tick = || async { session.tick().await.map_err(Failure::unsent) };
@@ -40,6 +41,7 @@ pub(super) async fn write(
         let view = View::take(session, compares, changes)
             .await
             .map_err(Failure::unsent)?;
+
         if !compares.iter().all(|compare| view.holds(compare)) {
             // The server may be stale. A write brings it up to date.
             let Some(revision) = latest else {
@@ -54,9 +56,11 @@ pub(super) async fn write(
                 present: present.collect(),
             });
         }
+
         let missing = view.missing();
         let made = join_all(missing.iter().map(|node| session.make(node))).await;
         made.into_iter().collect::<Result<(), _>>()?;
+
         if missing.is_empty() {
             sweep(session, &view);
             match commit(session, &view, compares, changes).await {
@@ -127,6 +131,7 @@ impl View {
             .chain(changes.iter().map(Change::key))
             .collect();
         let names: BTreeSet<&str> = keys.iter().map(|key| names::split(key).0).collect();
+
         // Read the folders first, to detect a key that is deleted and created again in between.
         let folders = names.iter().map(|folder| names::keys(folder));
         let logs = names.iter().map(|folder| names::log(folder));
@@ -134,6 +139,7 @@ impl View {
             .chain(logs)
             .chain(keys.iter().map(|key| names::node(key)));
         let mut got = session.get(nodes).await?.into_iter();
+
         let mut view = Self {
             folders: BTreeMap::new(),
             found: BTreeMap::new(),
@@ -147,6 +153,7 @@ impl View {
             let log = got.map(|(_, stat)| (folder.to_owned(), follow::numbers(&stat)));
             view.logs.extend(log);
         }
+
         for (key, got) in keys.into_iter().zip(got) {
             let Some((value, stat)) = got else {
                 continue;
@@ -158,6 +165,7 @@ impl View {
             };
             view.found.insert(key.clone(), (entry, stat.version));
         }
+
         Ok(view)
     }
 
@@ -194,11 +202,13 @@ async fn commit(
 ) -> Result<i64, MultiWriteError> {
     let mut multi = session.client.new_multi_writer();
     let plain = session.options(CreateMode::Persistent);
+
     // The result of this first operation contains the transaction id.
     multi.add_set_data("/rebalanser/clock", b"", None)?;
     for (folder, version) in &view.folders {
         multi.add_check_version(&names::keys(folder), version.unwrap_or(0))?;
     }
+
     // A key that is put, or deleted while it exists, is guarded by that operation. A deletion of a missing key
     // needs a guard like a comparison: this server may not have seen the key yet.
     let mut guarded: BTreeSet<&Key> = compares.iter().map(Compare::key).collect();
@@ -218,6 +228,7 @@ async fn commit(
             }
         }
     }
+
     let mut done: BTreeMap<&str, Vec<Event>> = BTreeMap::new();
     let mut shrunk = BTreeSet::new();
     for change in changes {
@@ -250,9 +261,11 @@ async fn commit(
         };
         done.entry(folder).or_default().push(event);
     }
+
     for folder in shrunk {
         multi.add_set_data(&names::keys(folder), b"", None)?;
     }
+
     let numbered = session.options(CreateMode::PersistentSequential);
     for (folder, events) in &done {
         let record = postcard::to_stdvec(events).map_err(|error| {
@@ -260,6 +273,7 @@ async fn commit(
         })?;
         multi.add_create(&format!("{}/", names::log(folder)), &record, &numbered)?;
     }
+
     let results = multi.commit().await?;
     match results.first() {
         Some(MultiWriteResult::SetData {

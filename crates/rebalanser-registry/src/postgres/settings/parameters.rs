@@ -140,12 +140,14 @@ impl Parameters {
             _ if is_alias => ("sslmode", value),
             other => other,
         };
+
         // Within the URL, the last value wins. An empty one only hides the variable, except for these.
         let needs_value = matches!(name, "user" | "password" | "sslmode" | "channel_binding");
         let yields = origin.is_some() || value.is_empty() || is_alias;
         if yields && self.given.contains_key(name) || needs_value && value.is_empty() {
             return Ok(());
         }
+
         let label = origin.as_deref().unwrap_or(name);
         let is_met =
             |met: &[&str]| value.is_empty() || met.iter().any(|it| it.eq_ignore_ascii_case(value));
@@ -170,6 +172,7 @@ impl Parameters {
             }
             _ => {}
         }
+
         let value = value.to_owned();
         self.given.insert(name.to_owned(), Given { value, origin });
         Ok(())
