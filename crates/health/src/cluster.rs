@@ -221,6 +221,7 @@ impl Cluster {
             let join = membership::Input::Join(self.search.join.clone());
             self.members.membership.handle(now, join);
         }
+
         if self
             .members
             .membership
@@ -234,6 +235,7 @@ impl Cluster {
         }
         self.drain();
         freshness.tick(self);
+
         if now >= self.housekeeping_at {
             self.housekeeping_at = now + TICK;
             freshness.accept(self, Scan::All);

@@ -340,6 +340,7 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<CheckRecord>, DecodeError> {
         if records.len() == RECORDS_MAX {
             return Err(DecodeError::TooLong);
         }
+
         at = at.wrapping_add(r.signed()?);
         let what = r.number()?;
         let result = match (what & 3, what >> 2) {
@@ -349,6 +350,7 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<CheckRecord>, DecodeError> {
             )),
             (_, inconclusive) => CheckResult::Inconclusive(inconclusive_reason_of(inconclusive)),
         };
+
         let latency = Duration::from_micros(r.number()?);
         records.push(CheckRecord {
             at: Wall(at),
@@ -356,6 +358,7 @@ fn get_records(mut r: Reader<'_>) -> Result<Vec<CheckRecord>, DecodeError> {
             latency,
         });
     }
+
     Ok(records)
 }
 

@@ -245,6 +245,7 @@ impl History {
             outputs: VecDeque::new(),
             defect,
         };
+
         history.replication.session = history.next_number();
         history
     }
@@ -391,19 +392,23 @@ impl History {
                 now + (CHECKPOINT_EVERY - Duration::from_millis(periods.unsigned_abs()));
             self.checkpoint_unless_waiting(Wall(self.wall.0 - NOTES_LAG));
         }
+
         self.store_gaps(false);
         if let Some(block) = self.cell_store.next_roll_up() {
             self.cell_store.roll_up(block);
         }
+
         if now >= *self.cleanup_at.get_or_insert(now + CLEANUP_EVERY) {
             self.cleanup_at = None;
             self.clean_up();
         }
+
         if self.has_new_losses() && !self.cell_store.pager.is_failing() {
             self.losses = self.cell_store.pager.damaged + self.cell_store.pager.refused;
             self.cell_store.rebuild();
             self.resync();
         }
+
         self.push();
         if now >= self.flush_at && self.cell_store.pager.unwritten() > 0 {
             self.cell_store.pager.flush();
@@ -411,6 +416,7 @@ impl History {
                 self.flush_at = now + RETRY_EVERY;
             }
         }
+
         self.cell_store.pager.commit_if_urgent();
         self.expire_queries();
         self.ledger.iter_mut().for_each(Ledger::work);

@@ -291,9 +291,11 @@ impl Uplink {
                 self.handle(now, Input::Tick);
             }
         }
+
         if *responses < INDEPENDENT || self.judges(attempt).any(|it| it.is_lossy(now)) {
             *responses = 0;
         }
+
         let proofs = self.judges(attempt).filter_map(|it| it.prove(now, attempt));
         // One path may have been proven only after a short loss, which another path's test has caught.
         let is_outdated = (self.judges(attempt)).any(|it| attempt.started < it.counts_from);

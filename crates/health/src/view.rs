@@ -237,6 +237,7 @@ impl View {
         let is_owned = cluster_view
             .name(owned.three[0])
             .is_some_and(|name| cluster_view.is_alive(name));
+
         if row.state() == State::Paused {
             return Some(Freshness {
                 checked: None,
@@ -244,6 +245,7 @@ impl View {
                 is_owned,
             });
         }
+
         // A target without a transition has never been checked, even if its owner's watermark covers it.
         let is_known = row.transition() > 0;
         let mut checked = cluster_view
@@ -254,6 +256,7 @@ impl View {
             let zones = self.zone_rows(row).map(|(_, row)| self.freshness(row, now));
             checked = checked.min(zones.filter_map(|freshness| freshness?.checked).max());
         }
+
         Some(Freshness {
             checked,
             is_stale: self.is_stale(row, checked.map(|checked| now.since(checked))),

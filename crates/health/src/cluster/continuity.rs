@@ -124,6 +124,7 @@ impl Continuity {
         if has_grown || living > 1 && now.since(members.last_packet) > STALL {
             self.disturbed = Some(now);
         }
+
         let listed = members.membership.members();
         let left = listed.filter(|it| it.state == State::Left);
         let missing = members.missing().map(|(name, _)| name).chain(suspects);
@@ -131,6 +132,7 @@ impl Continuity {
         let all = (left.map(|it| (&it.name, State::Left)))
             .chain(members.living_members().map(|it| (&it.name, State::Alive)))
             .chain(missing.map(|name| (name, State::Dead)));
+
         let mut before = std::mem::take(&mut self.members);
         for (name, state) in BTreeMap::from_iter(all) {
             let key = hash64(name.as_bytes());
@@ -141,6 +143,7 @@ impl Continuity {
                 returned: Some(now),
                 absences: 0,
             });
+
             it.has_left = state == State::Left;
             if state == State::Alive {
                 if now.since(*it.returned.get_or_insert(now)) >= UNSTEADY_FOR {

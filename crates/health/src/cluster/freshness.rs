@@ -102,6 +102,7 @@ impl FreshnessTracker {
         let store = &cluster.store;
         let assignments = &self.assignments;
         let membership = &cluster.members.membership;
+
         // A watermark is accepted only once this node has the owner's writes up to its `version`. The writes
         // must be on disk, because the API and the web UI do not show them before that.
         let defect = Defect::of(cluster.members.defect);
@@ -114,6 +115,7 @@ impl FreshnessTracker {
             Some(Defect::WatermarkBeforeShown) => store.has_all_up_to(version),
             _ => store.claims_all_up_to(version),
         };
+
         let found = &self.found;
         let is_seen = |owner: NodeId, version: Version| {
             // `version` covers only the writes since the owner's last restart. Also require the owner's
@@ -121,10 +123,12 @@ impl FreshnessTracker {
             let former = found.get(&owner).into_iter().flatten();
             is_here(version) && former.copied().all(is_here)
         };
+
         let epoch_of = |owner, interval, sum| match defect {
             Some(Defect::WatermarkOfOthers) => Some(u32::MAX),
             _ => assignments.epoch(&membership.member(owner)?.name, interval, sum),
         };
+
         if self.watermarks.settle(scan, is_seen, epoch_of) {
             cluster.effects.push_back(Effect::Watermarks);
         }
@@ -136,6 +140,7 @@ impl FreshnessTracker {
         if living.is_empty() || !self.watermarks.has_news() {
             return;
         }
+
         let is_small = living.len() <= DIRECT_MAX;
         let chosen = if is_small {
             living.to_vec()
@@ -147,11 +152,13 @@ impl FreshnessTracker {
         } else {
             (COPIES, WATERMARKS_AT_ONCE)
         };
+
         let mut outgoing = self.watermarks.news(cluster.members.now, times, limit);
         if is_small {
             // No relaying is needed: every owner reaches all peers itself.
             outgoing.retain(|watermark| watermark.owner == cluster.members.me);
         }
+
         for section in packet::watermarks_in_sections(outgoing) {
             for &to in &chosen {
                 cluster.send_section(to, &section);
@@ -198,6 +205,7 @@ impl FreshnessTracker {
                 // in the checksum `sum`. Skip this watermark, because `sum` would describe the wrong targets.
                 continue;
             }
+
             let watermark = Watermark {
                 owner: cluster.members.me,
                 interval,
@@ -209,6 +217,7 @@ impl FreshnessTracker {
             };
             self.watermarks.offer(now, watermark, spacing);
         }
+
         self.accept(cluster, Scan::All);
     }
 

@@ -50,6 +50,7 @@ impl Cluster {
         if self.members.membership.member(sender).is_some() {
             return true;
         }
+
         let greetings = sections.iter().find_map(|section| match section {
             Section::Greeting(greeting) => Some(*greeting),
             _ => None,
@@ -60,6 +61,7 @@ impl Cluster {
         if ours == 0 || greeting.cluster == 0 || greeting.is_open {
             return true;
         }
+
         if greeting.cluster == ours {
             self.rejoin_through(from);
             return true;
@@ -67,6 +69,7 @@ impl Cluster {
         if self.is_open_to(from) {
             return true;
         }
+
         if self.search.foreign_addresses.len() < FOREIGN_MAX
             && self.search.foreign_addresses.insert(from)
         {

@@ -101,6 +101,7 @@ impl Cluster {
             self.search.join.retain(|address| address != gone);
             self.needs_recount |= self.search.unmet.remove(gone);
         }
+
         let mine = self.members.membership.me().address;
         addresses.retain(|address| {
             *address != mine && !self.search.live_addresses.contains_key(address)
@@ -110,11 +111,13 @@ impl Cluster {
         if addresses.is_empty() || self.is_leaving || !is_due {
             return;
         }
+
         self.search.rejoin_at = now + SEEK_SLOWLY;
         self.search.expects_peers = true;
         for &address in &addresses {
             self.add_join_address(address);
         }
+
         self.members
             .membership
             .handle(now, membership::Input::Join(addresses));
@@ -398,6 +401,7 @@ impl Cluster {
         if std::mem::replace(&mut self.search.start_together, until).is_some() == until.is_some() {
             return;
         }
+
         let names = self.ownership.members().map(|it| Arc::clone(&it.name));
         for name in names.collect::<Vec<_>>() {
             let holder = self
@@ -408,6 +412,7 @@ impl Cluster {
                 self.joining.push(self.as_owner(name, member));
             }
         }
+
         self.drain();
     }
 
@@ -480,6 +485,7 @@ impl Cluster {
         self.members.total = known.len() + unseen.len();
         self.members
             .count_zones(known.iter().chain(&unseen).copied());
+
         let is_alone = known.iter().all(|id| *id == self.members.me);
         // A node that has never had peers must not form a quorum by itself, so it counts each join address
         // that has not responded as a member.
@@ -491,6 +497,7 @@ impl Cluster {
         self.members
             .quorum
             .count(self.members.me, known.into_iter().chain(unseen), unmet);
+
         let (live, frontier) = self.members.peers.store_peers(
             self.members.me,
             self.members.now,

@@ -118,6 +118,7 @@ impl NodeOrigins {
             if !matches!(tag, 1..=3) {
                 continue;
             }
+
             let number = field.raw(8)?.try_into().expect("eight bytes");
             let number = u64::from_be_bytes(number);
             let origin = Origin(number);
@@ -132,6 +133,7 @@ impl NodeOrigins {
                 node_origins.found.push(Version { origin, seq });
             }
         }
+
         Ok(node_origins)
     }
 }

@@ -84,6 +84,7 @@ impl Origins {
         if self.origin == origin && (is_published || !cluster.members.is_ready()) {
             return;
         }
+
         let found = self.mark_published(due);
         (self.origin, self.is_lost) = (origin, false);
         let origins = origin
@@ -98,6 +99,7 @@ impl Origins {
             release: release.into(),
         };
         let written = written.encode();
+
         let key = origins_key(cluster.members.me);
         self.written = Some(written.clone());
         if cluster.store.get(&key) != Some(&written) {

@@ -236,6 +236,7 @@ impl Peers {
             .entry(Arc::clone(&member.name))
             .or_default();
         ids.insert(id);
+
         self.remembered.remove(&id);
         if is_living(member.state) {
             // A former id of this node can belong to a live member if this node's disk is a copy of that
@@ -246,11 +247,13 @@ impl Peers {
         self.remembered.retain(|_, other| other.name != member.name);
         self.departed
             .retain(|of, other| *of != id && other.name != member.name);
+
         if is_living(member.state) {
             self.dead_since.remove(&id);
         } else {
             self.dead_since.entry(id).or_insert(now);
         }
+
         let (holder, holder_changed) = self.choose_holder(&member.name);
         let address = self.addresses.insert(id, member.address);
         Changed {

@@ -115,6 +115,7 @@ impl Cluster {
             })
             .collect();
         counted.sort_by_key(|member| (member.state == State::Dead, member.id));
+
         for id in self.members.peers.unseen(&self.members.membership) {
             counted.extend(self.members.peers.remembered_as(id).map(|other| Counted {
                 id,
@@ -124,6 +125,7 @@ impl Cluster {
                 is_in_own_zone: false,
             }));
         }
+
         counted
     }
 

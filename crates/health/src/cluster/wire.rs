@@ -160,6 +160,7 @@ pub(super) fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Waterma
             origin,
             seq: r.number()?,
         };
+
         for _ in 0..r.number()? {
             let interval = Duration::from_millis(r.number()?);
             let age = Duration::from_millis(r.number()?.min(AGE_MAX_MS));
@@ -180,6 +181,7 @@ pub(super) fn get_groups(r: &mut Reader<'_>, basis: Basis) -> Result<Vec<Waterma
             });
         }
     }
+
     Ok(watermarks)
 }
 

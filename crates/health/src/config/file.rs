@@ -98,17 +98,20 @@ impl ConfigSync {
         if cause == Cause::Forced {
             cx.cluster.stop_waiting_for(None);
         }
+
         let parts = self.parts_to_write(cx, checksums, cause);
         let is_first = self.manifest(TARGETS).revision == 0;
         let changes = targets
             .clone()
             .filter(|_| is_first || parts.contains(TARGETS));
+
         if let Some(targets) = &targets {
             self.hold_for_repair(targets);
             self.resume_revision(cx, interrupted, targets);
         }
         self.own_file.targets = targets;
         self.publish_checksums(cx);
+
         for part in parts {
             if is_boot || cx.cluster.may_publish() {
                 self.write_part(cx, &part, (!is_boot).then_some(cause));
@@ -116,6 +119,7 @@ impl ConfigSync {
                 self.publisher.defer(part, cause);
             }
         }
+
         self.files_changed(cx);
         let awaits_targets = !is_boot && self.is_in_effect(TARGETS);
         self.loads.push_back(Load::new(changes, awaits_targets));

@@ -80,6 +80,7 @@ impl Files {
             .live()
             .map(|it| self.file_state(it.id, part))
             .collect();
+
         let files = members
             .live()
             .filter_map(|member| self.readings.get(&member.id));
@@ -87,6 +88,7 @@ impl Files {
         let edits: Vec<PartChecksums> = edited
             .filter_map(|it| it.parts.get(part).copied())
             .collect();
+
         choose(&ChoiceInput {
             manifest,
             living: &living,

@@ -43,6 +43,7 @@ impl ConfigSync {
         // The store reports a peer's manifest only once it is on disk, so read the store directly. The new
         // manifest overwrites the peer's, and must therefore get a higher revision number.
         self.manifest_stored(cx, part, &manifest_key(part));
+
         let before = self.manifest(part);
         let by = Arc::clone(&cx.members().name);
         let mut next = before.next(wall, written, sum, by);
@@ -55,11 +56,13 @@ impl ConfigSync {
                 size: u64::from(past.is_some()),
             };
         }
+
         if is_reload && next.root.size == 0 {
             // While a cluster's `size` is 0, the config file that most nodes have wins. Set the size now, so
             // that such a file cannot override this reload.
             next.root.size = cx.members().membership.living() as u64;
         }
+
         self.mark_provisional(cx, before.root, &mut next.root);
         next
     }

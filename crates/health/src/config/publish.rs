@@ -85,11 +85,13 @@ impl ConfigSync {
             return;
         }
         self.publisher.compare_at = now + COMPARE_EVERY;
+
         if self.update.is_none() && self.files.readings.contains_key(&cx.members().me) {
             // Before a restart, this node may have published checksums that a full disk failed to save. Peers
             // can send those outdated checksums back, so publish the current ones again.
             self.publish_checksums(cx);
         }
+
         if let Some(awaited) = self.publisher.awaited.take() {
             if awaited.outranks(&self.manifest(TARGETS)) {
                 // The peer that was writing the same targets has died, so this node must publish them itself.
@@ -98,6 +100,7 @@ impl ConfigSync {
                 self.publisher.awaited = Some(awaited);
             }
         }
+
         if !cx.cluster.may_publish() {
             return;
         }
@@ -107,6 +110,7 @@ impl ConfigSync {
                 self.write_part(cx, &part, Some(cause));
             }
         }
+
         let parts: Vec<Arc<str>> = self.own_file.reading.parts.keys().cloned().collect();
         for part in parts {
             self.choose_part(cx, &part);
@@ -129,6 +133,7 @@ impl ConfigSync {
             }
             return;
         };
+
         // Nodes with this file wait in name order, so that usually only the first one writes it.
         let latest = now
             + delay_per_rank(part, own.bytes) * self.files.before_me(cx.members(), part, &chosen);
@@ -136,6 +141,7 @@ impl ConfigSync {
         // Shorten the wait if a preceding node has failed, or turned out to have another file.
         *due = latest.min(*due);
         let at = *due;
+
         if at <= now {
             self.publisher.due.remove(part);
             self.write_part(cx, part, None);
@@ -177,6 +183,7 @@ impl ConfigSync {
         if manifest.revision == 0 {
             return;
         }
+
         let is_in_effect = self.is_in_effect(part);
         let (logged, since) = self
             .publisher
@@ -190,6 +197,7 @@ impl ConfigSync {
         if now.since(*since.get_or_insert(now)) < LOG_AFTER {
             return;
         }
+
         (*logged, *since) = (is_in_effect, None);
         let holders = self.files.holders(cx.members(), part, &manifest);
         let log_event = LogEvent::File {

@@ -103,6 +103,7 @@ impl ConfigSync {
         let was_applying = self.files.revisions.is_applying();
         let effective = self.files.revisions.take(now, is_vouched);
         let has_work = was_applying || effective.is_some();
+
         if let Some(effective) = effective {
             let manifest = effective.manifest;
             let log_event = LogEvent::Revision {
@@ -115,6 +116,7 @@ impl ConfigSync {
                 self.effects.push(Effect::Event(log_event));
             }
         }
+
         if !has_work {
             return;
         }
@@ -216,10 +218,12 @@ impl ConfigSync {
         if !needs_repair {
             self.update.take_if(|it| matches!(it.goal, Goal::Repair));
         }
+
         if !needs_repair || self.update.is_some() {
             self.revisions.repair_at = None;
             return;
         }
+
         // Nodes wait in name order, so that usually only the first one does the repair.
         let restarted = (
             cx.now + REPAIR_AFTER + RANK * cx.cluster.rank(),
@@ -234,6 +238,7 @@ impl ConfigSync {
             .revisions
             .repair_at
             .insert(running.unwrap_or(restarted));
+
         if cx.now >= due {
             self.revisions.repair_at = None;
             self.update = Some(match &self.revisions.held {

@@ -162,6 +162,7 @@ impl ConfigSync {
                     .map_or(!is_live, |file| file.sum(name).is_none())
             })
         };
+
         // Skip a section whose revision has just arrived. Its author's file checksums may not have arrived
         // yet, so the section could wrongly seem to be in no file.
         let ended = self.sections.parts.iter().filter(|(name, part)| {
@@ -170,6 +171,7 @@ impl ConfigSync {
                 && cx.now.since(part.since) >= EVALUATE_EVERY
                 && is_in_no_file(name)
         });
+
         for name in Vec::from_iter(ended.map(|(name, _)| Arc::clone(name))) {
             let mut next = self.next_revision(cx, &name, 0, (0, 0), true);
             // A node that has left or was forgotten may return with the section in its file.
@@ -238,12 +240,14 @@ impl ConfigSync {
             return;
         }
         self.sections.due = cx.now + EVALUATE_EVERY;
+
         if !cx.members().is_sole && cx.members().is_ready() {
             self.publish_checksums(cx);
             if cx.cluster.may_publish() {
                 self.end_deleted_sections(cx);
             }
         }
+
         let mut used = BTreeSet::new();
         for (name, mut part) in std::mem::take(&mut self.sections.parts) {
             let newest = &part.newest;
@@ -254,11 +258,13 @@ impl ConfigSync {
                     part.effective = newest.clone();
                 }
             }
+
             used.extend(
                 self.own_sum(&name)
                     .into_iter()
                     .chain([newest.sum, part.effective.sum]),
             );
+
             let section = self
                 .evaluate(cx, &name, &part.effective, &mut used)
                 .map(Arc::new);
@@ -269,6 +275,7 @@ impl ConfigSync {
             }
             self.sections.parts.insert(name, part);
         }
+
         self.maintain_chunks(cx, &used);
     }
 
@@ -403,6 +410,7 @@ impl ConfigSync {
         let now = cx.now;
         self.sections.contents.retain(|sum, _| used.contains(sum));
         self.sections.repair_at.retain(|sum, _| used.contains(sum));
+
         let files = self
             .files
             .readings
@@ -423,6 +431,7 @@ impl ConfigSync {
             }
             !stored.chunks.is_empty()
         });
+
         if cx.is_alone || !cx.members().is_ready() {
             return;
         }

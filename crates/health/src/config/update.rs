@@ -116,6 +116,7 @@ impl Update {
             }
             Cursor::Row(_) | Cursor::End => (Cursor::End, None),
         };
+
         self.cursor = next;
         change
     }
@@ -191,6 +192,7 @@ impl ConfigSync {
             else {
                 continue;
             };
+
             cx.cluster.slice.take();
             if cx.members().is_sole {
                 let definition = content.as_deref().map(decode_entry);
@@ -204,10 +206,12 @@ impl ConfigSync {
             }
         }
         self.in_flight.extend(last_write);
+
         if !matches!(update.cursor, Cursor::End) {
             self.update = Some(update);
             return;
         }
+
         match update.goal {
             Goal::Define => self.effects.push(Effect::Applied { has_targets: true }),
             Goal::Publish(manifest) => self.commit_revision(cx, *manifest, update.targets),

@@ -111,15 +111,18 @@ impl StatsRequests {
         if owner == cluster.members().me {
             return Err(Missing::Disowned(name));
         }
+
         if self.waiting.len() >= WAITING_MAX {
             cluster.dropped.stats_queries += 1;
             return Err(Missing::TooMany);
         }
+
         if self.last_number == 0 {
             // Start at a random number, so that a late response from before a restart matches no request.
             self.last_number = cluster.draw() >> 1;
         }
         self.last_number += 1;
+
         let waiting = Waiting {
             request,
             target,
@@ -189,6 +192,7 @@ impl StatsRequests {
             cx.cluster.dropped.all_stats += 1;
             return None;
         };
+
         self.waiting.remove(&response.number);
         let disowned = || Missing::Disowned(cx.members().name_of(from));
         Some(Effect::Response(

@@ -100,7 +100,6 @@ impl Heartbeats {
             if proof == Proof::Missing || obstacle.is_some() {
                 let result = CheckResult::Inconclusive(InconclusiveReason::NothingAnswers);
                 (outcome.result, outcome.detail) = (result, obstacle);
-
                 return outcome;
             }
             if writes {
@@ -186,6 +185,7 @@ impl Heartbeats {
         let Some(job) = self.jobs.get_mut(name) else {
             return;
         };
+
         let wait = match job.until_late(push, now) {
             Some(Duration::ZERO) if proof == Proof::Given => {
                 job.record.is_late = true;
@@ -195,6 +195,7 @@ impl Heartbeats {
             Some(left) => left,
             None => return,
         };
+
         if wait.saturating_add(TICK) < cx.active[slot.index()].interval {
             self.effects.push_back(Effect::Retry(slot, cx.now + wait));
         }
@@ -290,6 +291,7 @@ impl Heartbeats {
         };
         job.down_since = is_outage.then(|| job.down_since.unwrap_or(cx.now));
         job.is_notified &= is_outage;
+
         // No alert is sent right after a reconnection, so that time does not count towards `OVERDUE`.
         let sends_from = (cx.continuity.reconnected()).map_or(Time::ZERO, |at| at + SETTLE);
         let shown_at = |since: Time| match (has_sinks, job.is_notified) {
@@ -298,6 +300,7 @@ impl Heartbeats {
             (true, false) => since.max(sends_from) + OVERDUE,
         };
         let is_shown = job.down_since.is_some_and(|at| shown_at(at) <= cx.now);
+
         // If a successful run follows a failed run, voters on older releases see only the success and vote
         // that the target is up. After two lost votes, stop reporting the failed run.
         let is_outvoted = verdicts.times_outvoted(slot) > 1;

@@ -28,6 +28,7 @@ impl Heartbeats {
         let Some(push) = slot.and_then(|slot| self.push_of(cx, slot)) else {
             return Reply::Now(Answer::NotFound);
         };
+
         let now = self.clocks(cx);
         let me = hash64(cx.members().name.as_bytes());
         self.refresh_job(cx, &target);
@@ -46,6 +47,7 @@ impl Heartbeats {
                 self.finish(cx, &target, &push, heartbeat, run)
             }
         };
+
         if has_changed {
             Reply::WhenDurable(self.store_job(cx, &target), Answer::Accepted)
         } else {
@@ -141,16 +143,19 @@ impl Heartbeats {
     ) {
         self.effects
             .push_back(Effect::RecordChanged(Arc::clone(target)));
+
         let records = values.filter_map(|bytes| Record::decode(bytes).ok());
         let Some(record) = records.reduce(Record::merge) else {
             self.jobs.remove(target);
             return;
         };
+
         let known = self.jobs.get(target);
         let has_new_stamps = known.is_none_or(|job| job.record.stamps != record.stamps);
         let is_marked_late = record.is_late && !has_new_stamps;
         self.set_job(cx, target, record, Self::is_in_contact(cx));
         self.unstamped.insert(Arc::clone(target));
+
         // A record that arrives during startup may be old, and its timestamps may be wrong. Treat it like a
         // record from disk: `allow_for_restart` extends the deadlines in `restored` for this node's downtime.
         let is_starting = !cx.is_alone && cx.now.since(cx.members().began()) < REJOIN;

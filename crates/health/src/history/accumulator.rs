@@ -355,6 +355,7 @@ impl Accumulator {
             .into_iter()
             .fold(stored.up_ms, u32::saturating_add)
             .saturating_sub(elapsed);
+
         let stored = Cell {
             down_ms: stored.down_ms.saturating_sub(excess.min(down)),
             up_ms: stored
@@ -362,6 +363,7 @@ impl Accumulator {
                 .saturating_sub(excess.saturating_sub(down).min(up)),
             ..stored
         };
+
         let others = Cell {
             up_ms: stored.up_ms.saturating_sub(self.saved.up_ms),
             down_ms: stored.down_ms.saturating_sub(self.saved.down_ms),

@@ -173,10 +173,12 @@ impl CellStore {
         let Some(first) = days.into_iter().nth_back(7) else {
             return;
         };
+
         // Delete nothing while writes fail: on a full disk, a target could end up only partly deleted.
         if self.pager.is_failing() {
             return;
         }
+
         for name in names {
             let Some(location) = self.find(name) else {
                 continue;
@@ -239,6 +241,7 @@ impl CellStore {
         {
             return true;
         }
+
         let stored = self.stored(group, (ring, 0, u32::MAX));
         let now = ring.period_at(self.pager.now);
         let capacity = ring.count() as usize + SPARE;
@@ -247,6 +250,7 @@ impl CellStore {
                 self.pager.remove(Key::Cells(group, ring, *old));
             }
         }
+
         // A period in the future shows that the clock is or was wrong, so such a period must not evict a past
         // one. The ring therefore holds `capacity` past periods, plus extra room for future ones.
         let is_past = |period: &u32| period.saturating_sub(1) <= now;
@@ -260,6 +264,7 @@ impl CellStore {
         if victim == period {
             return false;
         }
+
         if let Some(parent) = ancestors(group, ring, victim).next() {
             self.roll_up(parent);
         }
@@ -284,10 +289,12 @@ impl CellStore {
             periods.push(period);
             next = period.checked_add(1);
         }
+
         let current = in_progress.map(|(period, _)| ring.period_at(Ring::Minutes.start(period)));
         periods.extend(current.filter(|period| (from..=to).contains(period)));
         periods.sort_unstable();
         periods.dedup();
+
         let cells = periods.into_iter().map(|period| {
             (
                 period,
@@ -313,6 +320,7 @@ impl CellStore {
         let Some(finer) = ring.finer() else {
             return in_progress.map_or(stored, |(_, cell)| stored.or(cell));
         };
+
         // Stored sums are rounded, so queries at different resolutions would disagree. If the period overlaps
         // the last hour (`is_recent`), always recompute its sum from the shorter periods.
         let now = self.pager.now;
@@ -322,9 +330,11 @@ impl CellStore {
         {
             return stored;
         }
+
         let parts = ring.parts(period);
         let parts = self.cells(location, (finer, parts.start, parts.end - 1), in_progress);
         let sum = Sum::of(parts.into_iter().map(|(_, cell)| cell)).within(ring);
+
         // The new sum is more precise than the stored one, so prefer it. But if the stored sum is larger than
         // rounding explains, the shorter periods have lost data. In that case, merge the two sums.
         if stored.up_ms <= sum.up_ms

@@ -66,6 +66,7 @@ impl History {
         let hour = Some(hour).filter(|hour| *hour > 0 && header.starts_with(MAGIC_1));
         // Format 1 updated its header once an hour, so the last write was by the end of that hour.
         let written = hour.map_or(self.wall, |hour| Ring::Hours.start(hour.saturating_add(1)));
+
         let mut bytes = vec![0; GROUP_BYTES];
         for at in (offset(0)..old.size()).step_by(GROUP_BYTES) {
             old.read(at, &mut bytes)?;
@@ -80,6 +81,7 @@ impl History {
                 }
             }
         }
+
         self.cell_store.pager.flush();
         if self.cell_store.pager.refused == 0 {
             Ok(())
@@ -92,12 +94,14 @@ impl History {
         let Some(location) = self.cell_store.location(name) else {
             return;
         };
+
         // Estimate when the old process stopped. `written` may be up to an hour too late, or in the future.
         let stopped = if self.wall <= written {
             self.wall
         } else {
             Wall(written.0 - Ring::Hours.period_ms())
         };
+
         for ring in Ring::ALL {
             // The file stores only a one-byte tag of each period number. Either the file's time or the clock
             // may be wrong, so try the periods near both. For `Minutes`, try only the file's time, because

@@ -115,12 +115,14 @@ impl EventLog {
         if let Some(version) = saved.counter {
             (self.version, self.written) = (version, version);
         }
+
         if saved.is_ring_whole {
             return events;
         }
         if is_first_boot {
             return self.start_ring(cx, events, statuses);
         }
+
         // Early releases with clustering stored a counter that does not match their events. Drop the events.
         let removals = events
             .iter()
@@ -142,6 +144,7 @@ impl EventLog {
             // Start at `KEPT`, so that the lower numbers are free for earlier events that peers report later.
             self.version.seq = KEPT;
         }
+
         let of = |event: Event| (event.transition.seq, event);
         let mut past: BTreeMap<u64, Event> = stored.into_iter().map(of).collect();
         let mut complete_after = self.version.seq.saturating_sub(KEPT);
@@ -154,6 +157,7 @@ impl EventLog {
             }
             past.extend(recent(name, status).into_iter().map(of));
         }
+
         let kept = past.split_off(&(complete_after + 1));
         let removals = past.keys().map(|seq| Write::Remove(place(*seq)));
         let set =
@@ -250,6 +254,7 @@ impl EventLog {
         }) else {
             return Vec::new();
         };
+
         // A full ring may have dropped all events of a target. Events are only roughly ordered by time, so
         // those can be newer than its oldest event. A lost event would be among the newest.
         let since_if_absent = if stored.len() as u64 == KEPT {
@@ -257,10 +262,12 @@ impl EventLog {
         } else {
             since
         };
+
         let mut last: BTreeMap<&str, u32> = BTreeMap::new();
         for event in stored {
             last.insert(&event.target, event.transition.number);
         }
+
         let mut lost = Vec::new();
         for name in targets_with_status(cx) {
             let last = last.get(&*name).copied().unwrap_or(0);
@@ -274,6 +281,7 @@ impl EventLog {
             };
             lost.extend(events.into_iter().filter(is_new));
         }
+
         lost.sort_by_key(|event| event.transition.at);
         lost
     }
@@ -293,11 +301,13 @@ fn older_transitions<'a>(
     if limit == 0 {
         return Vec::new();
     }
+
     // As on a running node, the number identifies a transition. Its time does not: two nodes may write the
     // same transition concurrently, and the write that this node has emitted may lose.
     let known: BTreeSet<(&str, u32)> = stored
         .map(|event| (&*event.target, event.transition.number))
         .collect();
+
     let mut past = BTreeMap::new();
     let mut take = |name: &Arc<str>, status: &Status| {
         for event in recent(name, status) {
@@ -310,6 +320,7 @@ fn older_transitions<'a>(
             past.pop_first();
         }
     };
+
     for name in targets_with_status(cx) {
         if let Some(entry) = cx.cluster.held_status(&name).0 {
             take(&name, &entry.status);

@@ -220,6 +220,7 @@ impl History {
         if let Some(began) = began.filter(|it| record.ring == Ring::Minutes && period < *it) {
             self.mark_gap(name, began);
         }
+
         let is_recent = (self.period.saturating_sub(1)..=self.period).contains(&period);
         if record.ring != Ring::Minutes || !is_recent || self.is_settled() {
             return;
@@ -228,12 +229,14 @@ impl History {
         if gap.is_some_and(|gap| gap.sent.contains(&record.cell.seen_ms())) {
             return;
         }
+
         // Only time that the peer observed itself fills a gap, so compute `shared`, the part of the record
         // that came from this node. Use the amount that this node sent, if that amount is known. The stored
         // cell is only a fallback, because it keeps growing while this node is disconnected.
         let shared = self.accumulator_of(name).and_then(|it| it.shared(period));
         let shared =
             shared.unwrap_or_else(|| self.cell_store.get(location, record.ring, period).seen_ms());
+
         let growth = &mut self.gaps.elsewhere.entry(name).or_default()[period as usize % 2];
         let known = growth.filter(|it| it.period == period);
         *growth = Some(Growth {
@@ -241,6 +244,7 @@ impl History {
             shared: known.map_or(shared, |it| it.shared),
             total: record.cell.seen_ms().max(known.map_or(0, |it| it.total)),
         });
+
         self.close_gap_if_covered(name);
     }
 

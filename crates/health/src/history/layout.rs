@@ -36,6 +36,7 @@ impl Layout {
         peers.retain(|peer| **peer != *me);
         peers.sort_unstable();
         peers.dedup();
+
         let index = |node: &Arc<str>| {
             if **node == *me {
                 Some(ME)
@@ -54,6 +55,7 @@ impl Layout {
             .collect();
         targets.shrink_to_fit();
         targets.sort_unstable();
+
         Self {
             is_joined,
             lacks_members: false,

@@ -181,6 +181,7 @@ impl Ledger {
         let marks = self.gossip.marks.values().map(|(mark, _)| *mark);
         let marks = marks.filter(|mark| !self.archive.covers(mark));
         let marks = Vec::from_iter(marks.chain([self.log.mark(self.wall)]));
+
         let months = Vec::from_iter(self.archive.months().filter(|it| *it != Month::UNDATED));
         let reached = marks.iter().map(|it| it.until).min().unwrap_or_default();
         // A month in a time zone east of UTC begins earlier.
@@ -346,6 +347,7 @@ impl Ledger {
             self.catalog = Catalog::default();
             return self.log_holding(self.wall);
         }
+
         let logs = self
             .archive
             .index(self.log.month)
@@ -358,10 +360,12 @@ impl Ledger {
             .clone()
             .filter(|it| it.1 != self.log.id)
             .map(|it| it.0.0);
+
         let previous = self.past_months().find(|it| *it < self.log.month);
         let previous = previous.and_then(|it| self.archive.index(it));
         let previous = previous.into_iter().flat_map(|it| it.logs.values());
         let previous = previous.filter_map(|it| it.checksum).max().map(|it| it.1);
+
         let foreign = foreign.max().unwrap_or_default();
         let latest = (all.map(|it| it.0).max(), foreign, previous);
         if let Some(records) = self.catalog.update((self.now, self.wall), view, latest) {
@@ -369,6 +373,7 @@ impl Ledger {
             // The records say so, unlike when this node adopts a list that another one has written.
             self.held = self.held.and(self.catalog.checksum());
         }
+
         // A list is dated after the previous one, whose writer's clock may be ahead.
         let listed = self
             .archive
@@ -395,6 +400,7 @@ impl Ledger {
             let limit = (self.gossip.progress_at + STALLED).min(joined_at + READY_WITHIN);
             self.is_ready = now >= limit || self.gossip.silent(now).is_empty();
         }
+
         if now >= self.review_at {
             self.review_at = now + REVIEW_EVERY;
             self.log.end_folds(Wall(self.wall.0 - NOTES_LAG), false);
@@ -406,6 +412,7 @@ impl Ledger {
                 self.archive.expire(first);
             }
         }
+
         if now >= self.hourly_at {
             self.hourly_at = now + HOURLY;
             let next = self.archive.months().find(|it| *it > self.verified);
@@ -413,6 +420,7 @@ impl Ledger {
             self.archive.verify(self.verified);
             self.write_changes(true);
         }
+
         if now >= self.written_at + WRITE_SPACING {
             self.write_changes(false);
         }
@@ -555,6 +563,7 @@ impl Ledger {
             .filter(|(_, until)| until.is_none());
         let open = Vec::from_iter(open.map(|(at, _)| *at));
         let has_just_begun = self.now.since(self.began.0) < STALLED * 6;
+
         match self.gossip.has_older_peer() {
             Some(true) if open.is_empty() => {
                 let at = if has_just_begun {
@@ -571,6 +580,7 @@ impl Ledger {
             }
             _ => return,
         }
+
         // Nodes that see different peers must not keep contradicting each other at once.
         self.review_at = self.now + 5 * REVIEW_EVERY;
     }
@@ -579,6 +589,7 @@ impl Ledger {
         let Some(index) = self.archive.index(Month::UNDATED) else {
             return Vec::new();
         };
+
         let spans = index.older.iter().map(|(at, until)| {
             let span = Span {
                 from: self.unrecorded_since(*at).0,
@@ -589,6 +600,7 @@ impl Ledger {
         let is_converted =
             |key: &Option<Wall>| key.is_some_and(|at| converted(index).contains(&at));
         let (done, mut pending): (Vec<_>, Vec<_>) = spans.partition(|it| is_converted(&it.1));
+
         // A second conversion would see other targets, windows and incidents than the first, so only deleted months get one.
         let stored_from = self.stored_from();
         for done in Spans::from_iter(done.into_iter().map(|it| it.0)).parts() {

@@ -63,14 +63,17 @@ pub fn merge(
     let mut history = History::new(new, now, 0);
     let mut saved = Side::default();
     let mut found = Side::default();
+
     let damaged_in_backup = history.add_file(backup, now, &mut saved)?;
     // A backup has all that the node knew at the time, even if that is nothing.
     let until = stopped_at(&mut history.cell_store, now);
     saved.covered = Some((Wall(0), covered_until(&mut history.cell_store, now)));
+
     let mut damaged = Vec::new();
     for file in existing {
         damaged.push(history.add_file(file, until, &mut found)?);
     }
+
     let lost = hull([saved.still_lost(found), found.still_lost(saved)]);
     history.cell_store.pager.header.gap = lost;
     history.cell_store.pager.flush();
@@ -129,6 +132,7 @@ impl History {
                 (None, Some((Wall(0), self.wall)))
             }
         };
+
         side.lost = hull([side.lost, lost]);
         self.is_written()?;
         // The new file has no other copy of a block that it cannot read back.
@@ -144,6 +148,7 @@ impl History {
         let mut targets = Vec::from_iter(source.locations.iter().map(|(name, at)| (*at, *name)));
         targets.retain(|(_, name)| !last_run::RESERVED.contains(name));
         targets.sort_unstable();
+
         let mut first = self.wall;
         let last = stopped_at(source, self.wall);
         for (from, name) in targets {
@@ -161,6 +166,7 @@ impl History {
             }
             self.is_written()?;
         }
+
         // A file that began after the backup has not marked the time in between as unchecked. The node does that
         // if it finds that it last ran at the time of the backup.
         if let Some(mut run) = LastRun::read(source, self.wall).filter(|_| first <= known_until) {
@@ -168,6 +174,7 @@ impl History {
             run.was_current = false;
             run.write(&mut self.cell_store, last_run::marker(source, self.wall));
         }
+
         Ok(Some((first, covered_until(source, self.wall))))
     }
 }

@@ -93,6 +93,7 @@ impl Extension {
         w.signed(self.wall.0);
         w.signed(self.offset);
         w.number(self.can_repair.into());
+
         if let Some((from, until)) = self.gap {
             w.field(6, |w| {
                 w.signed(from.0);
@@ -136,6 +137,7 @@ impl Extension {
             can_repair: r.number()? != 0,
             ..Self::default()
         };
+
         while let Some((tag, mut field)) = r.field()? {
             let r = &mut field;
             match tag {

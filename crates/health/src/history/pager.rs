@@ -351,6 +351,7 @@ impl Pager {
             };
             return Some((0, header.encode().to_vec()));
         }
+
         let at = offset(export.blocks);
         let mut bytes = Vec::new();
         for key in keys {
@@ -364,6 +365,7 @@ impl Pager {
                 export.blocks += 1;
             }
         }
+
         Some((at, bytes))
     }
 }

@@ -68,6 +68,7 @@ impl History {
             .and_then(|slot| self.at(slot))
             .map(|accumulator| accumulator.as_of(wall));
         let accumulator = accumulator.filter(|accumulator| accumulator.is_unsaved());
+
         let location = match accumulator {
             Some(_) => self.cell_store.location(name),
             None => self.cell_store.find(name),
@@ -75,6 +76,7 @@ impl History {
         let Some(location) = location else {
             return Vec::new();
         };
+
         let accumulator = accumulator.map(|accumulator| {
             (
                 period,
@@ -138,12 +140,14 @@ impl History {
                 peers.entry(Arc::clone(peer)).or_default().push(*name);
             }
         }
+
         let number = self.next_number();
         let silent: BTreeSet<Arc<str>> = peers.keys().cloned().collect();
         for (peer, names) in peers {
             let request = Message::Request(number, query.slices.clone(), names);
             self.outputs.push_back(Output::Send(peer, request.encode()));
         }
+
         let until = self.now + TIMEOUT;
         self.finish_or_wait(
             number,
@@ -183,6 +187,7 @@ impl History {
             return;
         };
         pending.silent.remove(peer);
+
         let mut indexes = BTreeMap::new();
         for (at, (name, replicas)) in pending.query.targets.iter().enumerate() {
             if replicas.contains(peer) {
@@ -194,6 +199,7 @@ impl History {
                 }
             }
         }
+
         for record in records {
             if let Some(at) = indexes.get(&record.name) {
                 let cell = pending.histories[*at]
@@ -202,6 +208,7 @@ impl History {
                 *cell = cell.or(record.cell);
             }
         }
+
         self.finish_or_wait(number, pending);
     }
 

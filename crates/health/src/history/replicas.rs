@@ -45,6 +45,7 @@ impl<'a> Replicas<'a> {
                     Standing::Usable
                 },
             });
+
         Self {
             view,
             members: members.collect(),
@@ -89,13 +90,16 @@ impl<'a> Replicas<'a> {
         let peers = live.map(|member| Arc::clone(&member.name)).collect();
         let is_joined =
             is_checking && cluster_view.is_none_or(|cluster_view| cluster_view.is_ready);
+
         let rows = self.view.all_rows();
         let targets = rows.map(|row| (name_of(row.name()), self.of(row)));
         let mut layout = Layout::new(me, peers, is_joined, targets);
+
         let (seen, known) =
             cluster_view.map_or((0, 0), |cluster_view| cluster_view.seen_of_known());
         layout.lacks_members = seen < known;
         layout.is_cut_off = seen < known && 2 * seen <= known;
+
         let own = self
             .view
             .members()

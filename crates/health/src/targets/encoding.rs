@@ -201,6 +201,7 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
     let mut status = Status::default();
     let mut recent = Vec::new();
     let mut counters = Counters::default();
+
     while let Some((tag, mut field)) = r.field()? {
         match tag {
             1 => status.state = get_state(field.number()?)?,
@@ -220,6 +221,7 @@ pub(crate) fn decode_status(bytes: &[u8]) -> Result<(Status, Counters), DecodeEr
             _ => {}
         }
     }
+
     let skip = recent.len().saturating_sub(Status::RECENT_MAX);
     status.recent = recent.split_off(skip).into();
     counters.state = status.state;

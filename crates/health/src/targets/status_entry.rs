@@ -47,6 +47,7 @@ impl StatusEntry {
         let mut by: Arc<str> = "".into();
         let mut votes: Option<Votes> = None;
         let mut is_chosen = false;
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 11 => is_chosen = true,
@@ -61,6 +62,7 @@ impl StatusEntry {
                 _ => {}
             }
         }
+
         let votes = votes.map(Arc::new);
         Ok(Self {
             status,

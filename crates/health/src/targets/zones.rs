@@ -92,6 +92,7 @@ impl Targets {
         let applies = |from: &&Locations| from.node().is_none() || !members.is_alone();
         let old = old.filter(applies);
         let new = new.filter(applies);
+
         let index = &mut self.zones;
         index.everywhere.remove(&slot);
         if let Some(zones) = old.and_then(Locations::named) {
@@ -101,6 +102,7 @@ impl Targets {
                 index.named.remove(zones);
             }
         }
+
         let Some(zones) = new?.named() else {
             index.everywhere.insert(slot);
             return Some(self.all_zones(members));
@@ -168,6 +170,7 @@ impl Targets {
         if self.zones.masked.contains_key(&slot) {
             return None;
         }
+
         let row = self.row(slot).clone();
         // Keep the real transitions, so that the substitute row does not end or repeat an outage's alert.
         let mut status = Status {
@@ -185,6 +188,7 @@ impl Targets {
             };
             status.detail = Some(detail.into());
         }
+
         let shown = row.with_status(&status, &None);
         self.zones.masked.insert(slot, row);
         Some(shown)

@@ -212,9 +212,11 @@ impl Path {
         if !witness.record(now, result, is_forgeable, &mut self.outputs) {
             return false;
         }
+
         let has_begun_to_fail = witness.failed != failed && !witness.is_target();
         let is_judge = witness.overrides() || !is_overridden;
         self.is_doubted |= is_judge && witness.has_failed() && witness.failed > self.proven;
+
         match witness.finding {
             Some(Finding::Refuses) if witness.is_target() => _ = self.witnesses.remove(index),
             Some(Finding::Lossy) => {
@@ -236,6 +238,7 @@ impl Path {
             Some(Finding::Responds) if had_failed => self.settle(now),
             _ => {}
         }
+
         self.outputs.push(Output::Progress);
         has_begun_to_fail
     }

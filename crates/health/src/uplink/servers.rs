@@ -114,10 +114,12 @@ impl Uplink {
         if matches!(who, Contact::Server(server, _) if server.is_name_server) {
             return self.name_server_contacted(now, who, result);
         }
+
         let mut all = self.paths.values();
         let Some((from, index)) = all.find_map(|it| Some((it.id, it.awaiting(who)?))) else {
             return;
         };
+
         let mut witness = self.path(from).witnesses.remove(index);
         let (id, host) = match (address, who) {
             (_, Contact::Target(_)) if *result == Connection::Untestable => return,
@@ -131,10 +133,12 @@ impl Uplink {
             }
             (None, _) => (from, witness.host),
         };
+
         witness.place(host, address, id != from);
         let path = self.path(id);
         let index = index.min(path.witnesses.len());
         path.witnesses.insert(index, witness);
+
         if path.record(now, index, result) && id != NOWHERE {
             // The other hosts show whether this one is at fault, or its path, or the whole uplink.
             self.request_all(false);
@@ -150,6 +154,7 @@ impl Uplink {
             let Contact::Server(server, _) = &it.contact else {
                 continue;
             };
+
             // A proxy may forward a sink's requests although it opens no tunnel to its port.
             let is_certain = it.has_passed || server.proxy.is_none();
             let is_silent = is_certain && it.finding == Some(Finding::Silent);
@@ -164,11 +169,13 @@ impl Uplink {
             } else {
                 reachable.push(server);
             }
+
             let is_lossy = path.is_cut() && path.is_lossy(now) && it.losses > LOSSES_MAX / 2;
             if is_lossy && now.since(path.cut_at) < LOSSY_MAX {
                 avoided.lossy.insert(server.clone());
             }
         }
+
         avoided.unreachable.retain(|it, _| !reachable.contains(&it));
         avoided
     }

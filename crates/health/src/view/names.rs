@@ -75,6 +75,7 @@ impl View {
             return Arc::clone(list);
         }
         edits.sort_unstable();
+
         let mut rest = &list[..];
         let mut merged = Vec::with_capacity(rest.len() + edits.len());
         // The loop below finds each edit's position by exponential search. Reading a name costs a cache miss,
@@ -91,6 +92,7 @@ impl View {
             merged.extend(added);
             rest = &rest[run + usize::from(added.is_none())..];
         }
+
         merged.extend_from_slice(rest);
         merged.into()
     }

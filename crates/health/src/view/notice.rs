@@ -127,6 +127,7 @@ impl Update {
         w.field_number(3, self.progress as u64);
         w.field_bytes(4, self.text.as_bytes());
         w.field_bytes(5, self.by.as_bytes());
+
         if let Some(title) = &self.title {
             w.field_bytes(6, title.as_bytes());
         }
@@ -153,6 +154,7 @@ impl Update {
             id,
             ..Self::default()
         };
+
         while let Some((tag, mut field)) = r.field()? {
             match tag {
                 1 => update.order = Wall(field.signed()?),

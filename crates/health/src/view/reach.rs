@@ -33,6 +33,7 @@ impl View {
             // Sequence number 0 is the version of a node that has not written anything yet.
             return Reach::Shown;
         }
+
         let Some(cluster_view) = self.cluster() else {
             // A view that was built directly from rows has no cluster state, so compare with `self.version`.
             let own = self.version;
@@ -47,11 +48,13 @@ impl View {
                 }
             };
         };
+
         // In older releases, a standalone node used its event counter (`own`) as the version of a write.
         // Accept such versions too.
         if cluster_view.own.origin == write.origin && write.seq <= cluster_view.own.seq {
             return Reach::Shown;
         }
+
         let origins = cluster_view
             .seen
             .seen

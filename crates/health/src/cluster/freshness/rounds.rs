@@ -87,6 +87,7 @@ impl Rounds {
         let Some(class) = self.classes.get_mut(&interval) else {
             return stamp;
         };
+
         let in_round = began >= class.began;
         let is_behind = class.behind.contains(&slot);
         let done = Stamp(class.round);
@@ -107,6 +108,7 @@ impl Rounds {
         } else {
             class.remaining -= 1;
         }
+
         class.complete(now);
         done
     }

@@ -222,6 +222,7 @@ impl Watermarks {
         if scan == Scan::All || self.pending.len() <= FEW {
             keys = self.pending.iter().copied().collect();
         }
+
         for key in &keys {
             // `keys` may list a watermark twice, so skip a watermark that is no longer pending.
             let is_open = self.pending.contains(key);
@@ -231,6 +232,7 @@ impl Watermarks {
             let Some(epoch) = epoch_of(key.0, key.1, received.sum) else {
                 continue;
             };
+
             // `epoch` counts this node's ownership changes. If it is below that of the accepted watermark,
             // the owner has returned to an earlier set of targets, and this node has not seen that change
             // yet. Wait for the change, or the watermark would not cover the targets that moved in between.
@@ -238,6 +240,7 @@ impl Watermarks {
             if is_behind || !is_seen(key.0, received.version) {
                 continue;
             }
+
             self.pending.remove(key);
             self.fresh.insert(*key);
             any = true;
@@ -248,6 +251,7 @@ impl Watermarks {
             };
             self.held.insert(*key, held);
         }
+
         any
     }
 

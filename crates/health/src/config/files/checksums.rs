@@ -99,6 +99,7 @@ impl Reading {
                 }
             });
         }
+
         for item in &self.unusable {
             w.field_number(2, *item);
         }
@@ -114,6 +115,7 @@ impl Reading {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut reading = Self::default();
+
         while let Some((tag, mut field)) = r.field()? {
             if tag == 2 {
                 reading.unusable.insert(field.number()?);
@@ -127,6 +129,7 @@ impl Reading {
             if tag != 1 || reading.parts.len() == PARTS_MAX {
                 continue;
             }
+
             let name: Arc<str> = field.text()?.into();
             let written = crate::cluster::fixed(&mut field)?;
             let sum = crate::cluster::fixed(&mut field)?;
@@ -142,6 +145,7 @@ impl Reading {
             }
             reading.parts.insert(name, checksums);
         }
+
         reading.shares_sections = reading.parts.remove(SHARES_SECTIONS).is_some();
         Ok(reading)
     }

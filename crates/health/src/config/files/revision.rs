@@ -150,6 +150,7 @@ impl Manifest {
         let is_of_root = |one: &Self| one.root.id == root.id || one.root.id == 0;
         let mut winner = all.remove(all.iter().rposition(is_of_root)?);
         winner.root = root;
+
         let earlier = all.iter().flat_map(|other| {
             [other.sum]
                 .into_iter()
@@ -160,6 +161,7 @@ impl Manifest {
                 winner.past.push_front(sum);
             }
         }
+
         for other in all {
             let edited = other.replaced.iter().filter(|(_, by)| *by == other.sum);
             let mut edited: Vec<u64> = edited.map(|(old, _)| *old).collect();
@@ -176,6 +178,7 @@ impl Manifest {
             edited.extend(later.map(|_| other.sum));
             winner.replace(&edited, later.unwrap_or(other.sum));
         }
+
         Some(winner)
     }
 

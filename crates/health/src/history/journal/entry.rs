@@ -192,6 +192,7 @@ impl Entry {
             } else {
                 (began.take()?, Fact::Ended(transition.to, transition.reason))
             };
+
             Some(Self {
                 name: Arc::clone(name),
                 outage,
@@ -200,6 +201,7 @@ impl Entry {
                 fact,
             })
         };
+
         status.recent.iter().filter_map(entry).collect()
     }
 
@@ -211,6 +213,7 @@ impl Entry {
             Fact::Notified(_) => 3,
             Fact::Acknowledged(_) => 4,
         };
+
         let mut w = Writer::new();
         w.field(tag, |w| {
             text(w, &self.name);
@@ -303,6 +306,7 @@ impl<'a> RawEntry<'a> {
                 });
             }
         };
+
         Ok(Entry {
             name: self.name.into(),
             outage: self.outage,

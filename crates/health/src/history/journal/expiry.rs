@@ -64,17 +64,20 @@ impl Expiry {
             if !is_old && (self.is_second_pass || self.after.is_none()) {
                 return (expired, true);
             }
+
             self.after = next;
             let Some(id) = next else {
                 self.is_second_pass = true;
                 continue;
             };
+
             bytes += OVERHEAD;
             // The store does not show a record until it is on disk.
             let Some(record) = cx.cluster.store.get(&id.to_key()) else {
                 continue;
             };
             bytes += record.len();
+
             if !self.is_second_pass {
                 self.read(id, record);
             } else if self.is_expired(cx, sightings, id, record) {
@@ -84,6 +87,7 @@ impl Expiry {
                 self.kept.extend(entries.map(|it| incident_of(&it)));
             }
         }
+
         (expired, false)
     }
 

@@ -137,10 +137,12 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
         stored.is_some_and(|it| it.outage != guess.outage)
     };
     let implied = Vec::from_iter(implied.filter(|it| !is_misdated(it)));
+
     for entry in entries.into_iter().chain(implied) {
         let of_name = by_name.entry(Arc::clone(&entry.name)).or_default();
         of_name.push(entry);
     }
+
     let mut all: Vec<Incident> = Vec::new();
     // The target's own name sorts before those of its per-zone checks.
     for (name, entries) in by_name {
@@ -160,6 +162,7 @@ pub(super) fn assemble(entries: Vec<Entry>, statuses: &[(Arc<str>, Status)]) -> 
             all.extend((!is_part).then_some(incident));
         }
     }
+
     all.sort_by_key(|incident| incident.began);
     all
 }
@@ -215,6 +218,7 @@ impl Run {
         let end = matches!(entry.fact, Fact::Ended(..)).then_some((entry.outage, entry.number));
         let is_repeated = std::mem::replace(&mut self.end, end) == end;
         (self.numbers.1, self.outage) = (self.numbers.1.max(entry.number), entry.outage);
+
         match entry.fact {
             Fact::Failing(seen) => {
                 incident.ended.take_if(|_| is_last);
@@ -252,6 +256,7 @@ fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> 
     let (changes, mut others): (Vec<_>, Vec<_>) = entries
         .into_iter()
         .partition(|it| matches!(it.fact, Fact::Failing(_) | Fact::Ended(..)));
+
     let mut runs: Vec<Run> = Vec::new();
     for entry in changes {
         let mut run = runs
@@ -260,6 +265,7 @@ fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> 
         run.add(entry);
         runs.push(run);
     }
+
     let is_ongoing = |it: &Run| it.incident.ended.is_none() && Some(it.numbers.1) >= current;
     let ongoing = current.and_then(|_| runs.iter().rposition(is_ongoing));
     let mut all = Vec::from_iter(runs.into_iter().map(|run| run.incident));
@@ -268,6 +274,7 @@ fn of_one_check(mut entries: Vec<Entry>, current: Option<u32>) -> Vec<Incident> 
             incident.ended = Some((incident.last(), Ending::Unknown));
         }
     }
+
     others.sort_by_key(|entry| entry.at);
     others.into_iter().for_each(|entry| attach(&mut all, entry));
     all

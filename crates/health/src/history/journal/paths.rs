@@ -87,6 +87,7 @@ impl Loss {
             path: Some(Arc::clone(path)),
             ..Topic::new(IncidentKind::Uplink, node)
         };
+
         let began = *self.began.get_or_insert_with(|| {
             let since = cx.clock.wall(self.since);
             let earlier = sightings.of(&topic).rfind(|(began, it)| {
@@ -95,6 +96,7 @@ impl Loss {
             });
             earlier.map_or(since, |(began, _)| began)
         });
+
         let id = (topic, began);
         let known = sightings.get(&id);
         let last = known.and_then(|it| it.last);
@@ -105,6 +107,7 @@ impl Loss {
             let seen = SightingFact::Seen(Arc::clone(node), Cause::new(path));
             sightings.append(id.clone(), at, seen);
         }
+
         id
     }
 }

@@ -171,6 +171,7 @@ impl Journal {
                 end.or_insert(Wall(i64::MAX));
             }
         }
+
         let is_down = |row: &&Row| row.state() == State::Down;
         if selection.has_ended {
             // This saves assembling the ongoing incidents of a mass outage.
@@ -187,6 +188,7 @@ impl Journal {
                     .or_insert(Wall(i64::MAX));
             }
         }
+
         let all = ends.into_iter().rev();
         let all = all.map(|((began, name), end)| ((began, split_zone(name).0), end));
         let selected = all.filter(|(start, end)| selection.includes(*start, *end));
@@ -208,6 +210,7 @@ impl Journal {
                 entries.extend(entry.decode().ok());
             }
         }
+
         let mut found = Vec::new();
         for (name, entries) in by_target {
             let row = view.get(name).into_iter();
@@ -216,6 +219,7 @@ impl Journal {
             let assembled = assemble(entries, &statuses).into_iter();
             found.extend(assembled.filter(|it| selection.matches(it)));
         }
+
         selection.first_page(found)
     }
 }

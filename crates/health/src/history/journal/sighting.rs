@@ -101,6 +101,7 @@ impl SightingEntry {
             SightingFact::Notified(_) => 7,
             SightingFact::Acknowledged(_) => 8,
         };
+
         let mut w = Writer::new();
         w.field(tag, |w| {
             w.bytes(topic.name.as_bytes());
@@ -147,6 +148,7 @@ impl SightingEntry {
         let Some(&kind) = kind.filter(|kind| is_wanted(**kind, name)) else {
             return Ok(None);
         };
+
         let path = Some(r.text()?).filter(|it| !it.is_empty()).map(Arc::from);
         let fact = match tag {
             5 => {
@@ -163,6 +165,7 @@ impl SightingEntry {
             8 => SightingFact::Acknowledged(Acknowledgement::decode(&mut r)?),
             _ => return Ok(None),
         };
+
         let name = name.into();
         Ok(Some(Self {
             id: (Topic { kind, name, path }, Wall(began)),

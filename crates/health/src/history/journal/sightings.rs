@@ -169,6 +169,7 @@ impl Sightings {
             else {
                 continue;
             };
+
             let wait = if *observer == cx.members().name {
                 Duration::ZERO
             } else if cx.members().living(observer).is_some() {
@@ -177,6 +178,7 @@ impl Sightings {
                 TURN + turn
             };
             let wait = wait + PATH_FOUND_WITHIN * u32::from(id.0.kind == IncidentKind::Uplink);
+
             let (since, end) = before.get(id).copied().unwrap_or((cx.now, end));
             if cx.now.since(since) >= wait {
                 due.push((id.clone(), end));
@@ -184,6 +186,7 @@ impl Sightings {
                 self.over.insert(id.clone(), (since, end));
             }
         }
+
         for (id, (at, ending)) in due {
             self.append(id, at, SightingFact::Ended(ending));
         }

@@ -191,6 +191,7 @@ impl JournalWriter {
                     Act::Repeats | Act::Acknowledges => false,
                 }
         };
+
         let mut sending = Sending::default();
         for item in message.items.iter().filter(is_recorded) {
             let notification = Notification {
@@ -209,6 +210,7 @@ impl JournalWriter {
                 }),
             }
         }
+
         self.sending.insert(message.id, sending);
     }
 
@@ -246,6 +248,7 @@ impl JournalWriter {
             by: Arc::clone(&silence.by),
             comment: Arc::clone(&silence.why),
         };
+
         if topic.kind == IncidentKind::Outage {
             let entry = Entry {
                 name: topic.name,

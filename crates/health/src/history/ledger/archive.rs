@@ -109,12 +109,14 @@ impl Index {
         if chunk.head.is_complete {
             segment.ran_at(chunk.head.at);
         }
+
         for record in chunk.records().separate() {
             match record {
                 Record::ZonesConverted(at) => drop(self.zones_converted.insert(at)),
                 other => self.for_rosters.push(other),
             }
         }
+
         for record in chunk.records().indexed() {
             match record {
                 Record::Mark(mark) => self.logs.entry(mark.log).or_default().ran_at(mark.until),
@@ -330,6 +332,7 @@ impl Archive {
             let mut ranges = theirs.get(&log).into_iter().flatten();
             ranges.any(|it| it.0 <= first && end <= it.1)
         };
+
         let mut bytes = Vec::new();
         let Some(file) = self.files.get_mut(&month) else {
             return (bytes, false);
@@ -339,6 +342,7 @@ impl Archive {
             let runs = runs.filter(|(first, (end, _))| !has(*log, **first, *end));
             runs.map(|(_, (_, offset))| *offset)
         });
+
         if let Some(first) = offsets.min() {
             file.scan(first, |_, chunk| {
                 if !has(chunk.head.log, chunk.head.number, chunk.head.number + 1) {
@@ -347,6 +351,7 @@ impl Archive {
                 bytes.len() < limit
             });
         }
+
         let has_more = bytes.len() >= limit;
         (bytes, has_more)
     }

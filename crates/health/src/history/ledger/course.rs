@@ -59,6 +59,7 @@ impl Stretch {
         if inside.is_empty() {
             return tally;
         }
+
         let mut millis = [0; 4];
         match &self.state {
             State::Idle => {}
@@ -71,6 +72,7 @@ impl Stretch {
             State::Phase(phase) => millis[*phase as usize] = inside.length(),
             State::Summary(whole, summary) => millis = prorate(*whole, inside, summary, &mut tally),
         }
+
         let [up, planned_up, planned_down, down] = millis;
         tally.without.observed = up + down;
         tally.without.down = down;
@@ -219,9 +221,11 @@ fn stretch(span: Span, era: &Era, active: &[&Piece], missing_since: i64) -> Stre
     // A node that is cut off from the majority may not have learned of a pause or a deletion.
     let is_stopped = profile.activity == Activity::Paused || !exists && *began > Span::ALWAYS.from;
     let piece = piece.filter(|it| !(is_waiting(it) || is_stopped && it.side.is_minority()));
+
     let mut caveats = Caveats::default();
     let is_disputed = piece.is_some_and(|it| is_disputed(it, active, is_stopped));
     caveats.mark(Caveat::Estimated, is_disputed && span.length() > SLACK);
+
     let state = match piece.map(|it| (it.span, &it.content)) {
         None if *exists && profile.activity == Activity::Active => {
             State::Missing(missing_since + i64::from(profile.pace_ms) + SLACK)
@@ -233,6 +237,7 @@ fn stretch(span: Span, era: &Era, active: &[&Piece], missing_since: i64) -> Stre
         }
         Some((whole, Content::Summary(summary))) => State::Summary(whole, Arc::clone(summary)),
     };
+
     Stretch {
         span,
         state,

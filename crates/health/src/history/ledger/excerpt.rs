@@ -70,6 +70,7 @@ impl Part {
         if before.is_some_and(|(_, run)| head.number < run.end) {
             return false;
         }
+
         let mut first = head.number;
         let mut run = Run {
             end: head.number + 1,
@@ -79,6 +80,7 @@ impl Part {
             run.until = head.at;
             self.began = Some(self.began.map_or(head.at, |at| at.min(head.at)));
         }
+
         if let Some((start, earlier)) = before.filter(|(_, it)| it.end == head.number) {
             first = start;
             run.until = run.until.max(earlier.until);
@@ -87,6 +89,7 @@ impl Part {
             run.end = later.end;
             run.until = run.until.max(later.until);
         }
+
         self.runs.insert(first, run);
         true
     }
@@ -193,6 +196,7 @@ impl Excerpt {
         if !self.parts[part as usize].insert(head) {
             return;
         }
+
         let mut offered = 0;
         let wanted = |name| {
             offered += 1;

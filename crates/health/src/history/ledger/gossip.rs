@@ -224,6 +224,7 @@ impl Ledger {
                 _ => {}
             }
         }
+
         let Some(peer) = self.gossip.peers.get_mut(name) else {
             return Ok(());
         };
@@ -231,6 +232,7 @@ impl Ledger {
         peer.needs_digest |= wants_digest;
         let is_waiting = !peer.wanted.is_empty() && self.now.since(peer.requested_at) < TIMEOUT;
         peer.wanted.append(&mut differing);
+
         if !is_waiting {
             self.request(name);
         }
@@ -259,6 +261,7 @@ impl Ledger {
         let is_kept = |month: &Month| *month == Month::UNDATED || Some(*month) >= first;
         peer.wanted.retain(is_kept);
         peer.requested_at = self.now;
+
         let Some(&month) = peer.wanted.last() else {
             peer.copied_at = Some(self.now);
             let needs_digest = std::mem::take(&mut peer.needs_digest);
@@ -270,6 +273,7 @@ impl Ledger {
             }
             return;
         };
+
         self.send(name, REQUEST, |this, w| {
             w.number(month.0.into());
             let inventory = this.archive.index(month).map(|it| it.inventory());

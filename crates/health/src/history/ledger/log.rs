@@ -103,6 +103,7 @@ impl Log {
             Some(_) => self.end_fold(name, at),
             None => {}
         }
+
         if at.0 / DAY_MS != self.day && at.0 / DAY_MS != self.day - 1 {
             (self.day, self.changes) = (at.0 / DAY_MS, BTreeMap::new());
         }
@@ -111,6 +112,7 @@ impl Log {
         let Some(length) = fold_ms(*changes) else {
             return self.pending.push(Record::Phase(name, at, phase));
         };
+
         // If the process dies during the fold, that time is unobserved.
         self.pending.push(Record::Phase(name, at, None));
         let mut fold = Fold {
@@ -168,6 +170,7 @@ impl Log {
             while let Some(record) = records.next_if(|_| w.len() < FULL) {
                 encoder.put(&mut w, at, &record);
             }
+
             let count = self.chunks.entry(month).or_default();
             let is_last = records.peek().is_none();
             let head = Head {

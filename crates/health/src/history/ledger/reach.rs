@@ -48,6 +48,7 @@ impl<'a> Times<'a> {
                 .0,
             until: ends.chain(marked).max().unwrap_or_default().0,
         };
+
         let starts = part.cut_offs.values();
         let ends = starts.clone().skip(1).map(|(at, _)| at.0).chain([i64::MAX]);
         let spans = starts.zip(ends).filter(|((_, is_cut_off), _)| *is_cut_off);
@@ -55,6 +56,7 @@ impl<'a> Times<'a> {
             from: from.0,
             until,
         });
+
         Self {
             part,
             marks,

@@ -399,10 +399,12 @@ impl<'a> Decoder<'a> {
         let pace_ms = r.small("pace")?;
         let title = self.text(r)?;
         let group = self.text(r)?;
+
         let mut labels = Vec::new();
         for _ in 0..r.number()? {
             labels.extend(self.text(r)?.zip(self.text(r)?));
         }
+
         Ok(Arc::new(Profile {
             name,
             title,

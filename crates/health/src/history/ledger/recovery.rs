@@ -55,11 +55,13 @@ impl Ledger {
         if !self.complete(stopped, buckets.marker) && (is_older || is_lost) {
             self.note_older(stopped, 0);
         }
+
         // The first release recorded periods, but not when it last ran. A period ends after its last record.
         let period = Ring::Minutes.period_ms();
         if let Some(newest) = buckets.newest.filter(|at| at.0 > stopped.0 + 2 * period) {
             self.note_older(newest, 2 * period);
         }
+
         // A backup of an older release may have been restored beside a newer ledger.
         let first_log = self.archive.spans().map(|(from, _)| from).min();
         let first_log = first_log.filter(|_| self.first_month().is_none());
@@ -72,6 +74,7 @@ impl Ledger {
         {
             self.note_older(first_log, 0);
         }
+
         self.note_expired(buckets);
     }
 

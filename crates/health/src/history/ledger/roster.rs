@@ -432,6 +432,7 @@ fn renames(
         .iter()
         .flat_map(|(service, targets)| targets.iter().map(move |it| (it, service)));
     let services = BTreeMap::from_iter(services);
+
     let mut moves = BTreeMap::new();
     for (old, targets) in before {
         let mut names = targets.iter().filter_map(|target| services.get(target));
@@ -441,6 +442,7 @@ fn renames(
             moves.insert(Arc::clone(old), Arc::clone(new));
         }
     }
+
     loop {
         let earlier = moves.clone();
         let taken = BTreeSet::from_iter(earlier.values());

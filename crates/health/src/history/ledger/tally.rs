@@ -254,6 +254,7 @@ impl Walk {
             tally: stretch.tally(inside),
             ..Addend::default()
         };
+
         let tally = &mut addend.tally;
         match &stretch.state {
             State::Missing(_) => {}
@@ -276,6 +277,7 @@ impl Walk {
                 }
             }
         }
+
         addend.last = self.current();
         if !is_fold(stretch) {
             addend.first = addend.last;

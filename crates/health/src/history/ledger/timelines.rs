@@ -141,6 +141,7 @@ impl Timelines {
         if excerpt.is_full() {
             self.records += Self::RECORDS_MAX + 1;
         }
+
         let reaches = reach::of_parts(excerpt, marks);
         let lineages = Lineages::of(excerpt, &reaches);
         for part in &excerpt.parts {
@@ -156,6 +157,7 @@ impl Timelines {
         self.lists
             .actual
             .extend(lineages.returns.iter().map(|(at, _)| *at));
+
         let context = Context {
             excerpt,
             reaches,

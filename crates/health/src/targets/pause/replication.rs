@@ -127,6 +127,7 @@ impl PauseStore {
                 }
             }
         }
+
         let mut kept = edits.values().flatten();
         if kept.any(|pause| pause.except.len() > Pause::EXCEPTIONS_MAX) {
             return Reply::Now(Answer::Full);

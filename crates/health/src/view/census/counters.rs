@@ -114,6 +114,7 @@ impl Counters {
             flags: flags.into(),
             targets: self.targets,
         };
+
         overview.unowned = match view.cluster_view() {
             None => overview.count(&Flags::has_no_live_node),
             Some(cluster_view) => {

@@ -160,6 +160,7 @@ impl Evidence {
             .view
             .cluster_view()
             .map_or(Duration::ZERO, |it| it.spacing);
+
         for class in &mut self.classes {
             let pace = class.pace;
             let is_recent = |age| !view::is_stale(age, pace, spacing);
@@ -189,6 +190,7 @@ impl Evidence {
         if context.second < entry.until {
             return true;
         }
+
         let Some(class) = self.classes.get(usize::from(entry.class)) else {
             return false;
         };
@@ -200,6 +202,7 @@ impl Evidence {
         {
             return true;
         }
+
         let result = match flags.stored_state() {
             _ if !flags.is_checked_here() => None,
             State::Up => context.observer.last_pass(slot),

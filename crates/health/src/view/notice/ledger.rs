@@ -85,6 +85,7 @@ impl Ledger {
         if is_deleted || known.is_none() && update.id != Update::FIRST {
             return Err(Answer::NotFound);
         }
+
         let was_open = known.is_some_and(Notice::is_open);
         let is_open = update.progress != Progress::Resolved;
         let is_long = known.is_some_and(|known| known.updates.len() >= UPDATES_MAX);
@@ -97,11 +98,13 @@ impl Ledger {
         if is_full {
             return Err(Answer::Full);
         }
+
         let next = known.map(|known| Wall(known.latest().order.0.saturating_add(1)));
         (update.at, update.order) = (wall, next.map_or(wall, |next| next.max(wall)));
         if let Some(known) = known {
             update.pages = known.pages().to_vec();
         }
+
         let mut writes = vec![(update_key(id, &update), Some(update.encode()))];
         self.set(now, id, update.id, Some(update));
         writes.extend(self.make_room(id));
@@ -156,6 +159,7 @@ impl Ledger {
     ) -> Result<Vec<Write>, Answer> {
         let known = self.get(id).ok_or(Answer::NotFound)?;
         let key = update_key(id, known.update(update).ok_or(Answer::NotFound)?);
+
         let latest = known.updates.iter().rev().find_map(|u| {
             if u.id == update {
                 value.as_ref().map(|new| new.progress)
@@ -167,6 +171,7 @@ impl Ledger {
         if reopens && self.visible().filter(|one| one.is_open()).count() >= OPEN_MAX {
             return Err(Answer::Full);
         }
+
         let mut writes = vec![(key, value.as_ref().map(Update::encode))];
         self.set(now, id, update, value);
         writes.extend(self.make_room(id));

@@ -74,6 +74,7 @@ impl Course {
                 let has_gap = matches!(better.state, State::Missing(late_at) if span.until.min(now.0) > late_at.max(span.from));
                 caveats.mark(Caveat::Unchecked, has_gap);
                 let exists = own.exists || theirs.exists;
+
                 match stretches.last_mut() {
                     Some(last)
                         if (&last.state, last.caveats, last.exists)
@@ -90,6 +91,7 @@ impl Course {
                 }
             }
         }
+
         let first_check = self.first_check.into_iter().chain(other.first_check).min();
         Self {
             stretches,
