@@ -78,6 +78,7 @@ fn main() {
             moved(&dealt, &round_robin(&fewer, &weights)),
         );
     }
+
     println!("\nresources x members   weights up to   first plan   one joins   max/mean (bound)");
     for (resources, heaviest) in [(10_000, 1), (10_000, 100), (100_000, 1), (100_000, 100)] {
         planning(resources, 1_000, heaviest);

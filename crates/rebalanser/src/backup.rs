@@ -132,6 +132,7 @@ impl Saved {
         let keys = Keys::new(name);
         let view = View::of(&keys, entries);
         check_version(&view)?;
+
         // A member's last token may be hours old, and then does not show how far ahead its clock is.
         let heartbeats = entries
             .iter()
@@ -141,6 +142,7 @@ impl Saved {
             let age = Duration::from_millis(stored.heartbeat.ttl_ms);
             Some(stored.next_token?.saturating_add(micros(age)))
         });
+
         let resources = view.resources.iter();
         let resources = resources.map(|(name, it)| (name, it.value.weight));
         Ok(Self {
@@ -196,6 +198,7 @@ impl FromStr for Backup {
             format: String,
             version: u32,
         }
+
         let invalid = |why: &dyn fmt::Display| {
             InvalidBackup(format!(
                 "not a valid backup ({why}); use a file from `rebalanser backup`"
@@ -208,6 +211,7 @@ impl FromStr for Backup {
                 invalid(&error)
             }
         };
+
         let text = text.trim_start_matches('\u{feff}');
         let Header { format, version } = serde_json::from_str(text).map_err(unreadable)?;
         if format != FORMAT {
@@ -219,6 +223,7 @@ impl FromStr for Backup {
                  restore it with the release that wrote it"
             )));
         }
+
         let document: Document = serde_json::from_str(text).map_err(unreadable)?;
         let mut resources = document.groups.values().flat_map(|it| it.resources.keys());
         match resources.find(|name| !record::NAME.contains(&name.len())) {

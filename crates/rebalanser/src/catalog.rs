@@ -138,6 +138,7 @@ impl Group {
                     Deletion::NoSuchGroup
                 });
             }
+
             let view = View::of(&keys, &entries);
             check_version(&view)?;
             match self.wait_for_leases(&view).await? {
@@ -147,6 +148,7 @@ impl Group {
                 Some(refusal) => return Ok(refusal),
                 None => has_begun = true,
             }
+
             self.delete_entries(&view, &entries).await?;
         }
         Err(conflict())
@@ -157,6 +159,7 @@ impl Group {
         let first = self.heartbeats().await?;
         let begin = Instant::now();
         let mut now = first.clone();
+
         loop {
             let revision = |session: &SessionId| first.get(session).map(|(at, _)| *at);
             let mut heartbeats = now.iter();
@@ -165,6 +168,7 @@ impl Group {
             {
                 return Ok(Some(Deletion::Alive(heartbeat.name.clone())));
             }
+
             let lease = now
                 .iter()
                 .map(|(id, (at, heartbeat))| expires_within(view, *id, *at, heartbeat));
@@ -175,6 +179,7 @@ impl Group {
                     waits.map(|(_, (_, heartbeat))| Deletion::Unresponsive(heartbeat.name.clone()))
                 );
             }
+
             sleep(POLL_INTERVAL).await;
             now = self.heartbeats().await?;
         }

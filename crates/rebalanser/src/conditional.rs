@@ -52,6 +52,7 @@ impl Group {
         let mut rest = steps;
         let mut size = BATCH_SIZE;
         let mut is_complete = true;
+
         while !rest.is_empty() {
             let (batch, later) = rest.split_at(size.min(rest.len()));
             let compares = batch.iter().flat_map(|step| &step.compares).chain(guard);
@@ -60,6 +61,7 @@ impl Group {
                 compares: compares.cloned().collect(),
                 changes: changes.cloned().collect(),
             };
+
             match self.registry.submit(op).await {
                 Ok(reply) => {
                     is_complete &= matches!(reply, Reply::Written(_));

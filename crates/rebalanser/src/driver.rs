@@ -89,6 +89,7 @@ impl Driver {
         let name = self.core.name().clone();
         let published = self.published.clone();
         warnings.spawn(follow_warnings(self.registry.clone(), name, published));
+
         loop {
             while let Some(output) = self.core.poll() {
                 if let Some(ending) = self.perform_output(output) {
@@ -96,6 +97,7 @@ impl Driver {
                 }
             }
             self.publish();
+
             let message = self.next().await;
             if let Message::Input(Input::Stopped(resource, token))
             | Message::Request(
@@ -247,6 +249,7 @@ impl Driver {
         if self.core.is_polling() {
             self.stalled_until = self.counted + STALL_REPORTED;
         }
+
         let view = self.core.view();
         let is_stalled = self.counted < self.stalled_until;
         let unserved = view.unserved();
@@ -259,6 +262,7 @@ impl Driver {
                 published.statistics.watch_stalled,
             )
         };
+
         let member = self.core.name();
         for warning in warnings.iter().filter(|it| !before.contains(it)) {
             tracing::warn!(event = "group_warning", %member, "{warning}");
@@ -268,6 +272,7 @@ impl Driver {
         } else if was_stalled && !is_stalled {
             tracing::info!(event = "watch_restored", %member, "the watch delivers events again");
         }
+
         warnings.extend(is_stalled.then(|| WATCH_STALLED.to_owned()));
         self.published.send_if_modified(|published| {
             let statistics = &mut published.statistics;
@@ -310,12 +315,14 @@ async fn follow_warnings(
                 Err(_) => tokio::time::sleep(WARNINGS_RETRY).await,
             }
         };
+
         // The texts contain numbers that change, so only their count shows that a warning is new.
         if found.len() > known || round % 60 == 0 {
             for warning in &found {
                 tracing::warn!(event = "registry_warning", %member, "{warning}");
             }
         }
+
         known = found.len();
         published
             .send_modify(|published| published.statistics.warnings = [own.clone(), found].concat());

@@ -190,6 +190,7 @@ impl Group {
         let failover = self.options.failover;
         let core =
             protocol::Member::with_options(config.clone(), boot_info(), self.options.clone())?;
+
         if config.group != self.name {
             let what = OTHER_GROUP;
             let bytes = config.group.len();
@@ -198,6 +199,7 @@ impl Group {
         if ttl <= failover {
             return Err(ConfigError::WithinFailover { ttl, failover });
         }
+
         self.registry.register_lease_on(&self.keys().root(), ttl);
         let name = core.name().clone();
         let mut first = Published::default();
@@ -205,12 +207,14 @@ impl Group {
             tracing::warn!(event = "ttl_too_short", member = %name, "{warning}");
             first.statistics.warnings.push(warning);
         }
+
         let (to_driver, messages) = mpsc::unbounded_channel();
         let (events, queue) = mpsc::unbounded_channel();
         let (publisher, published) = watch::channel(first);
         let lease = Lease::new(&config, &self.options, name.clone(), to_driver);
         let registry = self.registry.clone();
         tokio::spawn(Driver::new(core, registry, lease.clone(), messages, events, publisher).run());
+
         let events = Events {
             queue,
             lease: lease.clone(),

@@ -215,6 +215,7 @@ impl Lease {
                 state.is_watched = false;
                 return;
             }
+
             self.expire(&mut state);
             let now = state.clock.now().long;
             let stop = (!state.expired).then(|| state.until.saturating_sub(self.stop_budget));
@@ -223,6 +224,7 @@ impl Lease {
             if self.exits && now >= exit {
                 self.exit();
             }
+
             let next = stop.into_iter().chain(self.exits.then_some(exit));
             let sleep = next
                 .map(|at| at.saturating_sub(now))

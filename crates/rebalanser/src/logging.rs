@@ -121,6 +121,7 @@ fn why(core: &Member, resource: &str, token: u64) -> String {
     if (view.locks.get(resource)).is_some_and(|lock| lock.value.token > token) {
         return "a restore has raised the resource's token".to_owned();
     }
+
     let cause = if core.is_leaving() {
         "this member is leaving"
     } else if view.drained.contains(name) {

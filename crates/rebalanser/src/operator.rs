@@ -76,6 +76,7 @@ impl Group {
         let first = self.heartbeats().await?;
         let begin = Instant::now();
         let mut now = first.clone();
+
         loop {
             let waited = begin.elapsed();
             let is_unchanged = |session: &SessionId, at: Revision| {
@@ -87,6 +88,7 @@ impl Group {
             let due = |session, at, heartbeat| expires_within(&view, session, at, heartbeat) / 2;
             let last = last.map(|(id, (at, heartbeat))| (heartbeat, due(*id, *at, heartbeat)));
             let last: Vec<_> = last.collect();
+
             let any_alive = last.len() < first.len();
             let missed = last.iter();
             let missed =
@@ -102,6 +104,7 @@ impl Group {
                     silent.map(|(heartbeat, _)| (heartbeat.name.clone(), heartbeat.silence));
                 return Ok(silent.collect());
             }
+
             sleep(POLL_INTERVAL).await;
             now = self.heartbeats().await?;
         }

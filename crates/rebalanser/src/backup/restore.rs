@@ -171,6 +171,7 @@ impl Group {
             floor: floor.max(view.floor()),
             warnings: saved.warnings(&view, floor),
         };
+
         for writes in 0..TRIES {
             // Only a view that has the new floor shows all resources that may get a lock below it.
             let steps = match self.floor_step(&view, floor) {
@@ -181,6 +182,7 @@ impl Group {
                 restored.warnings.extend(saved.skipped_drains(&view));
                 return Ok((writes > 0 || !saved.deleted).then_some(restored));
             }
+
             self.apply(None, &steps).await?;
             view = self.view().await?;
         }
