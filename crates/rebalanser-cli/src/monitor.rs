@@ -159,6 +159,7 @@ impl Monitor {
                 (StatusCode::NOT_FOUND, body.into())
             }
         };
+
         let mut response = Response::new(body);
         *response.status_mut() = status;
         let headers = response.headers_mut();

@@ -62,6 +62,7 @@ pub(crate) fn read(
             names.extend(piped(&bytes, &is_exact)?);
             continue;
         }
+
         // `$(cat list)` and `xargs` pass on the byte order mark, carriage returns and empty lines
         // of a Windows file.
         let bare = if is_exact(name) {
@@ -109,6 +110,7 @@ fn lines<'a>(
     let parts = numbered.flat_map(|(line, at)| line.split(BOM).map(move |part| (part.trim(), at)));
     let mut lines = Vec::new();
     let mut comments = 0;
+
     for (text, number) in parts {
         let mut line = Line {
             number,
@@ -126,6 +128,7 @@ fn lines<'a>(
         }
         lines.push(line);
     }
+
     Ok((lines, comments))
 }
 

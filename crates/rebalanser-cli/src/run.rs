@@ -83,6 +83,7 @@ fn served(run: &Run) -> Result<Option<Serve>, Failure> {
             "--serve runs a log server; list all log servers with --registry log://HOST:PORT,…",
         ));
     };
+
     let all = all.split(',').map(|one| one.trim().trim_end_matches('/'));
     Ok(Some(Serve {
         listen: listen.clone(),

@@ -23,17 +23,20 @@ pub(crate) async fn backup(arguments: &BackupFile, json: bool) -> Result<ExitCod
         None => Backup::take(registry).await,
     };
     let backup = backup.map_err(explain)?;
+
     // After a wipe, a scheduled backup must not replace the last good one with an empty one.
     require_groups(&backup, arguments, "the registry")?;
     for warning in backup.warnings() {
         out::print_error(out::plain(&format!("warning: {warning}")));
     }
+
     if file == "-" {
         out::print(backup.to_string());
         return Ok(ExitCode::SUCCESS);
     }
     write_atomically(file, format!("{backup}\n").as_bytes())
         .map_err(|error| Failure::other(format!("cannot write {}: {error}", file.display())))?;
+
     let groups = backup.groups().count();
     let resources: usize = backup.groups().map(|(_, resources)| resources).sum();
     let plural = |count: usize| if count == 1 { "" } else { "s" };
@@ -154,11 +157,13 @@ fn write_atomically(file: &Path, bytes: &[u8]) -> io::Result<()> {
         }
         None => std::path::absolute(file)?,
     };
+
     let mut temporary = file.clone().into_os_string();
     // In containers, every run may have the same process id.
     let time = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
     temporary.push(format!(".{}-{}.tmp", process::id(), time.as_micros()));
     let mut new = File::create_new(&temporary)?;
+
     let written = old
         .map_or(Ok(()), |old| new.set_permissions(old.permissions()))
         .and_then(|()| new.write_all(bytes))
@@ -168,5 +173,6 @@ fn write_atomically(file: &Path, bytes: &[u8]) -> io::Result<()> {
         let _ = fs::remove_file(&temporary);
     }
     written?;
+
     File::open(file.parent().unwrap_or(&file))?.sync_all()
 }

@@ -13,6 +13,7 @@ pub(crate) async fn groups(connection: &Connection, json: bool) -> Result<ExitCo
     let groups = rebalanser::groups(open(connection)?)
         .await
         .map_err(explain)?;
+
     if json {
         let object = |group: &GroupSummary| {
             json!({
@@ -34,6 +35,7 @@ pub(crate) async fn groups(connection: &Connection, json: bool) -> Result<ExitCo
         let rows: Vec<_> = groups.iter().map(row).collect();
         out::table(["GROUP", "MEMBERS", "RESOURCES", "UNSERVED"], &rows);
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -67,6 +69,7 @@ pub(crate) async fn delete(
         ),
         other => format!("{other:?}"),
     };
+
     let text = format!("cannot delete the group {name}: {why}");
     Err(Failure::other(out::plain(&text)))
 }

@@ -49,6 +49,7 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
     if !view.cards.contains_key(member) && !view.drained.contains(member) {
         return Err(no_member(&drain.location, member));
     }
+
     if drain.undo {
         group.undrain(member).await.map_err(explain)?;
         let document = json!({ "member": member, "drained": false });
@@ -59,11 +60,13 @@ pub(crate) async fn drain(drain: &Drain, json: bool) -> Result<ExitCode, Failure
         );
         return Ok(ExitCode::SUCCESS);
     }
+
     group.drain(member).await.map_err(explain)?;
     let result = match drain.wait {
         Some(limit) => wait(&group, member, limit).await,
         None => check(&group, member).await,
     };
+
     match result {
         Ok(Some(progress)) => report(drain, &progress, json),
         Ok(None) => Err(Failure::other(format!(
@@ -88,6 +91,7 @@ async fn wait(
         let is_drained = view.drained.contains(member);
         is_drained.then(|| Progress::of(&view, &Silent::new(), member))
     });
+
     // Registry errors, as during a leader change, are retried until the timeout.
     let poll = async {
         result = check(group, member).await;
@@ -96,6 +100,7 @@ async fn wait(
             result = check(group, member).await;
         }
     };
+
     tokio::select! {
         () = poll => {}
         () = deadline => {}
@@ -141,12 +146,14 @@ fn report(drain: &Drain, progress: &Progress, json: bool) -> Result<ExitCode, Fa
             Err(format!("the drain of {member} cannot finish: {obstacle}"))
         }
     };
+
     if json {
         let mut document = json!(progress);
         document["member"] = json!(member);
         document["drained"] = json!(true);
         out::json(&document);
     }
+
     match text {
         Ok(_) if json => {}
         Ok(text) => out::print(out::plain(&text)),
@@ -168,6 +175,7 @@ impl Progress {
         if let Some(obstacle) = blocker(view, silent, member, &remaining) {
             return Self::Blocked(obstacle);
         }
+
         let lead = view.lead.as_ref();
         let coordinator = lead.and_then(|lead| view.name_of(lead.value.life));
         let (reason, message) = match coordinator.filter(|name| !silent.contains_key(*name)) {

@@ -73,6 +73,7 @@ async fn add(
     let listed = names::read(resources, |_| false)?;
     let group = group(location)?;
     let given = listed.len();
+
     let mut plain = Vec::new();
     let mut weighted = Vec::new();
     for (name, stated) in &listed {
@@ -81,6 +82,7 @@ async fn add(
             None => plain.push(name),
         }
     }
+
     let set = changed(&group, group.upsert(weighted).await).await?;
     if let Some(weight) = weight {
         let is_uniform = listed.iter().all(|(_, stated)| stated.is_none());
@@ -92,6 +94,7 @@ async fn add(
         let document = json!({ "set": set, "given": given, "weight": weight });
         return Ok((text, document));
     }
+
     let added = changed(&group, group.add(&plain).await).await?;
     let mut text = format!("added {added} of {}", plain.len());
     if added < plain.len() {
@@ -164,6 +167,7 @@ async fn forget(location: &Location, member: &str, force: bool) -> Result<Done, 
     } else {
         Forgotten::NoSuchMember
     };
+
     match forgotten {
         Forgotten::Removed => {
             let text = format!("{member} was removed; other members take over its resources");

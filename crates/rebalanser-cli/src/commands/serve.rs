@@ -57,6 +57,7 @@ pub(crate) async fn keep(serve: &Serve, server: Server, end: impl Future<Output 
     let Server { mut member, report } = server;
     let mut end = std::pin::pin!(end);
     let mut delay = RESTART_DELAYS[0];
+
     loop {
         let began = Instant::now();
         let mut why = tokio::select! {
@@ -70,9 +71,11 @@ pub(crate) async fn keep(serve: &Serve, server: Server, end: impl Future<Output 
             }
         };
         member.stop().await;
+
         if began.elapsed() > RESTART_DELAYS[1] {
             delay = RESTART_DELAYS[0];
         }
+
         member = loop {
             error!(
                 target: "rebalanser::serve", event = "log_server_failed",

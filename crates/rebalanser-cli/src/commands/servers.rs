@@ -43,6 +43,7 @@ async fn list(log: &Log, json: bool) -> Result<ExitCode, Failure> {
         let rows: Vec<_> = servers.iter().map(row).collect();
         out::table(["ADDRESS", "ROLE", "LEADER", "REACHABLE"], &rows);
     }
+
     match servers.iter().find(|server| server.is_leader) {
         Some(_) => Ok(ExitCode::SUCCESS),
         None => Err(Failure::other(

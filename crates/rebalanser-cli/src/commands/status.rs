@@ -206,6 +206,7 @@ impl Status {
         if self.opening {
             lines.push("the group is new on this registry; work begins one TTL after its first member joined".to_owned());
         }
+
         let takers = self.members.iter().filter(|member| member.drain.is_none());
         let capacity: Option<usize> = takers.map(|member| Some(member.most? as usize)).sum();
         let needed = self.resources.len();
@@ -217,6 +218,7 @@ impl Status {
                      resources; start more members, or raise --max-resources"
             ));
         }
+
         for (name, _) in silent
             .iter()
             .filter(|(_, silence)| **silence == Silence::Wait)
@@ -226,6 +228,7 @@ impl Status {
                      `rebalanser forget` to reassign them"
             ));
         }
+
         if !silent.is_empty() && silent.len() == self.members.len() {
             lines.push("no member is sending heartbeats".to_owned());
         }

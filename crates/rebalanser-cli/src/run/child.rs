@@ -104,6 +104,7 @@ impl Supervisor {
         let resource = work.resource();
         let token = work.token();
         let mut is_stopping = false;
+
         let code = loop {
             child.set_deadline(work.ends_by()).await;
             let until_kill = Some(child.time_left()).filter(|left| !left.is_zero());
@@ -125,9 +126,11 @@ impl Supervisor {
                 () = sleep(until_kill.unwrap_or(RENEW_INTERVAL).min(RENEW_INTERVAL)) => {}
             }
         };
+
         // After a pause of this process, the guard's exit may be noticed before the lease's end.
         is_stopping |= work.is_stopped();
         child.finish(code).await;
+
         match code {
             _ if is_stopping => {}
             Some(0) => {

@@ -49,6 +49,7 @@ impl ResourceFile {
         if !path.is_file() || path == Path::new("/dev/stdin") {
             return Ok((file.parse()?, None));
         }
+
         // A sole member would remove the resources that a half-written file lacks.
         for _ in 1..MAX_STARTUP_READS {
             pause();
@@ -56,6 +57,7 @@ impl ResourceFile {
                 return Ok((file.parse()?, Some(file)));
             }
         }
+
         Err(Failure::input(format!(
             "{} changed between each of {MAX_STARTUP_READS} reads; write the list to another file, \
              and rename that into place",

@@ -16,6 +16,7 @@ pub(crate) fn overrides(
     if pass_login {
         return vec![(REGISTRY.into(), url.into())];
     }
+
     let public = without_login(url);
     let clean = |(name, value): (OsString, OsString)| {
         let value = value.to_string_lossy();
@@ -30,6 +31,7 @@ pub(crate) fn overrides(
         };
         (cleaned != value).then(|| (name, cleaned.into()))
     };
+
     inherited
         .filter_map(clean)
         .inspect(|(name, _)| log_removal(&name.to_string_lossy()))

@@ -198,16 +198,19 @@ impl Guarded {
         if code.is_some() {
             return;
         }
+
         let pid = self.guard.as_raw_pid();
         warn!(
             target: "rebalanser::guarded", event = "guard_died",
             pid, "the process that supervises a command exited unexpectedly; killing the command"
         );
+
         let mark = self.mark;
         let group = self.command;
         if let Some(group) = group {
             let _ = kill_process_group(group, Signal::KILL);
         }
+
         loop {
             let turn = SWEEPS.acquire().await;
             let swept = tokio::task::spawn_blocking(move || sweep(mark, group)).await;

@@ -167,6 +167,7 @@ async fn join(
     if let Some(predecessor) = &predecessor {
         config.replaces = predecessor.gone_now().await;
     }
+
     let known = config.replaces;
     let (member, _) = slot.insert(
         group
@@ -174,6 +175,7 @@ async fn join(
             .map_err(|error| explain(error, group))?,
     );
     observer.watch(member);
+
     let registry = registry::without_login(&run.location.registry);
     // `cargo xtask timeline` matches this message.
     info!(
@@ -183,6 +185,7 @@ async fn join(
         registry,
         "joins"
     );
+
     let joined = wait_until_joined(member, predecessor, known);
     setup.declaring(member, observer, joined).await
 }

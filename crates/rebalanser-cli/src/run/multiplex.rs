@@ -55,6 +55,7 @@ pub(crate) async fn supervise(
         timeouts,
         logged: (0, Instant::now()),
     };
+
     let mut backoff = MIN_BACKOFF;
     while supervisor.events.is_some() {
         let started = Instant::now();
@@ -67,6 +68,7 @@ pub(crate) async fn supervise(
         };
         // The member restarts these resources under new tokens, or moves them if they keep failing.
         supervisor.ledger.release_after_crash(crashed);
+
         if started.elapsed() > STABLE {
             backoff = MIN_BACKOFF;
         }
@@ -196,8 +198,10 @@ impl Supervisor {
         if !child.unwritten.is_empty() && now > child.progress + self.timeouts.ttl {
             child.close("the command has not read its standard input for a whole TTL");
         }
+
         self.ledger.admit_suspects(now);
         self.ledger.extend_waiting();
+
         // A child without resources also needs a deadline, in case this process is killed.
         let most_urgent = self.ledger.most_urgent();
         let mut deadline = most_urgent.map_or(now + self.timeouts.ttl, |work| work.ends_by());
@@ -212,6 +216,7 @@ impl Supervisor {
             }
         }
         child.guarded.set_deadline(deadline).await;
+
         // Shortly before a deadline, a `stopped` must lift it in time.
         let delay = match child.guarded.time_left() {
             Duration::ZERO => RENEW_INTERVAL,
@@ -269,6 +274,7 @@ impl Supervisor {
             let reason = format!("the command does not hold {resource:.1024} under token {token}");
             return self.ignore(&reason);
         };
+
         let error = error.map(|error| format!("{:.1024}", error.to_string()));
         if work.is_stopped() {
             info!(

@@ -98,6 +98,7 @@ fn readiness(statistics: &Statistics) -> Check {
         };
         return Ok(format!("the member holds a valid lease{watch}"));
     }
+
     health(statistics)?;
     let state = if statistics.joined {
         "the member's lease has expired"

@@ -99,10 +99,12 @@ impl Identity {
             };
             return processes::find(is_command).is_empty();
         };
+
         let mark = |process: &Process| process.marks().find(|mark| mark.run_id() == run_id);
         let alive = processes::find(|process| mark(process).is_some());
         let guards = alive.iter().filter(|process| process.is_guard());
         let guarded: BTreeSet<Mark> = guards.filter_map(mark).collect();
+
         for process in &alive {
             if mark(process).is_some_and(|mark| !guarded.contains(&mark))
                 && kill_process(process.pid, Signal::KILL).is_ok()
@@ -114,6 +116,7 @@ impl Identity {
                 );
             }
         }
+
         alive.is_empty()
     }
 }
@@ -150,9 +153,11 @@ impl Predecessor {
                 sleep(READ_INTERVAL).await;
                 continue;
             };
+
             if reported.replace(session) != Some(session) {
                 report(&self.name, identity.as_ref());
             }
+
             let Some(identity) = identity else {
                 sleep(READ_INTERVAL).await;
                 continue;

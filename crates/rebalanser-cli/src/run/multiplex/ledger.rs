@@ -99,6 +99,7 @@ impl Ledger {
             } else {
                 break;
             };
+
             self.batched += line.len() as u64;
             batch.extend(line.bytes());
         }
