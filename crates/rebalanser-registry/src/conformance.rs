@@ -161,6 +161,7 @@ impl Suite {
             suite: self,
         });
         subject.ready().await;
+
         let mut report = Report::default();
         for &(name, needs, check) in CHECKS {
             if !subject.has(needs) {
@@ -174,6 +175,7 @@ impl Suite {
                     .push((name, format!("timed out after {TIMEOUT:?}"))),
                 Err(panic) => report.failed.push((name, panic.to_string())),
             }
+
             if let Some(link) = &subject.link {
                 link.set(Mode::Open);
             }

@@ -31,6 +31,7 @@ pub(crate) async fn stored<R: Registry + ?Sized>(registry: &R) -> Result<Identit
             "cannot get random bytes from the operating system: {error}"
         ))
     })?;
+
     let write = Op::Write {
         compares: vec![Compare::Absent(KEY.into())],
         changes: vec![Change::Put(KEY.into(), random[..].into())],
@@ -50,6 +51,7 @@ pub(crate) async fn stored<R: Registry + ?Sized>(registry: &R) -> Result<Identit
             return Ok(Identity(u128::from_be_bytes(bytes)));
         }
     }
+
     Err(Error::Unknown(format!(
         "the key {KEY} was deleted immediately after it was written"
     )))

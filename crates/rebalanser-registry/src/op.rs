@@ -183,6 +183,7 @@ impl Op {
         let Self::Write { compares, changes } = self else {
             return Ok(());
         };
+
         let most = compares.len().max(changes.len());
         if most > Self::MAX_CHANGES {
             return Err(Refusal::Invalid(format!(
@@ -190,6 +191,7 @@ impl Op {
                 Self::MAX_CHANGES
             )));
         }
+
         let compared = compares.iter().map(|compare| compare.key().len());
         let bytes: usize = changes.iter().map(Change::size).chain(compared).sum();
         if bytes > Self::MAX_BYTES {
@@ -198,6 +200,7 @@ impl Op {
                 Self::MAX_BYTES
             )));
         }
+
         let mut seen = BTreeSet::new();
         for key in changes.iter().map(Change::key) {
             if !seen.insert(key) {
@@ -206,6 +209,7 @@ impl Op {
                 )));
             }
         }
+
         let mut keys = seen.into_iter().chain(compares.iter().map(Compare::key));
         if keys.any(|key| key.is_empty()) {
             return Err(Refusal::Invalid("a key is empty".to_owned()));

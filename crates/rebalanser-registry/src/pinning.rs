@@ -148,6 +148,7 @@ impl Pinning {
                 self.describe()
             ));
         }
+
         let is_complete = self.count(|probed| probed.report.is_none() && !probed.has_failed) == 0;
         let grace = match self.count(Probed::is_standalone) {
             0 => GRACE,
@@ -157,6 +158,7 @@ impl Pinning {
         if self.count(|probed| probed.report.is_some()) == 0 || !(is_complete || is_late) {
             return Verdict::Pending;
         }
+
         match self.suspect() {
             Some(_) if !is_complete => Verdict::Pending,
             Some((target, size)) => Verdict::Refused(Refusal::Unreachable(format!(

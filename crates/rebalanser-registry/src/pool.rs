@@ -176,6 +176,7 @@ impl<B: Backend> Pool<B> {
                 }
                 Err(Failure::Unknown(why) | Failure::Unsent(why)) => why,
             };
+
             if Instant::now() + TICK >= until {
                 // After a timeout the other addresses have been tried, and their errors explain more.
                 let others = self.update(|state| state.is_searching().then(|| state.refusal()));
@@ -197,6 +198,7 @@ impl<B: Backend> Pool<B> {
         let latest = Instant::now() + LARGE_READ_TIMEOUT;
         let mut response = pin!(B::submit(&link.connection, op));
         let mut progress = B::progress(&link.connection);
+
         let response = loop {
             let before = std::mem::replace(&mut progress, B::progress(&link.connection));
             if progress != before && is_read {
@@ -209,6 +211,7 @@ impl<B: Backend> Pool<B> {
                     state.finish(link, None)
                 }
             });
+
             match timeout_at(until.min(Instant::now() + TICK), &mut response).await {
                 Ok(response) => break response,
                 Err(_)
@@ -222,6 +225,7 @@ impl<B: Backend> Pool<B> {
                 Err(_) => {}
             }
         };
+
         self.update(|state| state.finish(link, response.as_ref().err()));
         response
     }
@@ -235,6 +239,7 @@ impl<B: Backend> Pool<B> {
     async fn acquire(self: &Arc<Self>, until: &mut Instant) -> Result<Shared<B>, Refusal> {
         let began = Instant::now();
         let is_first = self.update(|state| !state.has_connected());
+
         let wait = async {
             loop {
                 let changed = self.changed.notified();
@@ -250,11 +255,13 @@ impl<B: Backend> Pool<B> {
             }
             sleep(until.saturating_duration_since(began)).await;
         };
+
         let link = tokio::select! {
             biased;
             outcome = wait => outcome?,
             () = expired => return Err(self.update(|state| state.refusal())),
         };
+
         if is_first {
             *until += began.elapsed();
         }
@@ -293,6 +300,7 @@ impl<B: Backend> Pool<B> {
                     sleep(TICK).await;
                     continue;
                 };
+
                 let failure = tokio::select! {
                     biased;
                     () = pool.replaced(&link, WATCH_TICK) => continue,
@@ -354,6 +362,7 @@ impl<B: Backend> Pool<B> {
                 .map(|_| None)
                 .map_err(|error| Refusal::Unreachable(error.to_string()));
         };
+
         let began = Instant::now();
         let connect = || self.backend.connect(&target.server, address);
         let connected = timeout(PROBE_TIMEOUT, async {
@@ -365,6 +374,7 @@ impl<B: Backend> Pool<B> {
         });
         let late = |_| Refusal::Unreachable(format!("no response within {PROBE_TIMEOUT:?}"));
         let (connection, report) = connected.await.map_err(late)??;
+
         let link = Link {
             connection,
             target: target.clone(),

@@ -85,6 +85,7 @@ pub fn open_with(url: &str, tls: &Tls) -> Result<Arc<dyn Registry>, UrlError> {
             UrlError::Unknown(redacted(url))
         });
     };
+
     if matches!(scheme, "etcd" | "http" | "zookeeper") && *tls != Tls::default() {
         return Err(UrlError::Plain(scheme.to_owned()));
     }
@@ -172,11 +173,13 @@ fn parts(url: &str, scheme: &'static str, rest: &str) -> Result<Parts, UrlError>
         let (name, password) = login.split_once(':').unwrap_or((login, ""));
         (name.to_owned(), password.to_owned())
     });
+
     let servers: Vec<String> = servers
         .split(',')
         .map(|server| server.trim().trim_end_matches('/').to_owned())
         .filter(|server| !server.is_empty())
         .collect();
+
     if servers.is_empty() {
         return Err(UrlError::NoServer(redacted(url), scheme));
     }

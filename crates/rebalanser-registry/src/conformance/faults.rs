@@ -42,6 +42,7 @@ pub(super) async fn an_abandoned_write_is_void_after_the_next_write(subject: Arc
         vec![Compare::Unchanged("void".into(), first)],
         vec![put("void", "ghost")],
     );
+
     if let Some(link) = &subject.link {
         link.set(Mode::Slow);
         let answer = timeout(Duration::from_secs(10), subject.registry.submit(ghost))
@@ -58,12 +59,14 @@ pub(super) async fn an_abandoned_write_is_void_after_the_next_write(subject: Arc
     } else {
         drop(subject.registry.submit(ghost));
     }
+
     let (_, entries) = read(&*subject.other, "void").await;
     let settle = vec![Compare::Unchanged("void".into(), entries[0].revision)];
     assert!(matches!(
         write(&*subject.other, settle, vec![put("void", "3")]).await,
         Reply::Written(_)
     ));
+
     if let Some(link) = &subject.link {
         link.set(Mode::Open);
         sleep(Duration::from_millis(500)).await;

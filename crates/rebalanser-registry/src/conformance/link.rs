@@ -72,6 +72,7 @@ async fn pass(
             _ = modes.wait_for(|mode| *mode == Mode::Cut) => return,
         };
         let Ok(count @ 1..) = read else { return };
+
         if !is_request && *modes.borrow() == Mode::Late {
             sleep(LATE).await;
         }
@@ -82,6 +83,7 @@ async fn pass(
             Ok(mode) if *mode != Mode::Cut => {}
             _ => return,
         }
+
         if to.write_all(&buffer[..count]).await.is_err() {
             return;
         }

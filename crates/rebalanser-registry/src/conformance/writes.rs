@@ -95,6 +95,7 @@ pub(super) async fn any_text_is_a_key(subject: Arc<Subject>) {
     for key in &keys {
         written(&*subject.registry, vec![put(key, key)]).await;
     }
+
     keys.sort();
     let (_, entries) = read(&*subject.other, "text/").await;
     let found: Vec<&str> = entries.iter().map(|entry| &*entry.key).collect();
@@ -165,6 +166,7 @@ pub(super) async fn the_size_limits_are_exact(subject: Arc<Subject>) {
         registry.submit(largest).await,
         Ok(Reply::Written(_))
     ));
+
     let numbered = |count: usize| {
         (0..count)
             .map(|n| put(&format!("large/{n}"), "x"))
@@ -177,6 +179,7 @@ pub(super) async fn the_size_limits_are_exact(subject: Arc<Subject>) {
         write(registry, absent, numbered(Op::MAX_CHANGES)).await,
         Reply::Written(_)
     ));
+
     let before = read(registry, "large/").await.1.len();
     let large = put("large/b", &"x".repeat(Op::MAX_BYTES));
     for bad in [vec![large], numbered(Op::MAX_CHANGES + 1)] {

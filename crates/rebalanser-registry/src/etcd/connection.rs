@@ -61,6 +61,7 @@ impl Connector {
             user: self.user.clone(),
             is_logged_in: OnceCell::new(),
         };
+
         // A login costs the server a password hash, and most probes are discarded. Only recent versions need one here.
         let (cluster, report) = match identify(&connection.client).await {
             Err(error) if is(&error, "user name is empty") || is(&error, "permission denied") => {
@@ -117,6 +118,7 @@ async fn lease(client: &Client) -> Result<Option<u64>, etcd::Error> {
             Err(error) if !is(&error, "lease not found") => return Err(error),
             _ => {}
         }
+
         let random = getrandom::u32().map_err(|error| etcd::Error::Internal(error.to_string()))?;
         let options = LeaseGrantOptions::new().with_id(LEASE);
         match leases

@@ -160,6 +160,7 @@ async fn fullness(
             "etcd is out of space and rejects writes; {WHEN_FULL}"
         )));
     }
+
     let metrics = || async {
         let quota = timeout(Duration::from_secs(3), quota_from_metrics(link, tls));
         quota.await.ok().flatten()
@@ -169,6 +170,7 @@ async fn fullness(
         Ok(quota @ 1..) => Some(quota),
         _ => *link.connection.quota.get_or_init(metrics).await,
     };
+
     let size = status.db_size().unsigned_abs();
     let bytes = quota.unwrap_or(DEFAULT_QUOTA);
     let whose = if quota.is_some() {

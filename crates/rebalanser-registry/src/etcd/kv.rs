@@ -81,6 +81,7 @@ pub(super) async fn follow(
     if revision_of(latest.header()) < *after {
         return Ok(());
     }
+
     let start = i64::try_from(after.0).unwrap_or(i64::MAX).saturating_add(1);
     let options = WatchOptions::new()
         .with_prefix()
@@ -88,6 +89,7 @@ pub(super) async fn follow(
         .with_progress_notify();
     let mut client = client.watch_client().max_decoding_message_size(usize::MAX);
     let mut stream = client.watch(prefix, Some(options)).await?;
+
     while let Some(response) = stream.message().await? {
         if response.compact_revision() > 0 {
             return Ok(());
@@ -95,6 +97,7 @@ pub(super) async fn follow(
         if response.canceled() {
             return Err(etcd::Error::WatchError(response.cancel_reason().to_owned()));
         }
+
         let events: Vec<Event> = response.events().iter().filter_map(change).collect();
         let last = events.last().map(Event::revision);
         if !feed.events(events).await {

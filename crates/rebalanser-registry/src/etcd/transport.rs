@@ -61,10 +61,12 @@ pub(super) async fn dial(
     let Some(tls) = tls else {
         return Ok(Box::pin(stream));
     };
+
     let mut config = trust::config(tls).map_err(Refusal::Handshake)?;
     config.alpn_protocols = vec![protocol.into()];
     let name = trust::server_name(server).map_err(Refusal::Handshake)?;
     let handshake = TlsConnector::from(Arc::new(config)).connect(name, stream);
+
     let why = match timeout(HANDSHAKE_TIMEOUT, handshake).await {
         Ok(Ok(stream)) => return Ok(Box::pin(stream)),
         Ok(Err(error)) => trust::explain(&error, tls, PLAIN).unwrap_or_else(|| {
@@ -97,6 +99,7 @@ pub(super) async fn open(
     let once = service_fn(move |_| {
         std::future::ready(observed.take().ok_or_else(|| io::Error::other(CLOSED)))
     });
+
     let scheme = if tls.is_some() { "https" } else { "http" };
     // With an https URI tonic would do TLS itself. Servers see the origin.
     let origin = format!("{scheme}://{server}").parse().unwrap_or_default();
@@ -105,6 +108,7 @@ pub(super) async fn open(
         .http2_keep_alive_interval(PING)
         .keep_alive_timeout(PING / 2)
         .keep_alive_while_idle(false);
+
     match endpoint.connect_with_connector(once).await {
         Ok(channel) => Ok((channel, health)),
         Err(error) => Err(health

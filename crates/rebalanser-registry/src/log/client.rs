@@ -86,6 +86,7 @@ impl Log {
             if matches!(request, Request::Remove(_)) && route.contact.status().is_none() {
                 return Err(too_old().into());
             }
+
             let mut is_sent = false;
             let target = &route.target;
             let attempt = timeout_at(deadline, self.attempt(&route, request, &mut is_sent)).await;
@@ -106,11 +107,13 @@ impl Log {
                 }
                 Err(error) => (error, None),
             };
+
             self.router.redirect(leader.as_deref());
             let why = format!("{target}: {error}");
             if is_sent && !matches!(request, Request::Submit(Op::Read { .. })) {
                 return Err(Error::Unknown(why));
             }
+
             sleep(RETRY).await;
             if Instant::now() >= deadline {
                 return Err(Refusal::Unreachable(why).into());
@@ -153,12 +156,14 @@ impl Log {
             *is_sent = true;
             session.exchange(stream, request).await
         };
+
         // A partitioned 0.1.0 leader responds to pings but never completes a write.
         let slow = async {
             sleep(SLOW).await;
             self.router.redirect(None);
             std::future::pending().await
         };
+
         tokio::select! {
             biased;
             response = exchange => response,
@@ -215,6 +220,7 @@ async fn listen(
         },
     )
     .await?;
+
     loop {
         match timeout(WATCH_TIMEOUT, wire::receive(&mut stream)).await?? {
             Response::Events { upto, events } => {

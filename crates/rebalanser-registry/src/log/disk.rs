@@ -61,6 +61,7 @@ impl Disk {
             write.open_table(ABOUT)?;
             Ok(())
         })?;
+
         match disk.read::<u32>("format")? {
             None => disk.keep("format", &FORMAT)?,
             Some(FORMAT) => {}
@@ -72,9 +73,11 @@ impl Disk {
                 .into());
             }
         }
+
         if let Some(id) = disk.read("id")? {
             return Ok((disk, id));
         }
+
         let mut random = [0; 8];
         getrandom::fill(&mut random)?;
         let id = u64::from_le_bytes(random);

@@ -93,6 +93,7 @@ impl Formation {
             // It has rejoined. A stale claim would stop it if it ever became the only voter.
             lock(&self.node.state).claimants.clear();
         }
+
         let mut listed = [&self.node.join[..], &lock(&self.node.state).claimants].concat();
         let logged = membership.membership().get_node(&self.node.id);
         let logged = logged.map(|it| it.addr.clone());
@@ -101,6 +102,7 @@ impl Formation {
         listed.dedup();
         let wanted: BTreeSet<&String> = self.node.join.iter().chain([&own]).collect();
         lock(&self.node.state).wanted = wanted.into_iter().cloned().collect();
+
         let others = views
             .contacts()
             .filter(|(_, it)| it.greeting.id != self.node.id);
@@ -109,6 +111,7 @@ impl Formation {
             .iter()
             .map(|(target, it)| (&*target.server, &***it))
             .collect();
+
         match (self.node.has_entries(), logged) {
             (true, Some(logged)) if logged == own => Ok(()),
             (true, Some(_)) => self.announce(&views, &membership, &own).await,
@@ -285,6 +288,7 @@ impl Formation {
             id: self.node.id,
             address: own.to_owned(),
         };
+
         let mut why = "waiting for a log server to respond".to_owned();
         for (address, contact) in servers {
             let response = contact.session.call_leader(&request, &is_same_log);
@@ -306,6 +310,7 @@ impl Formation {
                 Err(error) => why = format!("cannot join the log through {address}: {error}"),
             }
         }
+
         sleep(2 * INTERVAL).await;
         Err(why)
     }

@@ -48,12 +48,14 @@ impl Node {
             *greetings = greetings.saturating_add(1);
             return;
         };
+
         let mut missing = caller.servers.iter().filter(|it| !it.is_reachable);
         let is_claim = missing.any(|it| it.address == caller.dialed && it.id != self.id);
         let is_same_log = caller.log.is_some() && caller.log == self.log();
         if !is_claim || is_same_log || contains(&self.membership(), caller.id) {
             return;
         }
+
         let addresses: Vec<_> = caller.servers.iter().map(|it| it.address.clone()).collect();
         // Only a server that is empty or alone can be the result of a lost disk.
         if voters(&self.membership()).len() <= 1 {

@@ -85,6 +85,7 @@ pub(super) async fn monitor(node: Arc<Node>, file: PathBuf) {
                 file.display()
             )
         });
+
         let slow = node.disk.fsyncs().warning();
         if let Some(warning) = low.as_ref().filter(|_| node.may_warn("space")) {
             warn!(event = "log_disk_almost_full", "{warning}");
@@ -92,11 +93,13 @@ pub(super) async fn monitor(node: Arc<Node>, file: PathBuf) {
         if let Some(warning) = slow.as_ref().filter(|_| node.may_warn("fsync")) {
             warn!(event = "log_disk_slow", "{warning}");
         }
+
         {
             let mut state = lock(&node.state);
             state.free_bytes = space.map(|(free, _)| free);
             state.disk_warnings = low.into_iter().chain(slow).collect();
         }
+
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -117,10 +117,12 @@ impl Links {
         if is_recent && table.addresses == addresses && table.links.values().all(is_up) {
             return;
         }
+
         let targets = net::targets(addresses);
         (table.addresses, table.resolved) = (addresses.to_vec(), Some(Instant::now()));
         let links = &mut table.links;
         links.retain(|target, link| targets.contains(target) && !link.task.is_finished());
+
         for target in targets {
             links.entry(target).or_insert_with_key(|target| {
                 let view = Arc::new(Mutex::new(View::Connecting));
@@ -241,6 +243,7 @@ impl Worker {
             self.publish(View::Connecting);
             return std::future::pending().await;
         }
+
         let dialer = Dialer {
             server: self.target.server.clone(),
             address: self.target.address,
@@ -251,6 +254,7 @@ impl Worker {
             Ok(opened) => opened,
             Err(error) => return error,
         };
+
         loop {
             let (session, greeting, driver) = opened;
             let looked_up = watch::Sender::new(None);
@@ -321,6 +325,7 @@ impl Worker {
             // A new client must not choose a log before it knows the identity of each.
             let _ = timeout(LATE, looked_up.changed()).await;
         }
+
         loop {
             let status = greeting.status.as_ref();
             let contact = Contact {
@@ -332,6 +337,7 @@ impl Worker {
             let is_eager = self.is_server() || !contact.is_ready() || contact.log.is_none();
             session.is_late.send_if_modified(std::mem::take);
             self.publish(View::Up(Arc::new(contact)));
+
             sleep_until(sent + if is_eager { EAGER_PING } else { RELAXED_PING }).await;
             sent = Instant::now();
             greeting = match self.ping_once(session).await {

@@ -27,6 +27,7 @@ pub(super) async fn listen(listener: TcpListener, node: Arc<Node>) {
     let mut handshakes = JoinSet::new();
     let mut by_age = VecDeque::<AbortHandle>::new();
     let mut connections = JoinSet::new();
+
     loop {
         let open = connections.len() as u64;
         node.counters.connections.store(open, Ordering::Relaxed);

@@ -92,6 +92,7 @@ impl Member {
         let socket = TcpListener::bind(&addresses.map_err(cannot_listen)?[..]).await;
         let socket = socket.map_err(cannot_listen)?;
         let address = socket.local_addr().map_err(cannot_listen)?;
+
         if address.ip().is_unspecified() && settings.join.is_empty() {
             return Err(StartError::Nowhere(address));
         }
@@ -103,11 +104,13 @@ impl Member {
                      can read and change all groups; specify --cacert, --cert and --key"
             );
         }
+
         let (node, peers) = open(&settings.folder, settings.join, tls).await?;
         let node = Arc::new(node);
         let file = settings.folder.join(FILE);
         let formation = Formation::new(node.clone(), address, &settings.listen);
         let mut timers = Timers::new(node.clone());
+
         // The first tick publishes the greeting, which the first connection needs.
         timers.tick().await;
         let tasks = vec![
@@ -171,6 +174,7 @@ impl Member {
                 });
                 node.map(|(_, node)| node.addr.clone())
             };
+
             if let Some(leader) = leader
                 && leader != before
             {

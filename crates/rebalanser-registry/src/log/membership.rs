@@ -259,6 +259,7 @@ impl Node {
             Ok(ids) => ids,
             Err(why) => return Response::Rejected(why),
         };
+
         let (voting, learning): (BTreeSet<u64>, _) =
             ids.iter().partition(|id| voters(&membership).contains(id));
         let steps = [
@@ -275,6 +276,7 @@ impl Node {
                 return Response::Failed(why);
             }
         }
+
         Response::Removed
     }
 
@@ -293,6 +295,7 @@ impl Node {
                 "{address} is not a server of this log; its servers are {known}"
             ));
         }
+
         let mut remaining = voters(membership);
         remaining.retain(|id| !ids.contains(id));
         if remaining.is_empty() {
@@ -300,6 +303,7 @@ impl Node {
                 "{address} is the log's only voter; add another server first"
             ));
         }
+
         let is_down = |it: &(u64, &str)| remaining.contains(&it.0) && !self.is_reachable(it.0);
         let down: Vec<&str> = all().filter(is_down).map(|it| it.1).collect();
         if 2 * down.len() >= remaining.len() {

@@ -82,6 +82,7 @@ impl Node {
     async fn replicate(&self, request: Request) -> Result<Response, String> {
         let permit = self.replicating.try_acquire();
         let _permit = permit.map_err(|_| "too many requests are waiting for the disk")?;
+
         match request {
             Request::Append(request) => {
                 let last = request.entries.last().map(|entry| entry.log_id);
@@ -91,6 +92,7 @@ impl Node {
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     lock(&self.state).leader_contact = Some(Instant::now());
                 }
+
                 // A heartbeat does not wait here: it refers to an entry that was acknowledged before.
                 if let Some(last) = last.filter(|_| response.is_success()) {
                     let flushed = timeout(REQUEST_TIMEOUT, self.store.flushed(last.index)).await;
@@ -146,12 +148,14 @@ impl Node {
             has_started = true;
             self.submit(op, may_forward).await
         };
+
         // After a pause of this server, the end of the stream may be waiting right behind the request.
         tokio::select! {
             biased;
             () = disconnected => {}
             response = submitted => return Ok(response),
         }
+
         if is_write && !has_started {
             self.queue.count_dropped();
         }
@@ -183,6 +187,7 @@ impl Node {
                 Ok(None) | Err(_) => self.elsewhere(),
             };
         }
+
         count(&self.counters.writes);
         let slot = match self.while_leading(self.queue.enter(&op)).await {
             Ok(Ok(slot)) => slot,
@@ -194,6 +199,7 @@ impl Node {
             }
             Err(_) => return self.elsewhere(),
         };
+
         match self.while_leading(self.write(op, slot)).await {
             Ok(Ok(reply)) => Response::Reply(reply),
             // Another server may have the entry and become the leader.
@@ -253,10 +259,12 @@ impl Node {
                 "the leader runs version 0.1.0, which cannot remove servers; upgrade it first";
             return Response::Rejected(why.to_owned());
         }
+
         let session = &leader.session;
         let Ok(stream) = session.while_responsive(session.checkout()).await else {
             return Response::Elsewhere(None);
         };
+
         count(&self.counters.forwarded);
         let response = session.while_responsive(session.exchange(stream, request));
         let mut roles = self.raft.server_metrics();
@@ -267,6 +275,7 @@ impl Node {
                 Err(io::Error::other("the leader changed"))
             }
         };
+
         result.unwrap_or_else(|error| {
             Response::Failed(format!("cannot forward the request to the leader: {error}"))
         })
@@ -288,6 +297,7 @@ impl Node {
             }
             _ => false,
         };
+
         let mut follower = self.replica.follow(prefix, after);
         while is_current && self.is_ready() {
             let events = match timeout(WATCH_INTERVAL, follower.next()).await {

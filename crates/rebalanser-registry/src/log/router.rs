@@ -76,6 +76,7 @@ impl Router {
             }
         };
         let _ = timeout(FIRST_CONTACT, connected).await;
+
         let state = lock(&self.state);
         let views = self.links.views();
         let mut warnings = state.pinning.warnings();
@@ -123,6 +124,7 @@ impl Router {
             Some(_) => 2,
             None => u8::from(state.preferred.as_ref() == Some(&target.server)),
         };
+
         let mut eligible: Vec<_> = state
             .admitted(&views)
             .filter(|(_, it)| it.is_ready())
@@ -132,11 +134,13 @@ impl Router {
         let Some((target, contact)) = eligible.get(state.turn % eligible.len().max(1)) else {
             return Err(explain(&views));
         };
+
         let route = Route {
             target: (*target).clone(),
             contact: (*contact).clone(),
             generation: state.pinning.generation(),
         };
+
         // Knowing the leader saves a hop, and keeps the client working if the only listed server fails.
         if let Some(status) = contact.status()
             && !views
@@ -176,6 +180,7 @@ impl Router {
                     return super::session::closed();
                 }
             }
+
             let why = match self.choose() {
                 Ok(other) if other.generation != route.generation => {
                     "the log was replaced".to_owned()
@@ -196,6 +201,7 @@ impl Router {
         let addresses = [&self.addresses[..], state.learned.as_slice()].concat();
         self.links.maintain(&addresses);
         let views = self.links.views();
+
         let listed = || {
             views
                 .0
@@ -214,6 +220,7 @@ impl Router {
                 None => state.pinning.report_failure(target),
             }
         }
+
         match state.pinning.verdict(now) {
             Verdict::Ready => Ok((views, state)),
             Verdict::Pending => Err(explain(&views)),
@@ -255,6 +262,7 @@ fn explain(views: &Views) -> Refusal {
         format!("{target}: {why}")
     };
     let why = views.0.iter().map(describe).collect::<Vec<_>>().join("; ");
+
     let error = |(_, view): &(Target, View)| match view {
         View::Down(error) => Some(error.kind()),
         View::Connecting | View::Up(_) => None,

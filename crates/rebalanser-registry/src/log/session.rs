@@ -265,6 +265,7 @@ fn caller(introduction: &Introduction, dialer: &Dialer) -> Option<Caller> {
 async fn drive(stream: Stream, mut queue: mpsc::Receiver<Queued>) -> io::Error {
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (sent, mut outstanding) = mpsc::channel::<oneshot::Sender<Response>>(MAX_PIPELINED);
+
     let write = async {
         while let Some((frame, sender)) = queue.recv().await {
             sent.send(sender).await.map_err(|_| closed())?;
@@ -272,6 +273,7 @@ async fn drive(stream: Stream, mut queue: mpsc::Receiver<Queued>) -> io::Error {
         }
         Ok(())
     };
+
     let read = async {
         loop {
             let response = wire::receive(&mut reader).await?;
@@ -280,6 +282,7 @@ async fn drive(stream: Stream, mut queue: mpsc::Receiver<Queued>) -> io::Error {
             let _ = sender.send(response);
         }
     };
+
     let ended: io::Result<()> = tokio::select! {
         ended = write => ended,
         ended = read => ended,

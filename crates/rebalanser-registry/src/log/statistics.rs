@@ -141,6 +141,7 @@ impl Statistics {
         let queue = node.queue.counts();
         let fsyncs = node.disk.fsyncs().histogram.clone();
         let disk_free_bytes = lock(&node.state).free_bytes;
+
         Self {
             identity: status.log.map(Identity),
             is_ready: status.is_ready && status.log.is_some(),

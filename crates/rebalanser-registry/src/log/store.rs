@@ -232,6 +232,7 @@ impl Store {
         if older.is_empty() {
             return Ok(recent);
         }
+
         let disk = self.0.disk.clone();
         let mut entries = aside(move || disk.entries(older, budget)).await?;
         if budget == usize::MAX {
@@ -335,6 +336,7 @@ impl RaftLogStorage<Types> for Store {
             state.recent_bytes += size(&entry);
             state.recent.push_back((entry, batch));
         }
+
         let written = self.until(|state| state.written >= awaited).await;
         written.map_err(StorageIOError::write_logs)?;
         callback.log_io_completed(Ok(()));

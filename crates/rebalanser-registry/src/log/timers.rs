@@ -148,6 +148,7 @@ impl Timers {
         if now < self.next_election || !voters(membership).contains(&node.id) {
             return;
         }
+
         let silence = {
             let state = lock(&node.state);
             now - state
@@ -155,6 +156,7 @@ impl Timers {
                 .max(state.voted)
                 .unwrap_or(self.started)
         };
+
         let would_win = |if_unknown: bool| {
             is_quorum(membership, |id| {
                 let contact = node
@@ -165,6 +167,7 @@ impl Timers {
                 id == node.id || contact.is_some_and(|it| it.status().map_or(if_unknown, agrees))
             })
         };
+
         let is_alone = is_quorum(membership, |id| id == node.id);
         if is_alone || (silence >= ELECTION && would_win(false)) {
             self.next_election = now + ELECTION;
@@ -173,6 +176,7 @@ impl Timers {
         } else {
             return;
         }
+
         // An error means that the engine has stopped, which `Member::failed` reports.
         let _ = node.raft.trigger().elect().await;
     }
@@ -271,6 +275,7 @@ impl Timers {
             state.unreachable = down.map(|it| (it.id, since(it.id))).collect();
             (state.wanted.clone(), state.refusal.is_some())
         };
+
         node.links.introduce(Caller {
             id: node.id,
             log: node.log(),
@@ -282,6 +287,7 @@ impl Timers {
                 status.servers.clone()
             },
         });
+
         let greeting = Greeting {
             id: node.id,
             formed: node.has_entries(),

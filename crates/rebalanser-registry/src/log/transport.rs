@@ -86,6 +86,7 @@ pub(super) async fn accept(mut socket: TcpStream, tls: Option<&Tls>) -> io::Resu
     // Keepalive does not apply while data is unacknowledged, which on a watch is nearly always.
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(Duration::from_secs(30)))?;
+
     bounded(async {
         let mut first = [0];
         let mut stream: Stream = match tls {
@@ -102,6 +103,7 @@ pub(super) async fn accept(mut socket: TcpStream, tls: Option<&Tls>) -> io::Resu
                 Box::new(acceptor.accept(socket).await?)
             }
         };
+
         wire::write(&mut stream, &wire::HELLO).await?;
         wire::receive_hello(&mut stream).await?;
         Ok(stream)

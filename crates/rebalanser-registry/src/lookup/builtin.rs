@@ -44,6 +44,7 @@ fn lookup(name: &str) -> io::Result<Vec<SocketAddr>> {
     // Modules come last, because they need a process.
     services.sort_by_key(|service| *service == "module");
     services.dedup();
+
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "name not found");
     for service in services {
         let found = match service {

@@ -123,6 +123,7 @@ impl<C> State<C> {
         if !is_ready {
             return;
         }
+
         let spares = self.slots.values_mut().filter_map(|slot| slot.spare.take());
         let nearest = spares
             .filter(|link| is_usable(link))
@@ -149,6 +150,7 @@ impl<C> State<C> {
         let now = self.now;
         let is_searching = self.is_searching();
         let mut tasks = Vec::new();
+
         if let Some(current) = &mut self.current
             && current.checking.is_none()
             && current.is_overdue(current.waiting, now)
@@ -156,6 +158,7 @@ impl<C> State<C> {
             current.checking = Some(now);
             tasks.push(Task::Check(current.link.clone()));
         }
+
         let unverified = self.pinning.unverified();
         for (target, slot) in &mut self.slots {
             let is_stuck = matches!(self.verdict, Verdict::Refused(_))
@@ -171,6 +174,7 @@ impl<C> State<C> {
                     continue;
                 }
             };
+
             // A probe never ends if the runtime that it was started on is blocked or gone.
             let is_idle = slot
                 .probing
@@ -180,6 +184,7 @@ impl<C> State<C> {
                 tasks.push(Task::Probe(target.clone()));
             }
         }
+
         tasks
     }
 
@@ -261,6 +266,7 @@ impl<C> State<C> {
         if let Verdict::Refused(refusal) = &self.verdict {
             return refusal.clone();
         }
+
         type Kind = (u8, fn(String) -> Refusal);
         let mut kind: Kind = (0, Refusal::Unreachable);
         let mut reasons = Vec::new();
@@ -279,6 +285,7 @@ impl<C> State<C> {
             kind = if other.0 > kind.0 { other } else { kind };
             reasons.push(format!("{target}: {why}"));
         }
+
         if reasons.is_empty() {
             reasons.push("no server was specified".to_owned());
         }

@@ -62,6 +62,7 @@ async fn attempt(settings: &Settings, target: &Target) -> Result<Login, Refusal>
     let Some(address) = target.address else {
         return start(local(&target.server).await?).await;
     };
+
     let plain = || async { start(Stream::new(dial(settings, address).await?, None)).await };
     let Some(encryption) = &settings.encryption else {
         return plain().await;
@@ -71,12 +72,14 @@ async fn attempt(settings: &Settings, target: &Target) -> Result<Login, Refusal>
     {
         return Ok(login);
     }
+
     let socket = dial(settings, address).await?;
     let first = match negotiate(encryption, &settings.name(&target.server), socket).await {
         Ok((stream, false)) => return start(stream).await,
         Ok((stream, true)) => start(stream).await,
         Err(refusal) => Err(refusal),
     };
+
     // With `prefer`, a server may offer TLS but admit this user only without it.
     let may_be_plain = encryption.requirement.is_none() && encryption.files == Tls::default();
     match first {
@@ -145,6 +148,7 @@ async fn negotiate(
         }
         _ => return handshake("the server is not PostgreSQL; check the host and the port"),
     }
+
     let config = trust::config_with(&encryption.files, encryption.check);
     let connector = TlsConnector::from(Arc::new(config.map_err(Refusal::Handshake)?));
     let name = trust::server_name(server).map_err(Refusal::Handshake)?;
@@ -152,6 +156,7 @@ async fn negotiate(
         let why = trust::explain(&error, &encryption.files, PLAIN);
         why.map_or_else(|| unreachable(error), Refusal::Handshake)
     })?;
+
     let chain = socket.get_ref().1.peer_certificates().unwrap_or_default();
     let binding = chain.first().and_then(|leaf| certificate_hash(leaf));
     Ok((Stream::new(socket, binding), true))

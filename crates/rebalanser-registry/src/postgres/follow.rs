@@ -107,6 +107,7 @@ impl Write {
         let mut revision = || fields.next()?.parse().ok().map(Revision);
         let previous = revision()?;
         let revision = revision()?;
+
         let event = |field: &str| {
             let mut parts = field.split(':').map(unhex);
             let key = String::from_utf8(parts.next()??).ok()?.into();
@@ -119,6 +120,7 @@ impl Write {
                 None => Event::Deleted { key, revision },
             })
         };
+
         Some(Self {
             previous,
             revision,

@@ -159,6 +159,7 @@ impl Home {
         let system = system.and_then(|row| row.try_get(0)).unwrap_or(0);
         let row = client.query_typed_one(DATABASE, &[]).await?;
         let database = [system, row.try_get(0)?];
+
         let vacancy = Vacancy {
             database,
             identity: known.identity,

@@ -200,6 +200,7 @@ async fn follow(
     ];
     let query = format!("SELECT * FROM {}", schema.qualify(FOLLOW));
     let row = client.query_typed_one(&query, &arguments).await?;
+
     let (outcome, revision) = match row.try_get("latest")? {
         Some(latest) => (Outcome::Done, latest),
         None => (Outcome::Gap, known.revision),

@@ -218,6 +218,7 @@ impl Servers {
             state.survey.set_targets(targets);
             state.listed = Some(now);
         }
+
         let chosen = state.survey.choose(now);
         for session in state.survey.disconnect(now) {
             tokio::spawn(session.evict());
@@ -225,6 +226,7 @@ impl Servers {
         for (target, session) in state.survey.due(now) {
             tokio::spawn(self.clone().probe(target, session, now));
         }
+
         let gives_up = chosen.is_none() && (now >= until || state.survey.is_stuck(began));
         chosen
             .map(Ok)
@@ -252,11 +254,13 @@ impl Servers {
             };
             session.status(self.caller(&[])).await
         };
+
         let report = match timeout(PROBE_TIMEOUT, status).await {
             Ok(Ok((response, _))) => Report::Primary(response.position),
             Ok(Err(failure)) => failure.into(),
             Err(_) => Failure::Unknown(format!("no response within {PROBE_TIMEOUT:?}")).into(),
         };
+
         let random = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
         self.state()
             .survey

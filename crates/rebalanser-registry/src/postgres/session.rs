@@ -41,6 +41,7 @@ impl Session {
     ) -> Result<Arc<Self>, Failure> {
         let login = log_in(settings, target).await;
         let (client, mut connection) = login.map_err(Failure::Refused)?;
+
         let connection = tokio::spawn(async move {
             while let Some(Ok(message)) = poll_fn(|cx| connection.poll_message(cx)).await {
                 if let AsyncMessage::Notification(notification) = message {
@@ -49,6 +50,7 @@ impl Session {
                 }
             }
         });
+
         let session = Arc::new(Self {
             client,
             home: settings.home.clone(),
@@ -58,6 +60,7 @@ impl Session {
             in_flight: Arc::new(Semaphore::new(1)),
             connection: connection.abort_handle(),
         });
+
         let process = session.run(Instant::now() + REQUEST_TIMEOUT, |session| async move {
             let row = session
                 .client
@@ -226,6 +229,7 @@ impl Session {
         let permit = permit.map_err(|_| unsent("earlier requests have not finished"))?;
         let permit = permit.ok().filter(|_| self.is_open());
         let permit = permit.ok_or_else(|| unsent("the connection is closed"))?;
+
         let session = self.clone();
         let statement = statement(self.clone());
         let task = tokio::spawn(async move {
@@ -237,6 +241,7 @@ impl Session {
             drop(permit);
             result.ok()
         });
+
         let result = timeout_at(until, task).await.ok().and_then(Result::ok);
         result.flatten().unwrap_or_else(|| Err(late()))
     }

@@ -172,6 +172,7 @@ impl Parameters {
                 "{ports} ports do not match {hosts} hosts; specify one port, or one for each host"
             ));
         }
+
         let server = |at| {
             let item = |name| list(name).cycle().nth(at).filter(|it| !it.is_empty());
             let address = item("hostaddr");
@@ -181,11 +182,13 @@ impl Parameters {
             let name = item("host").or(address).unwrap_or(DEFAULT_HOST);
             let host = address.unwrap_or(name);
             let port = item("port").unwrap_or(DEFAULT_PORT);
+
             let server = match host {
                 _ if is_socket(host) => format!("{host}/.s.PGSQL.{port}"),
                 _ if host.contains(':') && !host.starts_with('[') => format!("[{host}]:{port}"),
                 _ => format!("{host}:{port}"),
             };
+
             // The text is not shown, because it is the login if the `@` is missing.
             let is_valid = port.parse::<u16>().is_ok() && (is_socket(host) || is_server(&server));
             let error =
@@ -205,6 +208,7 @@ impl Parameters {
             .map(str::to_owned)
             .or_else(|| variable("USER"));
         let user = user.ok_or("no user is specified; use postgres://USER@HOST/DATABASE")?;
+
         let application = self
             .get("application_name")
             .or(self.get("fallback_application_name"));
@@ -214,6 +218,7 @@ impl Parameters {
             ("require", ChannelBinding::Require),
         ];
         let binding = self.choice("channel_binding", &bindings)?;
+
         let mut login = Config::new();
         login
             .dbname(self.get("dbname").unwrap_or(&user))

@@ -290,6 +290,7 @@ impl Survey {
         if let Some(server) = self.servers.get_mut(target) {
             server.report = report;
         }
+
         let Some(position) = position.filter(|it| self.admits(it)) else {
             return;
         };
@@ -299,6 +300,7 @@ impl Survey {
         if let Some(server) = self.servers.get_mut(target) {
             server.outranks = outranks;
         }
+
         let may_be_old = self.known.is_some_and(|it| it.competes_with(&position));
         if !may_be_old || self.current.as_ref() == Some(target) {
             self.adopt(position);
@@ -363,6 +365,7 @@ impl Survey {
                  which is newer; stop the old one, and restart this client if the error remains"
             );
         }
+
         match self.known.filter(|known| position.is_older(known)) {
             Some(known) if known.timeline == position.timeline => {
                 "this primary has been superseded by one that this client has used before; if it \

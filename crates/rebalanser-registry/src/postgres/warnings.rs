@@ -20,12 +20,14 @@ pub(super) async fn all(servers: &Arc<Servers>) -> Result<Vec<String>, Error> {
     let status = servers.request(&Request::Status).await?;
     let (_, session) = servers.primary(Instant::now() + REQUEST_TIMEOUT).await?;
     let bloated = session.bloat().await.map_err(Failure::into_refusal)?;
+
     let mut warnings = servers.warnings();
     // A restored dump can bring older routines back while the connection stays open.
     if status.version.is_some_and(|it| it < VERSION) {
         let migration = session.status(servers.caller(&[])).await;
         warnings.extend(migration.map_err(Failure::into_refusal)?.1);
     }
+
     if let Some(waiting) = status.waiting {
         let mut longest = waiting.length_seconds;
         for (group, length) in servers.periods(status.position.epoch) {
@@ -36,6 +38,7 @@ pub(super) async fn all(servers: &Arc<Servers>) -> Result<Vec<String>, Error> {
             warnings.push(format!("{FAILOVER}; make sure that the old primary is stopped, and repeat recent changes to groups"));
         }
     }
+
     warnings.extend(bloated.iter().map(|table| {
         format!(
             "the PostgreSQL table {table}, so vacuum is blocked or off; end long transactions \

@@ -155,6 +155,7 @@ impl Verifier {
                 (rustls_native_certs::load_native_certs().certs, place)
             }
         };
+
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(given.iter().cloned());
         if roots.is_empty() {
@@ -163,6 +164,7 @@ impl Verifier {
                      servers' certificates"
             ));
         }
+
         let provider = Arc::new(ring::default_provider());
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
         Ok(Self {
@@ -289,6 +291,7 @@ impl ServerCertVerifier for Verifier {
                 other => return other,
             }
         };
+
         // The name is checked last, so its error implies that everything else is valid.
         let is_tolerated = |fault: &CertificateError| {
             use CertificateError::{NotValidForName, NotValidForNameContext};
@@ -298,6 +301,7 @@ impl ServerCertVerifier for Verifier {
         let Some(fault) = fault.filter(|fault| !is_tolerated(fault)) else {
             return Ok(ServerCertVerified::assertion());
         };
+
         let fault = Fault(self.explain(&fault, leaf, &name.to_str()));
         let other = CertificateError::Other(OtherError(Arc::new(fault)));
         Err(Error::InvalidCertificate(other))
@@ -363,6 +367,7 @@ fn refused(alert: AlertDescription, tls: &Tls) -> String {
             | A::UnknownCA
             | A::AccessDenied
     );
+
     match &tls.cert {
         None if of_certificate => {
             "the server requires a client certificate; specify cert and key".to_owned()

@@ -50,6 +50,7 @@ pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failu
         logs.shown = logs.shown.max(latest);
         entries.extend(found.into_iter().map(|entry| (entry.key.clone(), entry)));
     }
+
     // The keys were read one by one, none after this revision. The logs contain the writes made in
     // the meantime.
     let revision = logs.shown;
@@ -63,6 +64,7 @@ pub(super) async fn read(session: &Session, prefix: &str) -> Result<Reply, Failu
             Event::Deleted { key, .. } => entries.remove(&key),
         };
     }
+
     Ok(Reply::Entries {
         revision,
         entries: entries.into_values().collect(),
@@ -82,18 +84,21 @@ async fn keys_in(
         Err(ZkError::NoNode) => return Ok((Vec::new(), Revision(0))),
         Err(error) => return Err(error.into()),
     };
+
     let keys = children.iter().filter_map(|child| {
         let key = folder.to_owned() + &names::decode(child)?;
         key.starts_with(prefix)
             .then(|| (key, format!("{node}/{child}")))
     });
     let (keys, nodes): (Vec<String>, Vec<String>) = keys.unzip();
+
     // Deletions write to the folder, so its state is requested after the keys, and shows any that they reflect.
     let values = session.get(nodes);
     let (got, stat) = try_join(values, async {
         Ok(session.client.check_stat(&node).await?)
     })
     .await?;
+
     let found = keys.into_iter().zip(got);
     let entries = found.filter_map(|(key, got)| {
         let (value, stat) = got?;
@@ -104,6 +109,7 @@ async fn keys_in(
         })
     });
     let entries: Vec<Entry> = entries.collect();
+
     let deleted = stat.map_or(Revision(0), |stat| at(stat.mzxid));
     let written = entries.iter().map(|entry| entry.revision).max();
     Ok((entries, written.unwrap_or_default().max(deleted)))
@@ -122,6 +128,7 @@ pub(super) async fn follow(
     if logs.shown < *after || logs.rewind(session, *after).await?.is_err() {
         return Ok(());
     }
+
     let mut watched = Watched::new(&logs);
     loop {
         let Ok(events) = logs.read_notified(session, &mut watched).await? else {
@@ -354,11 +361,13 @@ async fn tail(
         let nodes = (next..end).map(|number| names::record(&folder, number));
         let mut got = session.get(nodes.chain([names::log(&folder)])).await?;
         let head = head(got.pop().flatten());
+
         let Some(some) = decode(&folder, got)? else {
             return Ok(None);
         };
         events.extend(some.into_iter().flatten());
         next = next.max(end);
+
         let (stat, notification) = after.await?;
         if stat.is_none() {
             let position = (folder.clone(), end);
@@ -369,6 +378,7 @@ async fn tail(
                 notification: Box::pin(notification.changed().map(|_| Some(position))),
             }));
         }
+
         // Writers are faster than this reader, so return the records read so far.
         end = head.clamp(end + 1, end + AT_ONCE);
     }

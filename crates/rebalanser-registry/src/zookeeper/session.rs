@@ -65,6 +65,7 @@ impl Connector {
             connector = connector.with_auth("digest", format!("{name}:{password}").as_bytes());
             acls = Acls::creator_all();
         }
+
         // The library splits at the last colon, and takes IPv6 addresses without brackets.
         let address = address.to_string().replace(['[', ']'], "");
         match connector.connect(&address).await {
@@ -94,6 +95,7 @@ impl Connector {
             acls: outer.acls,
             batches: AtomicU64::new(0),
         };
+
         let mut random = [0; 16];
         getrandom::fill(&mut random).map_err(|error| Failure::Unsent(error.to_string()))?;
         // Requests are sent when they are made, and a session's requests are carried out in order.
@@ -104,6 +106,7 @@ impl Connector {
         let created = session.client.create(IDENTITY, &random, &readable);
         let identity = session.client.get_data(IDENTITY);
         let config = outer.client.get_config();
+
         // On a shared ensemble a user may write only below the chroot. If that is missing, `nodes` reports it.
         ancestors.await;
         nodes.await.into_iter().collect::<Result<(), _>>()?;
@@ -115,6 +118,7 @@ impl Connector {
             })?,
             (Err(error), Err(Error::NoNode)) | (_, Err(error)) => return Err(error.into()),
         };
+
         let servers = |config: &[u8]| String::from_utf8_lossy(config).matches("server.").count();
         let report = Report {
             identity: Some(Identity(u128::from_be_bytes(identity))),
@@ -198,6 +202,7 @@ impl Session {
                 self.batches.fetch_add(1, Ordering::Relaxed);
             }));
         }
+
         let mut found = Vec::with_capacity(nodes.len());
         for some in join_all(pending).await {
             for got in some? {

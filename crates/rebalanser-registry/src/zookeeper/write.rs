@@ -84,6 +84,7 @@ fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Re
     let mut bytes = 0;
     let mut folders = BTreeSet::new();
     let mut written = BTreeSet::new();
+
     for change in changes {
         let key = change.key();
         folders.insert(names::split(key).0);
@@ -93,6 +94,7 @@ fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Re
             Change::Delete(_) => 2 * size(names::node(key)),
         };
     }
+
     for compare in compares {
         folders.insert(names::split(compare.key()).0);
         bytes += match compare {
@@ -101,10 +103,12 @@ fn check_size(session: &Session, compares: &[Compare], changes: &[Change]) -> Re
             Compare::Unchanged(key, _) => size(names::node(key)),
         };
     }
+
     bytes += folders
         .iter()
         .map(|folder| 3 * size(names::keys(folder)))
         .sum::<usize>();
+
     if bytes > MAX_REQUEST {
         Err(Refusal::Invalid(format!(
             "the write is too large for ZooKeeper: {bytes} bytes (limit: {MAX_REQUEST}); \

@@ -29,6 +29,7 @@ pub(super) async fn check(
     let old = &earlier.settings;
     let variables = &earlier.variables;
     let place = old.servers().collect::<Vec<_>>().join(",");
+
     let found = if old.servers().any(|server| server == target.server) {
         registry(old, target).await?
     } else {
@@ -47,6 +48,7 @@ tracing::warn!(target: LOG_TARGET, event = "registry_from_environment", "{text}"
             None
         })
     };
+
     let Some(found) = found else {
         return Ok(None);
     };

@@ -42,6 +42,7 @@ impl Encryption {
         if mode != "disable" {
             add_defaults(given, mode, &mut files)?;
         }
+
         let system = files.cacert.take_if(|it| it.as_os_str() == "system");
         let invalid = |why: &str| Err(given.blame(&["sslmode", "sslrootcert"], why.to_owned()));
         let check = match mode {
@@ -55,8 +56,10 @@ impl Encryption {
             "verify-ca" => return invalid("sslmode=verify-ca requires sslrootcert or cacert"),
             _ => Check::Nothing,
         };
+
         // Fail now instead of at the first request, because a wrong path does not fix itself.
         trust::config_with(&files, check).map_err(|error| given.blame(&FILES, error))?;
+
         let missing = "the server does not offer TLS; enable ssl on it, or use sslmode=disable";
         let is_required = !matches!(mode, "allow" | "prefer");
         Ok(Some(Self {
@@ -78,6 +81,7 @@ fn reconcile(given: &mut Parameters, tls: &Tls) -> Result<&'static str, String> 
     if given.get("sslmode").is_some_and(is_weaker) {
         given.overrule("sslmode", "the URL or a flag specifies a certificate");
     }
+
     let default = if verifies || given.get("sslrootcert") == Some("system") {
         "verify-full"
     } else {
@@ -85,6 +89,7 @@ fn reconcile(given: &mut Parameters, tls: &Tls) -> Result<&'static str, String> 
     };
     let mode = given.choice("sslmode", &MODES.map(|mode| (mode, mode)))?;
     let mode = mode.unwrap_or(default);
+
     let is_lax = given.in_url("sslmode").is_some() && mode != "verify-full";
     for (name, flag) in FILES.into_iter().zip([&tls.cacert, &tls.cert, &tls.key]) {
         let is_needed = name == "sslrootcert" && mode.starts_with("verify");
@@ -109,6 +114,7 @@ fn add_defaults(given: &mut Parameters, mode: &str, files: &mut Tls) -> Result<(
     let find = |name: &str| Some(folder.as_ref()?.join(name)).filter(|file| file.exists());
     let applies = given.origin("sslmode").is_some() && !matches!(mode, "allow" | "prefer")
         || mode == "verify-ca" && files.cacert.is_none();
+
     if let Some(list) = find("root.crl") {
         let why = format!("the revocation list {} is not supported", list.display());
         if applies {
@@ -118,6 +124,7 @@ fn add_defaults(given: &mut Parameters, mode: &str, files: &mut Tls) -> Result<(
         }
         given.ignored.push(format!("{why}, and is ignored"));
     }
+
     for (name, default, file) in [
         ("sslrootcert", "root.crt", &mut files.cacert),
         ("sslcert", "postgresql.crt", &mut files.cert),
@@ -131,6 +138,7 @@ fn add_defaults(given: &mut Parameters, mode: &str, files: &mut Tls) -> Result<(
             None => {}
         }
     }
+
     if files.cert.is_some() && files.key.is_none() {
         files.key = find("postgresql.key");
     }

@@ -61,6 +61,7 @@ impl Parameters {
             self.ignored
                 .push(format!("the driver {driver} in the URL is ignored"));
         }
+
         let (servers, database) = location.split_once('/').unwrap_or((location, ""));
         let (user, password) = url.login.split_once(':').unwrap_or((url.login, ""));
         let (hosts, ports): (Vec<&str>, Vec<&str>) = servers.split(',').map(host_and_port).unzip();
@@ -74,6 +75,7 @@ impl Parameters {
             ("password", password),
         ];
         let parts = parts.into_iter().filter(|(_, value)| !value.is_empty());
+
         for parameter in parts.map(Some).chain(url.parameters()) {
             let (name, value) =
                 parameter.ok_or(format!("expected NAME=VALUE after '&'; {ENCODE}"))?;
@@ -95,6 +97,7 @@ impl Parameters {
         let own = own.or_else(|| Some(self.home.as_ref()?.join(".pg_service.conf")));
         let system = variable("PGSYSCONFDIR").unwrap_or("/etc/postgresql-common".to_owned());
         let system = PathBuf::from(system).join("pg_service.conf");
+
         let heading = format!("[{service}]");
         let mut searched = Vec::new();
         for path in own.into_iter().chain([system]) {
@@ -104,12 +107,14 @@ impl Parameters {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
                 text => text.map_err(|error| format!("cannot read {file}: {error}"))?,
             };
+
             let text = text.trim_start_matches('\u{feff}');
             let lines = text.lines().map(str::trim).zip(1..);
             let mut lines = lines.filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
             if !lines.any(|(line, _)| line.starts_with(&heading)) {
                 continue;
             }
+
             for (line, number) in lines.take_while(|(line, _)| !line.starts_with('[')) {
                 let (name, value) = line.split_once('=').unwrap_or_default();
                 let treatment = table::treatment(name).filter(|_| !matches!(name, "" | "service"));
@@ -119,6 +124,7 @@ impl Parameters {
             }
             return Ok(());
         }
+
         Err(format!(
             "the service {service:?} is not defined in {}; correct service or PGSERVICE, or set PGSERVICEFILE",
             searched.join(" or ")
