@@ -91,6 +91,7 @@ impl Node {
         if !address.ip().is_loopback() {
             bail!("--listen is {address}; nothing is sealed, so it must be in 127.0.0.0/8 or ::1");
         }
+
         let (disk, me, records) = match &setup.data {
             Some(directory) => {
                 let (disk, me, records) = Disk::open(directory)?;
@@ -98,10 +99,12 @@ impl Node {
             }
             None => (None, NodeId(Clock::entropy()), Vec::new()),
         };
+
         let membership = Membership::new(membership_config(me, &setup))?;
         let origin = Origin(Clock::entropy());
         let store_config = store::Config::lan(me, origin, Clock::entropy());
         let store = Store::new(store_config, records)?;
+
         let (sender, inbox) = mpsc::channel(INBOX);
         let cant_listen = |at| move || format!("can't listen on {at}");
         let sockets = Sockets::open(address, sender.clone()).await;
@@ -110,6 +113,7 @@ impl Node {
             let listener = TcpListener::bind(at).await.with_context(cant_listen(at))?;
             tokio::spawn(client::serve(listener, sender.clone()));
         }
+
         let mut node = Self {
             clock: Clock::start(),
             me,
@@ -123,6 +127,7 @@ impl Node {
             peers: (Vec::new(), Vec::new()),
             leaves_at: None,
         };
+
         let join = membership::Input::Join(setup.join);
         node.membership.handle(node.clock.now(), join);
         Ok((node, sender))
@@ -272,6 +277,7 @@ impl Node {
                 }
             }
         }
+
         self.update_peers(now);
         while let Some(output) = self.store.poll() {
             use store::Output::{Changed, Confirmed, Persist, Renamed, Send};
@@ -293,6 +299,7 @@ impl Node {
                 Renamed(origin, why) => tracing::info!(%origin, why, "writes under a new origin"),
             }
         }
+
         self.writes.expire(now, self.peers.0.is_empty());
         Ok(self.leaves_at.is_some_and(|end| end <= now))
     }

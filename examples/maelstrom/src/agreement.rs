@@ -195,6 +195,7 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         if !self.others.contains(&message.src) {
             return false;
         }
+
         let from = &message.src;
         match rpc {
             Rpc::Propose { proposal } => {

@@ -12,6 +12,7 @@ pub fn report(plan: &Plan, figures: &Figures, checks: &[Check]) -> String {
     let mut row = |name: &str, value: String| {
         writeln!(text, "  {name:<24} {value}").expect("a string takes all");
     };
+
     let f = figures;
     let (refused, open) = (f.refused, f.open);
     row(
@@ -34,6 +35,7 @@ pub fn report(plan: &Plan, figures: &Figures, checks: &[Check]) -> String {
         "messages per operation",
         format!("{:.2}{per_write}", f.messages_per_operation),
     );
+
     if let Some(stable) = &f.stable {
         let stale = format!("   {} elements read stale", f.stale);
         row("stable latency, reads", quantiles(stable) + &stale);
@@ -41,6 +43,7 @@ pub fn report(plan: &Plan, figures: &Figures, checks: &[Check]) -> String {
     if let Some(visible) = &f.visible {
         row("stable latency, watched", quantiles(visible));
     }
+
     for check in checks {
         let mark = if check.passed { "ok  " } else { "FAIL" };
         row(check.name, format!("{mark} {}", check.details));

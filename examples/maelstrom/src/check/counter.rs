@@ -21,6 +21,7 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Result<String, String> {
         }
     }
     let sums = reachable(definite, &open);
+
     let reads: Vec<(usize, &Value)> = history
         .operations
         .iter()
@@ -31,11 +32,13 @@ pub(crate) fn check(plan: &Plan, history: &History) -> Result<String, String> {
         let (got, nodes) = (reads.len(), plan.nodes);
         return Err(format!("{got} of {nodes} nodes answered the final read"));
     }
+
     let is_wrong = |value: &Value| !value.as_i64().is_some_and(|v| sums.contains(&v));
     let wrong = reads.iter().filter(|(_, value)| is_wrong(value));
     let wrong: Vec<String> = wrong
         .map(|(n, value)| format!("n{n} read {value}"))
         .collect();
+
     let may = match (sums.first(), sums.last()) {
         (Some(low), Some(high)) if low != high => format!(
             "{} sums from {low} to {high} ({} adds are open)",

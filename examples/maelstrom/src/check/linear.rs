@@ -75,6 +75,7 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
         // Events with equal times have no known order, even if they belong to one client.
         *client += usize::from(operation.invoked == *last);
         *last = operation.completed;
+
         let (key, call) = match operation.request {
             Request::Get(key) => (key, Call::Get),
             Request::Set(key, value) => (key, Call::Set(value)),
@@ -90,6 +91,7 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
             Outcome::Refused(..) => continue,
             Outcome::Open(_) => None,
         };
+
         registers.entry(key).or_default().push(Use {
             operation,
             client: (operation.node, *client),
@@ -98,6 +100,7 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
         });
         *client += usize::from(matches!(operation.outcome, Outcome::Open(_)));
     }
+
     let broken = |(key, uses): (&u64, &Vec<Use<'_>>)| Some((*key, first_wonder(uses)?));
     let wrong: Vec<String> = registers
         .iter()

@@ -40,17 +40,20 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
     let orders = orders(&transactions)?;
     let authors = authors(&transactions);
     let mut reasons = Reasons::new(transactions.len());
+
     for (key, order) in &orders {
         let by = |element: &u64| authors[&(*key, *element)];
         for pair in order.windows(2) {
             reasons.add(by(&pair[0]), by(&pair[1]), Why::AppendedBefore(*key));
         }
+
         let shown: BTreeSet<&u64> = order.iter().collect();
         // Acknowledged, but never seen: it comes after all that was.
         let unseen = authors.iter().filter(|((of, element), author)| {
             of == key && !shown.contains(element) && transactions[**author].is_answered
         });
         let unseen: Vec<usize> = unseen.map(|(_, author)| *author).collect();
+
         for (at, transaction) in transactions.iter().enumerate() {
             for (_, list) in transaction.reads.iter().filter(|(of, _)| of == key) {
                 if let Some(last) = list.last() {
@@ -64,6 +67,7 @@ pub(crate) fn check(history: &History) -> Result<String, String> {
         }
     }
     reasons.add_time(&transactions);
+
     match reasons.cycle() {
         None => Ok(format!(
             "{} transactions on {} lists have an order",
@@ -125,6 +129,7 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
     if answer.as_array().map(Vec::len) != Some(steps.len()) {
         return wrong("an answer has other steps than its transaction");
     }
+
     for (at, step) in steps.iter().enumerate() {
         let result = &answer[at];
         let (key, list) = match step {
@@ -137,6 +142,7 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
             }
             Step::Read(key) => (*key, &result[2]),
         };
+
         let list: Option<Vec<u64>> = match list {
             Value::Null => Some(Vec::new()),
             list => list
@@ -146,6 +152,7 @@ fn reads(steps: &[Step], answer: &Value) -> Result<Vec<(u64, Vec<u64>)>, String>
         let Some(list) = list.filter(|_| result[0] == "r" && result[1] == key) else {
             return wrong("an answer has other steps than its transaction");
         };
+
         let mine = own.get(&key).map_or(&[][..], |mine| mine);
         let Some(before) = list.strip_suffix(mine) else {
             return wrong("a transaction did not read what it had appended");

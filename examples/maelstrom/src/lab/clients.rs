@@ -177,6 +177,7 @@ impl Clients {
                 json!({"type": "txn", "txn": steps})
             }
         };
+
         let worker = &mut self.workers[node];
         let mut message = Message::new(&worker.name, &format!("n{node}"), body);
         message.body.insert("msg_id".to_owned(), json!(id));
@@ -185,6 +186,7 @@ impl Clients {
             id,
             until: now + self.timeout,
         });
+
         history.operations.push(Operation {
             node,
             request,
