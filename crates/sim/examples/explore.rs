@@ -41,11 +41,13 @@ fn main() -> Result<()> {
         bail!("expected run|trace|search|collect|minimize|logs, a scenario and an optional defect");
     };
     let defect = rest.first().map(|name| defect(name)).transpose()?;
+
     let list = concat!(env!("CARGO_MANIFEST_DIR"), "/known_failures.txt");
     let list = std::env::var("KNOWN").unwrap_or_else(|_| list.to_owned());
     let known = known::parse(&std::fs::read_to_string(list)?);
     let scenarios = load(subject)?;
     let run = |scenario: &Scenario| sim::run(scenario, defect);
+
     match command.as_str() {
         "run" | "trace" => {
             scenarios.for_each(|it| print_run(&it, defect, &run(&it), command == "trace"));
@@ -163,6 +165,7 @@ fn print_run(scenario: &Scenario, defect: Option<Defect>, run: &Run, is_verbose:
             line.message
         );
     }
+
     for (node, it) in run.env.nodes.iter().zip(&run.record.nodes) {
         println!(
             "{} sent {} bytes; its longest turn took {:?}",
@@ -171,6 +174,7 @@ fn print_run(scenario: &Scenario, defect: Option<Defect>, run: &Run, is_verbose:
             it.longest_turn
         );
     }
+
     run.violations
         .iter()
         .for_each(|violation| println!("{violation}"));
@@ -185,6 +189,7 @@ fn print_logs(scenario: &Scenario, defect: Option<Defect>, run: &Run) {
             json!({ "timestamp": timestamp, "level": level, "fields": fields, "world_us": at.0 })
         );
     };
+
     for line in log(scenario, defect) {
         let fields = match line.node {
             Some(_) => {
@@ -199,6 +204,7 @@ fn print_logs(scenario: &Scenario, defect: Option<Defect>, run: &Run) {
             fields,
         );
     }
+
     for it in &run.violations {
         print(
             it.at,
@@ -216,6 +222,7 @@ fn minimized(scenario: &Scenario, defect: Option<Defect>) -> String {
     let Some(invariant) = invariants.min_by_key(|it| it.harm()) else {
         return format!("# {} has no such violation\n", scenario.name);
     };
+
     let find = |scenario: &Scenario| {
         let mut violations = sim::run(scenario, defect).violations.into_iter();
         violations.find(|it| it.invariant == invariant)
@@ -228,12 +235,14 @@ fn minimized(scenario: &Scenario, defect: Option<Defect>) -> String {
                 .iter()
                 .all(|it| it.invariant != invariant)
     };
+
     // Nodes test their uplink against a witness: a public sink that never fails. If the scenario has a
     // witness, keep one, because even a correct node may violate an invariant without a witness.
     let has_witness = |it: &Scenario| {
         let mut public = it.sinks.iter().filter(|sink| !sink.private).peekable();
         public.peek().is_some() && public.all(|sink| sink.site.is_empty())
     };
+
     let least = sim::minimize(scenario, |it| {
         has_witness(it) == has_witness(scenario) && find(it).is_some() && is_sound(it)
     });

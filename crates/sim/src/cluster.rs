@@ -93,6 +93,7 @@ impl Cluster {
             items: vec![Series::default(); env.items.len()],
             ..NodeRecord::default()
         };
+
         let mut cluster = Self {
             machines: (0..nodes)
                 .map(|_| Machine::new(&mut rng, scenario))
@@ -112,6 +113,7 @@ impl Cluster {
             rng,
             env,
         };
+
         for (index, effect) in cluster.env.effects.iter().enumerate() {
             cluster.agenda.push(effect.from, Event::Begin(index));
         }

@@ -156,6 +156,7 @@ impl Environment {
             let site = sites.iter().position(|site| site.name == name);
             site.unwrap_or_else(|| panic!("unknown site '{name}'; declare it in the scenario"))
         };
+
         let nodes = scenario.nodes.iter().flat_map(|node| {
             let names = numbered(&node.name, node.count).into_iter();
             names.map(|name| {
@@ -168,6 +169,7 @@ impl Environment {
                 )
             })
         });
+
         let mut targets = Vec::<Server>::new();
         let mut by_name = BTreeMap::new();
         for (entry, target) in scenario.targets.iter().enumerate() {
@@ -186,6 +188,7 @@ impl Environment {
                 targets[index].entries.push(entry);
             }
         }
+
         let mut environment = Self {
             scenario: scenario.clone(),
             nodes: nodes.collect(),
@@ -212,6 +215,7 @@ impl Environment {
             self.items.len(),
         ];
         self.effects_on = counts.map(|count| vec![Vec::new(); count]);
+
         let mut steps = self.scenario.steps.clone();
         steps.sort_by_key(|step| step.at);
         for step in steps {
@@ -228,6 +232,7 @@ impl Environment {
                     named
                 }
             };
+
             for &index in &on {
                 self.effects_on[subject as usize][index].push(self.effects.len());
             }

@@ -223,6 +223,7 @@ impl Simulation {
             .disconnects
             .iter()
             .map(|it| Step::new(span(it.1, it.2), Action::Offline, &it.0));
+
         Scenario {
             seed: self.seed,
             end: self.span,
@@ -265,10 +266,12 @@ impl Simulation {
                 ..Step::new(always, Action::Lose, "*")
             }),
         }
+
         for kill in &self.kills {
             let span = span(kill.at, kill.returns.unwrap_or(Time::ZERO + FOREVER));
             steps.push(Step::new(span, Action::Kill, &node_name(kill.host)));
         }
+
         for (partition, side) in self
             .partitions
             .iter()
@@ -290,6 +293,7 @@ impl Simulation {
         let checking = zones.checking();
         let slack = self.span.saturating_sub(self.least_span_of_outages());
         let mut healthy: Vec<u32> = (1..=self.targets).collect();
+
         let outage = |nth: usize| {
             let target = healthy.swap_remove(rng.below(healthy.len() as u64) as usize);
             let delay = up_to(rng, slack);
@@ -297,6 +301,7 @@ impl Simulation {
             let until =
                 at + self.least_outage() + up_to(rng, (self.interval * 2).min(slack - delay));
             let action = [Action::Refuse, Action::Drop, Action::Error][rng.below(3) as usize];
+
             let zone = checking
                 .get(nth / 2 % checking.len().max(1))
                 .filter(|_| nth.is_multiple_of(2));

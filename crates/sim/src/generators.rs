@@ -194,6 +194,7 @@ pub fn bulk(seed: u64) -> Scenario {
     let is_discovered = draw.rng.chance(50);
     let kbits = draw.pick(&[0, 0, 1_000, 3_000, 20_000]);
     let has_slow_machines = draw.rng.chance(40);
+
     let hourly = Target {
         interval: seconds(3_600),
         ..Target::default()
@@ -218,6 +219,7 @@ pub fn bulk(seed: u64) -> Scenario {
             ..hourly
         },
     ];
+
     for nth in 1..=nodes + 1 {
         let site = Site {
             name: format!("site{nth}"),
@@ -245,16 +247,19 @@ pub fn bulk(seed: u64) -> Scenario {
         draw.scenario.sites.push(site);
         draw.scenario.nodes.push(node);
     }
+
     if is_discovered {
         draw.add((seconds(15), seconds(15)), Action::Put, "host*")
             .by = "n1".into();
     }
+
     let joins_at = draw.millis(65_000, 70_000);
     draw.add(
         (Duration::ZERO, joins_at),
         Action::Kill,
         &format!("n{}", nodes + 1),
     );
+
     draw.scenario.sinks.push(Sink {
         name: "hook".into(),
         ..Sink::default()

@@ -101,6 +101,7 @@ impl KnownFailure {
                 let violations = crate::run(&scenario, defect).violations;
                 violations.iter().any(|it| it.invariant == invariant)
             };
+
             if !fails(&self.scenario.steps) {
                 return Some(format!(
                     "{invariant:?} holds now; move it to regressions.txt"
@@ -109,6 +110,7 @@ impl KnownFailure {
             if invariant.harm() == Harm::Minor {
                 return None;
             }
+
             // A generated scenario has faults that play no part in its failure.
             let faults = independent_faults(&world::cut_down(&self.scenario.steps, &mut fails));
             (faults < FAULTS_MIN).then(|| {

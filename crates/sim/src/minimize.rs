@@ -10,6 +10,7 @@ pub fn minimize(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool) -
         let scenario = lines.join("\n").parse::<Scenario>();
         scenario.is_ok_and(|it| is_runnable(&it) && fails(&it))
     };
+
     let mut lines: Vec<String> = scenario.to_string().lines().map(str::to_owned).collect();
     loop {
         let before = lines.clone();
@@ -33,6 +34,7 @@ pub fn minimize(scenario: &Scenario, mut fails: impl FnMut(&Scenario) -> bool) -
                 }
             }
         }
+
         if lines == before {
             return lines.join("\n").parse().expect("it has been parsed before");
         }
@@ -61,6 +63,7 @@ fn simplify(line: &str, index: usize) -> Option<Vec<String>> {
         (_, Some(_)) => vec![String::new()],
         (_, None) => Vec::new(),
     };
+
     let replace = |word: String| {
         let words = [&words[..index], &[&word], &words[index + 1..]].concat();
         words

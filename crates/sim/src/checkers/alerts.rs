@@ -95,6 +95,7 @@ impl Truth<'_> {
         let Some(node) = self.env.node(name).filter(|_| alertname == NODE_DOWN) else {
             return Spans::default();
         };
+
         let times_out = |target, node, at| {
             let faults = [Action::Drop, Action::Hang];
             let env = self.env;
@@ -108,6 +109,7 @@ impl Truth<'_> {
                 times_out(target, node, at) && self.members(at).any(|it| !times_out(target, it, at))
             })
         };
+
         let all = Vec::from_iter((0..self.env.targets.len()).map(of_target));
         let edges = all.iter().flat_map(Spans::iter).flat_map(<[Time; 2]>::from);
         let mut is_blocked = Series::default();
@@ -266,11 +268,13 @@ fn failed_runs_are_notified(
     if !settings.is_job() || !truth.env.scenario.sinks[sink].after.is_zero() {
         return;
     }
+
     let troubled = Spans::after(truth.changes.iter().copied(), SECOND)
         | &truth.broken_links()
         | &truth.sink_faults(sink)
         | &truth.spans(Action::Pause, job);
     let excused = (troubled | &truth.removals_of(job)).recently(SECOND * 10);
+
     for run in truth.record.probes[job]
         .iter()
         .filter(|it| it.response == Response::Bad)

@@ -62,12 +62,14 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             }
         }
     };
+
     // The config files of the founding nodes apply from time zero, so a target that is missing from one of
     // these files may vanish at once. The file of a node that joins later has no effect until it is reloaded.
     let founders: Vec<usize> = truth.members(Time::ZERO + FOUNDING).collect();
     founders
         .iter()
         .for_each(|&node| remove_all_but(env.file(node, Time::ZERO), Time::ZERO));
+
     for effect in &env.effects {
         let is_rollout = effect.step.action == Action::Deploy
             && effect.on.iter().any(|it| founders.contains(it));
@@ -75,6 +77,7 @@ fn removable_from(truth: &Truth<'_>) -> Vec<Time> {
             remove_all_but((&effect.step.targets, effect.step.edition), effect.from);
         }
     }
+
     let deletes = env.effects_of(&[Action::Delete]);
     for (effect, &target) in deletes.flat_map(|it| it.on.iter().map(move |target| (it, target))) {
         from[target] = from[target].min(effect.from);
@@ -108,6 +111,7 @@ fn require_listed(
         let right = record.statuses[target].when(|it| it.map(|it| it.edition) == edition);
         Some((((times.clone() & &current) - &right).first()?, node))
     });
+
     let Some((at, node)) = wrong.min() else {
         return true;
     };
@@ -135,6 +139,7 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
         .chain(truth.changes.iter().copied())
         .collect();
     instants.sort_unstable();
+
     let mut in_effect = Series::default();
     for at in instants {
         let periods = writes.clone().filter(|it| it.from <= at);
@@ -148,11 +153,13 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
             // known read, the checker cannot tell which version the node has, so return `None`.
             (read == env.file(node, at)).then_some(read)
         };
+
         let mut files = truth.members(at).map(read);
         let common = files
             .next()
             .flatten()
             .filter(|first| files.all(|it| it == Some(*first)));
+
         let reloaded = periods.clone().next_back().filter(|it| {
             let is_changed =
                 |&node: &usize| env.file(node, it.from - SECOND / 1_000) != env.file(node, it.from);
@@ -175,11 +182,13 @@ fn files_take_effect(truth: &Truth<'_>, violations: &mut Violations) {
                 && is_newest
                 && truth.survives(it.from)
         });
+
         in_effect.set(
             at,
             common.or(reloaded.map(|it| (&it.step.targets, it.step.edition))),
         );
     }
+
     let mut files: Vec<_> = in_effect.changes().iter().filter_map(|it| it.1).collect();
     files.dedup();
     for file in files {
@@ -236,6 +245,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
     let env = truth.env;
     let step = |write: &Write| &env.effects[write.effect].step;
     let always = rolled_out(truth, &Spans::since(Time::ZERO));
+
     for write in writes
         .iter()
         .filter(|it| step(it).action == Action::Put && env.effects[it.effect].on.len() == 1)
@@ -252,6 +262,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
             .skip(1)
             .map(|it| step(it).edition)
             .collect();
+
         for (node, _) in truth.nodes() {
             let name = truth.name(write.target);
             let about = (Some(node), Some(write.target));
@@ -274,6 +285,7 @@ pub(super) fn read_your_writes(truth: &Truth<'_>, violations: &mut Violations) {
                 }
                 _ => None,
             };
+
             if let Some((at, problem)) = problem {
                 let message = format!(
                     "{name} was read on {} with the token of edition {}, and the node {problem}",
@@ -336,6 +348,7 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
             },
         );
     }
+
     for (node, record) in truth.nodes() {
         let targets: std::collections::BTreeSet<usize> = record
             .conflicts
@@ -360,6 +373,7 @@ pub(super) fn replication(truth: &Truth<'_>, violations: &mut Violations) {
             violations.forbid(Invariant::Convergence, &times, about, message);
         }
     }
+
     bounded_traffic(truth, violations);
 }
 
@@ -377,6 +391,7 @@ pub(crate) fn disagreement(truth: &Truth<'_>, target: usize) -> Spans {
         .collect();
     instants.sort_unstable();
     instants.dedup();
+
     let mut differs = Series::default();
     for at in instants {
         let nodes = truth
@@ -398,6 +413,7 @@ fn bounded_traffic(truth: &Truth<'_>, violations: &mut Violations) {
     let boots: usize = truth.nodes().map(|(_, it)| it.boots.len()).sum();
     let copies = boots as u64 + edits.count() as u64 * nodes;
     let changes = truth.transitions().len() + truth.alerts().count();
+
     let is_news = |(target, it): &(usize, &crate::Probe)| {
         it.response != crate::Response::Good || truth.env.original(*target).is_job()
     };
@@ -410,9 +426,11 @@ fn bounded_traffic(truth: &Truth<'_>, violations: &mut Violations) {
     let probes = probes.filter(is_news).count();
     let changed =
         truth.config_bytes() * copies + STATUS_BYTES * (changes + probes) as u64 * (nodes - 1);
+
     // Each node's idle traffic grows with the cluster, so allow `IDLE_BYTES` once for every ten nodes.
     let idle = IDLE_BYTES * nodes * nodes.div_ceil(10) * truth.env.scenario.end.as_secs().max(1);
     let budget = AMPLIFICATION * changed + idle;
+
     let sent = |at| {
         truth
             .nodes()

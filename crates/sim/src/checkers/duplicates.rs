@@ -40,6 +40,7 @@ pub(super) fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
             .entry(&alert.key)
             .or_insert((request.at, BTreeSet::new()));
         senders.insert(request.node);
+
         // Compare the state too, because an unconfirmed failure is notified again once it is confirmed.
         let content = (alert.end.is_some(), alert.state);
         let previous = last.insert(
@@ -51,6 +52,7 @@ pub(super) fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
+
         let target = truth.target_of(alert.alertname, &alert.name);
         let has_stopped_flapping = |target| {
             let down = truth.any_shows(target, |it| it.state != State::Up);
@@ -61,6 +63,7 @@ pub(super) fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         if alert.end.is_none() && target.is_some_and(has_stopped_flapping) {
             continue;
         }
+
         let is_shared = |group: &&Group<'_>| {
             let mut joined = group.joined();
             group.sink == request.sink && joined.any(|member| member.alert.key == *earlier_key)
@@ -70,6 +73,7 @@ pub(super) fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         if shared.is_some_and(|group| group.wait_ends(truth, request.node) <= request.at) {
             continue;
         }
+
         let senders = senders.iter().chain([&then.node]);
         let faults = Spans::from_iter(senders.map(|&it| may_repeat(truth, request.node, it)))
             | &truth.sink_faults(request.sink)
@@ -79,6 +83,7 @@ pub(super) fn no_duplicate(truth: &Truth<'_>, violations: &mut Violations) {
         let since = alert.end.map_or(then.at, |_| *first);
         // If a fault has delayed a first message, its sender counts the sharing from an earlier attempt.
         let since = shared.map_or(since, |group| group.ring.at);
+
         if !faults.meets(since - LIMIT, request.at) {
             let sink = truth.sink_name(request.sink);
             let message = format!(

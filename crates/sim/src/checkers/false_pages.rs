@@ -32,6 +32,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
                     | &truth.blocked(alert.alertname, &alert.name)
             }
         };
+
         // A correct alert may arrive after the problem is over, if a fault or a silence has held it back.
         // `delayed` collects the times at which alerts can be held back.
         let limit = target.map_or(LIMIT, |it| truth.limit(it))
@@ -50,6 +51,7 @@ pub(super) fn no_false_page(truth: &Truth<'_>, violations: &mut Violations) {
         let may_be_sent = problem
             .recently(limit)
             .extended_by(&delayed.recently(limit));
+
         let is_false = !may_be_sent.contains(request.at);
         if is_false || warning.is_none() && is_stale(truth, request, alert) {
             let kind = if is_false { "false" } else { "stale" };
@@ -74,6 +76,7 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     // such a request by the time at which the suspension began.
     let stalls = truth.spans(Action::Stall, node);
     let at = stalls.iter().find(|it| it.1 == at).map_or(at, |it| it.0);
+
     let (over, real, recovery) = match truth.target_of(alert.alertname, &alert.name) {
         // A failed run is due to the sink even if the job has succeeded since.
         Some(job) if has_just_failed(truth, job, at) => return false,
@@ -93,6 +96,7 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let Some((since, _)) = (over - &truth.broken_links()).around(at) else {
         return false;
     };
+
     let apart = truth.when(None, |moment, at| {
         let is_open = matches!(truth.env.path_to_sink(node, sink, at), Path::Open(..));
         moment.sides[node].is_none() || !is_open
@@ -101,6 +105,7 @@ fn is_stale(truth: &Truth<'_>, request: &Notification, alert: &Alert) -> bool {
     let is_brief = |(from, until): &(Time, Time)| until.since(*from) < SECOND * 10;
     let apart = (apart - &stalls.iter().filter(is_brief).collect()).held(SECOND * 10);
     let mut returns = apart.iter().map(|it| it.1);
+
     at.since(since) > recovery + SECOND * 30 + truth.transfer_time()
         || returns.any(|it| (since..=at).contains(&it) && !real.meets(it - recovery, at))
 }

@@ -39,6 +39,7 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
                 }
                 _ => {}
             }
+
             let sinks = truth.env.scenario.sinks.iter().enumerate();
             let sinks = sinks.filter(|(_, it)| !it.alive && it.team.is_empty());
             for (sink, settings) in sinks.filter(|_| present.first().is_some()) {
@@ -51,6 +52,7 @@ pub(super) fn faults(truth: &Truth<'_>, violations: &mut Violations) {
                     format!("{sink} has no {alertname} about {name}")
                 });
             }
+
             let own = incidents.iter();
             own.filter(|it| it.alertname == alertname && is_named(it.name))
                 .for_each(|it| follows_fault(truth, it, node, &possible, violations));
@@ -80,10 +82,12 @@ fn follows_fault(
     let (first, alert) = incident.alerts[0];
     let what = format!("{} about {}", incident.alertname, incident.name);
     let sink = truth.sink_name(incident.sink);
+
     let works = truth.runs[node].clone() - possible;
     let knows = |sender| (truth.connected(node, sender) & &works) - &truth.broken_links();
     let removals = truth.retirements(node);
     let since = began(truth, alert, first.at).unwrap_or_default();
+
     for (request, alert) in &incident.alerts {
         let at = request.at;
         let sender = truth.node_name(request.node);
@@ -92,6 +96,7 @@ fn follows_fault(
             let message = format!("{sender} sent {sink} a false {what}");
             violations.add(Invariant::NoFalsePage, at, about, message);
         }
+
         // A slow disk completes some writes between hangs, so its warning may end at any time.
         let has_worked =
             (works.clone() | &truth.spans(Action::SlowDisk, node)).meets(since + SECOND, at);
@@ -100,6 +105,7 @@ fn follows_fault(
             violations.add(Invariant::RecoveryHasEvidence, at, about, message);
         }
     }
+
     let can_end = (knows(first.node) & &truth.reaches(first.node, incident.sink))
         - &truth.during(|it| it == Action::Older);
     let overdue = can_end.held(LIMIT) & &incident.open();

@@ -45,11 +45,13 @@ pub fn check_independence(
         .map(|it| it.after)
         .max()
         .unwrap_or(Duration::ZERO);
+
     let steps = env.effects.iter().flat_map(|it| [it.from, it.until]);
     let steady = Spans::after(steps.chain([Time::ZERO]), limit + after).complement();
     // Chance decides which requests get through a congested link, so the two runs may differ at those times.
     let congested = truths[0].during(|it| it == Action::Congest).recently(limit);
     let apart = truths[0].united.complement();
+
     let restarted = env
         .effects
         .iter()
@@ -68,6 +70,7 @@ pub fn check_independence(
         .filter(|it| it.1 != FLAPPING && !restarted.contains(&it.2))
         .filter(|it| it.1 != ZONE_UNREACHABLE || !is_added(it.2))
         .collect();
+
     let forgotten_apart = |name: &str| {
         let forgets = env.node(name).map(|it| truths[0].spans(Action::Forget, it));
         let first = (forgets.unwrap_or_default() & &apart.recently(SECOND * 5)).first();
@@ -76,12 +79,14 @@ pub fn check_independence(
     let mut restarts = env.effects.iter().filter(|it| it.step.unrelated);
     let lacks_dns = |it: &Effect| it.on.iter().any(|&node| !env.has_dns(node, it.until));
     let loses_addresses = restarts.any(lacks_dns);
+
     let mut violations = Violations(Vec::new());
     for (sink, alertname, name) in subjects {
         let target = truths[0].target_of(alertname, name);
         if target.is_some_and(|it| env.original(it).unrelated) {
             continue;
         }
+
         let [with, without] = all.each_ref().map(|all| {
             // If the `unrelated` target is checked from a zone, one `ZoneUnreachable` alert replaces the
             // `NodeDown` alerts for that zone's nodes. Treat both kinds as the same alert.
@@ -98,6 +103,7 @@ pub fn check_independence(
             own.map(super::pairing::Incident::open).collect::<Spans>()
                 - &forgotten.map(Spans::since).unwrap_or_default()
         });
+
         let differs = (with.clone() - &without) | &(without.clone() - &with);
         // A restart loses the writes that a failing disk has refused. The node then forgets the alerts that
         // it sent, and never resolves them. Ignore all differences after the first forgotten alert.
@@ -115,6 +121,7 @@ pub fn check_independence(
             - &scarce.unwrap_or_default()
             - &congested
             - &lost.map(Spans::since).unwrap_or_default();
+
         // Chance decides which side of a partition receives a job's heartbeat or a `forget` command, so
         // ignore the differences that this can cause.
         let differs = if target.is_some_and(|it| env.original(it).is_job()) {
@@ -130,6 +137,7 @@ pub fn check_independence(
         if is_named && loses_addresses {
             continue;
         }
+
         // Compare the runs only at `steady` times, when the cluster has adapted to the most recent step. The
         // exception is a target that never fails: an alert about it in only one run is always a violation.
         let never_fails = target.is_some_and(|it| truths[0].failing(it).first().is_none());
@@ -139,6 +147,7 @@ pub fn check_independence(
         } else {
             differs & &steady
         };
+
         violations.forbid(Invariant::Independence, &differs, (None, target), |at| {
             let only = if with.contains(at) { "with" } else { "without" };
             format!(
@@ -147,6 +156,7 @@ pub fn check_independence(
             )
         });
     }
+
     violations
         .0
         .into_iter()

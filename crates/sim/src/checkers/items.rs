@@ -17,6 +17,7 @@ pub(super) fn items(truth: &Truth<'_>, violations: &mut Violations) {
         let writes = Vec::from_iter(truth.record.writes.iter().filter(is_own));
         let binding = binding(truth, &writes);
         let deletion = writes.iter().find(|it| action(it).deletes_item());
+
         for (node, record) in truth.nodes() {
             let about = (Some(node), None);
             for (write, times) in &binding {
@@ -27,6 +28,7 @@ pub(super) fn items(truth: &Truth<'_>, violations: &mut Violations) {
                     format!("{}, despite '{step}'", describe(truth, node, item, at))
                 });
             }
+
             let listed = record.items[item].when(Option::is_some);
             let mut ends = listed.iter().map(|it| it.1);
             let removable = deletion.map_or(NEVER, |it| it.at);
@@ -36,6 +38,7 @@ pub(super) fn items(truth: &Truth<'_>, violations: &mut Violations) {
                 violations.add(Invariant::OperatorOwnsItems, at, about, message);
             }
         }
+
         converges(truth, item, violations);
     }
 }

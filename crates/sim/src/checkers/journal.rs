@@ -65,10 +65,12 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
     if calm.held(spread + SECOND * 5).contains(end) {
         agree(truth, &readers, violations);
     }
+
     let all = transitions(truth);
     let exact = exact(truth);
     let delay = SECOND * 10 + spread;
     let exiting = exiting(truth);
+
     for &reader in &readers {
         let copies = |(node, _)| (truth.connected(node, reader) & &calm).held(delay);
         let copies = Vec::from_iter(truth.nodes().map(copies));
@@ -76,6 +78,7 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
             let due = event.at + delay;
             due < end && copies[node].meets(due, end) && truth.survives(event.at - SECOND)
         };
+
         for (&target, events) in &all {
             let incidents = listed(&truth.record.nodes[reader], target, end);
             let runs = Vec::from_iter(events.chunk_by(|a, b| is_outage(&a.1) == is_outage(&b.1)));
@@ -96,6 +99,7 @@ pub(super) fn complete_incidents(truth: &Truth<'_>, violations: &mut Violations)
                 let problem = mismatch(incidents, kept.map(|it| &it.1), after, &exiting);
                 Some((from, problem?))
             });
+
             if let Some((at, problem)) = problems.next() {
                 let node = truth.node_name(reader);
                 let name = truth.name(target);
@@ -141,6 +145,7 @@ fn mismatch<'a>(
     let Some(found) = outage.clone().map(find).collect::<Option<Vec<_>>>() else {
         return Some("no incident with the reason");
     };
+
     let after = after?;
     let incident = *found.first()?;
     // During a handover, two nodes may make the same transition.
@@ -152,6 +157,7 @@ fn mismatch<'a>(
         .chain(after.is_empty().then_some(None));
     let end = incident.ended.map(|it| time(it.0));
     let is_unpublished = end.is_some_and(|at| exiting.contains(at));
+
     match () {
         () if found.iter().any(|it| *it != incident) => Some("several incidents"),
         () if !outage.take(1).all(|it| starts(incident, it)) => Some("another start"),
@@ -199,6 +205,7 @@ fn agree(truth: &Truth<'_>, readers: &[usize], violations: &mut Violations) {
                 |at| listed(&nodes[pair[0]], target, at) != listed(&nodes[pair[1]], target, at);
             differs(end) && differs(end - SECOND)
         };
+
         if let Some(pair) = readers.windows(2).find(differs) {
             let [a, b] = [pair[0], pair[1]].map(|it| truth.node_name(it));
             let message = format!(
@@ -225,6 +232,7 @@ pub(super) fn honest_incidents(truth: &Truth<'_>, violations: &mut Violations) {
             received.entry(key).or_default().push(request.at);
         }
     }
+
     let has_clocks = truth.wrong_clocks().first().is_none();
     for node in truth.moment(end).running() {
         let record = &truth.record.nodes[node];
@@ -233,6 +241,7 @@ pub(super) fn honest_incidents(truth: &Truth<'_>, violations: &mut Violations) {
             let is_up = record
                 .status(target, end)
                 .is_some_and(|it| it.state == State::Up);
+
             let mut claimed = BTreeMap::<_, usize>::new();
             let problem = |incident: &StoredIncident| {
                 if !has_occurred(truth, target, incident, events) {
@@ -257,6 +266,7 @@ pub(super) fn honest_incidents(truth: &Truth<'_>, violations: &mut Violations) {
                     truth.sink_name(sink)
                 ))
             };
+
             if let Some(problem) = incidents.iter().find_map(problem) {
                 let message = format!(
                     "for {}, {} lists {problem}",

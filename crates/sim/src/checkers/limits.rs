@@ -123,6 +123,7 @@ impl Truth<'_> {
             }
             silent.recently(self.bound(target)) - &proven.held(SECOND * 5)
         };
+
         let of = |node: usize| {
             let route = if original.plugin || original.is_job() {
                 Route::Ipv4
@@ -134,12 +135,14 @@ impl Truth<'_> {
             if route == Route::Link || !is_alone {
                 return looks_lost(node, route);
             }
+
             // According to the manual, the uplink decides for the only host on a path.
             let outward = [Route::Ipv4, Route::Ipv6, Route::Proxy];
             let lost = Spans::from_iter(outward.map(|it| looks_lost(node, it)));
             let proven = Spans::from_iter(outward.map(|it| self.has_witness(node, it, target)));
             lost - &proven.held(SECOND * 5)
         };
+
         let nodes = (0..env.nodes.len()).filter(|_| !original.local && !original.ignore_uplink);
         nodes.map(of).collect()
     }
@@ -151,6 +154,7 @@ impl Truth<'_> {
         let site = self.env.nodes[node].1;
         let original = env.original(target);
         let route = env.route_to_target(node, target);
+
         let offline = self.spans(Action::Offline, site);
         let cut = route
             .fault()
@@ -158,6 +162,7 @@ impl Truth<'_> {
             .unwrap_or_default();
         let lost = offline.clone() | &cut | &self.spans(Action::Congest, site);
         let began = lost.around(at).map_or(at, |it| it.0);
+
         let servers = |route| {
             let all = self.servers_on(node, route).into_iter();
             all.filter(|it| {
@@ -165,6 +170,7 @@ impl Truth<'_> {
             })
             .count()
         };
+
         let has_anchor = env.nodes[node].0.uplink;
         if original.ignore_uplink {
             true
@@ -261,6 +267,7 @@ impl Truth<'_> {
         if self.runs.len() == 1 || shown.first().is_none() || self.env.original(target).is_job() {
             return Spans::default();
         }
+
         let original = self.env.original(target);
         let anywhere = self.any_shows(target, |it| it.state.is_outage());
         let mut periods = Vec::from_iter(self.failing(target).iter());
@@ -270,6 +277,7 @@ impl Truth<'_> {
                 .saw_failure(target, (it.0 - original.timeout, it.1))
                 .is_empty()
         });
+
         let ends = periods.iter().skip(1).map(|it| it.0).chain([NEVER]);
         let of = |(&(from, until), next): (&(Time, Time), Time)| {
             // A failure from long before the outage was declared had no part in it.
@@ -277,6 +285,7 @@ impl Truth<'_> {
             let recent = declared.map_or(Time::ZERO, |at| at - self.longest(target, verdict_time));
             let mut observers =
                 self.saw_failure(target, (recent.max(from - original.timeout), until));
+
             let failures = self.probes_in(target, (from - original.timeout, until));
             let last = failures.filter(|it| it.response != Response::Good).last();
             let has_votes = original.confirm > 0;
@@ -286,6 +295,7 @@ impl Truth<'_> {
                 let owners = self.saw_failure(target, (last.at - original.interval / 2, until));
                 observers.retain(|node| owners.contains(node));
             }
+
             let is_alone = self.when(None, |moment, _| {
                 let present = moment.side(node).filter(|it| observers.contains(it));
                 let needed = if has_votes { 1 } else { observers.len() };
@@ -299,6 +309,7 @@ impl Truth<'_> {
                 waits.clone() - &waits.held(RESTART_MAX)
             }
         };
+
         periods.iter().zip(ends).map(of).collect::<Spans>() & &shown
     }
 }

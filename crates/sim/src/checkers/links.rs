@@ -21,6 +21,7 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
         spans.held(MEMBERSHIP) | &first
     };
     let reachable: Vec<Spans> = (0..truth.runs.len()).map(reachable).collect();
+
     let forgotten = truth.during(|it| matches!(it, Action::Forget | Action::Rename));
     for (node, record) in truth.nodes() {
         let name = truth.node_name(node);
@@ -33,6 +34,7 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
             let message = format!("{name} declared {} dead", truth.node_name(dead));
             violations.add(Invariant::NoFalseDeath, at, (Some(node), None), message);
         }
+
         let unlisted = (0..reachable.len())
             .filter(|&it| it != node)
             .filter_map(|other| {
@@ -48,6 +50,7 @@ pub(super) fn membership(truth: &Truth<'_>, violations: &mut Violations) {
             let message = format!("{name} does not list {} as alive", truth.node_name(other));
             violations.add(Invariant::NoFalseDeath, at, (Some(node), None), message);
         }
+
         let is_twin = !truth.env.nodes[node].0.address_of.is_empty();
         if record.boots.iter().any(|it| it.exit == Exit::AddressTaken) != is_twin {
             let message = format!(
@@ -80,11 +83,13 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
     let Some(ping) = env.effects.iter().find(|it| it.step.action == Action::Ping) else {
         return;
     };
+
     let is_flat = env
         .sites
         .iter()
         .all(|it| it.access == Access::Open && it.loss == 0)
         && truth.changes.len() == 1;
+
     let nodes = || truth.moment(end).running();
     for (from, to) in nodes().flat_map(|from| {
         nodes()
@@ -108,6 +113,7 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
                 violations.add(Invariant::MessagesArriveOnce, end, about, message);
             }
         }
+
         if let Some(problem) = route_problem(truth, (from, to), is_flat) {
             violations.add(
                 Invariant::BestRoute,
@@ -117,6 +123,7 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
             );
         }
     }
+
     for (node, record) in truth.nodes().filter(|_| is_flat) {
         // `links::Router` limits the probes that test its links with two budgets: one probe per 10 s and one
         // per second, each with a burst of up to 17. Double the total, because responses count too.
@@ -130,6 +137,7 @@ pub(super) fn transport(truth: &Truth<'_>, violations: &mut Violations) {
             .count();
         let probes =
             truth.nodes().map(|(_, it)| it.link_probes).sum::<u64>() / env.nodes.len() as u64;
+
         if dials > 0 || probes > budget {
             let message = format!(
                 "{} dialed {dials} connections, and each node sent {probes} link probes",
@@ -148,6 +156,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
     let is_older = |node| truth.is_older(node, end);
     let source = env.nodes[from].1;
     let destination = env.nodes[to].1;
+
     let allowed: &[&str] = if source == destination {
         &["udp"]
     } else {
@@ -156,6 +165,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
     let Some(&(transport, rtt)) = record.links.get(&to) else {
         return (!is_older(from)).then(|| "does not exist".to_owned());
     };
+
     let least = (env.sites[source].delay + env.sites[destination].delay)
         * 2
         * u32::from(source != destination);
@@ -163,6 +173,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
     // In a large cluster, the round-trip time may not be measured yet, because link probes are rate-limited.
     let is_measured =
         rtt.is_some_and(|it| plausible.contains(&it)) || is_older(to) || env.nodes.len() > 12;
+
     let logged: Vec<&str> = record
         .reroutes
         .iter()
@@ -175,6 +186,7 @@ fn route_problem(truth: &Truth<'_>, (from, to): (usize, usize), is_flat: bool) -
         [only] if only != "udp" => times(only) == 1,
         _ => times("tcp") <= 1 && times("relay") <= 1,
     };
+
     (!allowed.contains(&transport) || !is_measured || !is_logged)
         .then(|| format!("uses {transport} with {rtt:?}, and logged {logged:?}"))
 }

@@ -62,14 +62,17 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
         let what = format!("{} about {}", incident.alertname, incident.name);
         let about: About = (Some(first.node), target);
         let began = began(truth, alert, first.at).unwrap_or_default();
+
         if alert.end.is_some() && !may_be_lost(truth, incident.sink).meets(began, first.at) {
             let message =
                 format!("{sink} received the recovery of a {what} that it never received");
             violations.add(Invariant::RecoveryFollowsProblem, first.at, about, message);
         }
+
         if is_fault(incident.alertname) {
             continue;
         }
+
         let mut recoveries = incident.alerts.iter().filter(|it| it.1.end.is_some());
         if let Some((request, alert)) = recoveries
             .next()
@@ -82,8 +85,10 @@ pub(super) fn pairing(truth: &Truth<'_>, violations: &mut Violations) {
             let about = (Some(request.node), target);
             violations.add(Invariant::RecoveryHasEvidence, request.at, about, message);
         }
+
         recovery_is_sent(truth, incident, violations);
     }
+
     no_duplicate(truth, violations);
     groups_are_closed(truth, &incidents, violations);
 }
@@ -94,6 +99,7 @@ fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut
     let (t, b) = target.map_or((LIMIT, LIMIT), |it| (truth.limit(it), truth.bound(it)));
     let wait = truth.recovery_wait(incident);
     let bounds = truth.bounds(t + wait, b + wait);
+
     let mut missing = Spans::default();
     let mut late = Spans::default();
     let postponed = truth.postponed(incident);
@@ -109,10 +115,12 @@ fn recovery_is_sent(truth: &Truth<'_>, incident: &Incident<'_>, violations: &mut
             late = late | &(bounds.past_t(&over) & &open);
         }
     }
+
     let (invariant, times) = match missing.first() {
         Some(_) => (Invariant::RecoveryIsSent, missing),
         None => (Invariant::TimelyAlert, late),
     };
+
     violations.forbid(invariant, &times, (Some(first.node), target), |_| {
         let sink = truth.sink_name(incident.sink);
         let at = seconds(first.at);
@@ -165,11 +173,13 @@ fn has_evidence(
     let has_happened = |steps: Spans| steps.meets(Time::ZERO, request.at);
     let target = truth.target_of(alert.alertname, &alert.name);
     let earliest = opened - target.map_or(LIMIT, |it| truth.limit(it));
+
     // A certificate alert does not say when the problem began. If the sink received only the recovery, use
     // `earliest`, which is one alert deadline before the recovery arrived.
     let is_dated = alert.alertname != "CertificateEndsSoon" || incident.alerts[0].1.end.is_none();
     let since = began(truth, alert, opened).filter(|_| is_dated);
     let since = since.unwrap_or(earliest);
+
     let Some(target) = target else {
         let has_left = |(node, it): (usize, &crate::NodeRecord)| {
             let stops = it.boots.iter().filter(|it| it.exit == Exit::Stopped);
@@ -194,6 +204,7 @@ fn has_evidence(
             || truth.nodes().any(has_left)
             || truth.editions().any(is_unneeded);
     };
+
     // An edit of `from` or `each` ends an outage, but only one that was open at the time.
     let is_listed = |it: &&Target| {
         let mut listings = truth.nodes().map(|(node, _)| truth.lists(node, target, it));
@@ -214,6 +225,7 @@ fn has_evidence(
         }
         _ => {}
     }
+
     let warned = WARNINGS
         .into_iter()
         .find(|it| it.0 == alert.alertname)
@@ -225,6 +237,7 @@ fn has_evidence(
         it.response == Response::Good
             && !warned.as_ref().is_some_and(|warned| warned.contains(it.at))
     };
+
     // For a target that is checked from each zone, the check must pass in a zone where it has failed.
     let group = |it: &Probe| truth.group(original, it.node.into());
     let failed: BTreeSet<&str> = probes
@@ -235,6 +248,7 @@ fn has_evidence(
     // Accept passed checks from shortly before the incident began. For a job, go back a whole period
     // (`every`), because a heartbeat is valid that long and may reach the owner after the job is marked down.
     let since = since - original.timeout - original.every;
+
     // If the alert said only that the target cannot be checked, a passed check in any zone ends the alert.
     let mut problems = incident.alerts.iter().filter(|it| it.1.end.is_none());
     let is_anywhere = original.each.is_none() || problems.all(|it| it.1.state == State::Unchecked);
@@ -242,6 +256,7 @@ fn has_evidence(
     let is_down = incident.alerts[0].1.state == State::Down;
     let is_confirmed = is_down && original.each.is_none() && !original.is_job();
     let is_elsewhere = |it: &Probe| is_confirmed && is_elsewhere(truth, target, it);
+
     // A node behind a congested link may report that no node can check the target, although other nodes do. A
     // recent passed check on another node then justifies the recovery, even if it preceded the alert.
     let (first, problem) = incident.alerts[0];
@@ -250,6 +265,7 @@ fn has_evidence(
     let is_undelivered = |it: &Probe| {
         is_cut_off && usize::from(it.node) != first.node && it.at + original.interval >= request.at
     };
+
     let mut passes = probes.filter(|it| (it.at >= since || is_undelivered(it)) && is_evidence(it));
     passes.any(|it| !is_elsewhere(it))
 }
@@ -282,6 +298,7 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
     if incident.alertname == NODE_DOWN && incident.name.ends_with('+') {
         return Vec::new();
     }
+
     let is_over = |node| match target {
         Some(target) => {
             let warning = WARNINGS.into_iter().find(|it| it.0 == incident.alertname);
@@ -302,6 +319,7 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
                 - &truth.blocked(incident.alertname, incident.name)
         }
     };
+
     let can_send = truth.broken_links().complement()
         - &truth.rejects(Action::RejectRecoveries, incident.sink, incident.name);
     let due = |(node, _)| {
@@ -314,6 +332,7 @@ fn can_be_closed(truth: &Truth<'_>, incident: &Incident<'_>, opening: &Notificat
         let informed = Spans::since(synced.first().unwrap_or(NEVER) - SECOND * 10);
         truth.reaches(node, incident.sink) & &is_over(node) & &can_send & &informed
     };
+
     let nodes = truth.nodes().filter(|_| truth.survives(opened - SECOND));
     nodes.map(due).collect()
 }

@@ -16,6 +16,7 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let sink = truth.sink_name(request.sink);
         let about = (Some(request.node), Some(target));
+
         let is_matched = truth
             .env
             .editions(target)
@@ -34,6 +35,7 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
         let is_silenced = silences(truth).any(|(index, _, in_effect)| {
             truth.record.writes[index].target == target && in_effect.contains(request.at)
         });
+
         if !is_matched || is_silenced || is_in_window {
             let why = if is_matched {
                 "it is silenced"
@@ -43,6 +45,7 @@ pub(super) fn routing(truth: &Truth<'_>, violations: &mut Violations) {
             let message = format!("{sink} was notified of {}, although {why}", alert.name);
             violations.add(Invariant::AlertsAreRouted, request.at, about, message);
         }
+
         if let Some(zone) = unnamed_zone(truth, request, alert, target) {
             let message = format!(
                 "{} also fails from {zone}, but is described as {:?}",
@@ -67,6 +70,7 @@ fn unnamed_zone<'a>(
         .split("up from")
         .next()
         .unwrap_or_default();
+
     let (since, _) = truth.failing(target).around(request.at)?;
     let is_steady = truth.env.editions(target).count() == 1
         && !(truth.disturbed.clone() | &truth.unsettled())
@@ -77,6 +81,7 @@ fn unnamed_zone<'a>(
         });
         !passes.meets(since, request.at)
     };
+
     let nodes = truth
         .members(since)
         .filter(|&node| is_steady && truth.is_eligible(edition, node, since));
@@ -119,6 +124,7 @@ pub(super) fn alert_status(truth: &Truth<'_>, violations: &mut Violations) {
             let message = |_: Time| format!("{name} does not list silence {index}");
             violations.forbid(Invariant::AlertStatusIsCurrent, &missing, about, message);
         }
+
         for (sink, settings) in truth.env.scenario.sinks.iter().enumerate() {
             let reached = truth.nodes().map(|(node, _)| truth.reaches(node, sink));
             let works = (reached.collect::<Spans>() & &truth.whole) - &truth.disturbed;

@@ -59,6 +59,7 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
     let [usual, ..] = truth.detection_times();
     let blind =
         truth.during(|it| matches!(it, Action::Offline)) | &truth.rough.recently(SECOND * 10);
+
     for (target, edition) in truth
         .editions()
         .filter(|it| !it.1.is_job() && !truth.is_crowded())
@@ -84,6 +85,7 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
                 } else {
                     truth.rough.recently(SECOND * 10)
                 };
+
             let starts: Vec<Time> = checks
                 .get(group)
                 .into_iter()
@@ -93,6 +95,7 @@ pub(super) fn none_unchecked(truth: &Truth<'_>, violations: &mut Violations) {
             let overdue = due
                 .iter()
                 .find_map(|span| overdue(truth, (edition, &starts), span, (&unsettled, usual)));
+
             if let Some((since, at)) = overdue {
                 let message = format!(
                     "{} has not been checked since {}",
@@ -122,6 +125,7 @@ fn overdue(
             .chain(starts.iter().copied())
             .chain([until])
     };
+
     bounds()
         .zip(bounds().skip(1))
         .enumerate()
@@ -147,6 +151,7 @@ fn overdue(
                     deadline = deadline.max(settled + edition.interval * intervals);
                 }
             }
+
             (next > deadline).then_some((last, deadline))
         })
 }
@@ -156,6 +161,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
     let pauses = truth.env.effects_of(&[Action::Pause]).map(|it| it.until);
     let edits = Spans::after(edits(truth).into_iter().chain(pauses), CATCH_UP)
         .extended_by(&truth.disturbed.recently(CATCH_UP * 3));
+
     let split = truth.during(|it| matches!(it, Action::Congest | Action::Partition));
     // If a sink and a target both refuse connections, a node suspects that its own router is resetting them.
     // The node then yields its targets until a sink accepts connections again.
@@ -165,15 +171,18 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         .extended_by(&sinks_down.recently(SECOND * 8));
     let lost = truth.united.complement() | &truth.rough | &yields;
     let lost = lost | &truth.during(|it| matches!(it, Action::Offline | Action::Blackout));
+
     let unsettled = truth.unsettled() | &edits | &clocks.recently(SECOND * 15);
     let imperfect: Spans = truth.nodes().map(|it| truth.lossy_link(it.0)).collect();
     let takeover = truth.detection_times()[2] + CATCH_UP;
     let stalls = truth.during(|it| it == Action::Stall);
     let troubled = truth.united.complement() | &imperfect | &truth.rough | &stalls;
     let troubled = (troubled | &clocks).recently(takeover) | &edits;
+
     let groups = groups(truth);
     // A node that reaches only its peers is cut off too, but that excuses no other node.
     let cut_off = Vec::from_iter(truth.nodes().map(|it| truth.looks_isolated(it.0) | &lost));
+
     for (target, edition) in truth
         .editions()
         .filter(|it| !it.1.is_job() && truth.env.editions(it.0).count() == 1)
@@ -181,6 +190,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let name = truth.name(target);
         let interval = edition.interval;
         let least = (interval * 45 / 100).min(SECOND * 49 / 10);
+
         // Only a node that saw an outage may end the outage. While all such nodes are absent, each other node
         // yields the target but keeps retrying it. Those extra checks are allowed, so exclude these periods
         // from `healthy`.
@@ -196,6 +206,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         let steady = ((healthy.clone() & &truth.united) - &imperfect - &unsettled)
             .held(interval * 2 + CATCH_UP)
             - &rechecks;
+
         // A new process does not know which checks were made before it started, so it may repeat them.
         let boots = truth.nodes().flat_map(|(_, it)| &it.boots);
         let restarts = Spans::after(boots.map(|it| it.from), interval + takeover);
@@ -209,6 +220,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
         };
         let unsure = healthy.complement() | &troubled | &restarts | &may_retry(&lost) | &rechecks;
         let may_retry = Vec::from_iter(cut_off.iter().map(may_retry));
+
         let mut problems = Vec::new();
         for checks in truth.checks(target, edition).into_values() {
             let mut last_by_node = BTreeMap::new();
@@ -237,6 +249,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     retries.push(check.at);
                     retries.len() > RETRIES_MAX
                 });
+
                 let any = nth
                     .checked_sub(1)
                     .map(|it| checks[it].at)
@@ -248,6 +261,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     ));
                 }
             }
+
             let mut on_time = checks
                 .iter()
                 .filter(|it| steady.contains(it.at) && !truth.is_crowded());
@@ -269,6 +283,7 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                     ),
                 ));
             }
+
             // A new owner may repeat a check that was due shortly before it took over. Repeating an older
             // check that the previous owner has already made is a violation.
             let is_needless = |pair: &&[&Probe]| {
@@ -286,10 +301,12 @@ pub(super) fn no_burst(truth: &Truth<'_>, violations: &mut Violations) {
                 problems.push((pair[1].at, message));
             }
         }
+
         if let Some((at, message)) = problems.into_iter().min() {
             violations.add(Invariant::NoBurst, at, (None, Some(target)), message);
         }
     }
+
     catching_up_is_paced(truth, violations);
 }
 
@@ -300,6 +317,7 @@ fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
         .map(|(_, it)| 1.0 / it.interval.as_secs_f64())
         .sum();
     let most = (rate * 1.5 + rate.sqrt() * 3.0) as usize + 10;
+
     let stalls = truth.env.effects_of(&[Action::Stall]);
     for (stall, &node) in stalls.flat_map(|it| it.on.iter().map(move |node| (it, node))) {
         let is_counted = |it: &&Probe| {
@@ -314,6 +332,7 @@ fn catching_up_is_paced(truth: &Truth<'_>, violations: &mut Violations) {
             .flatten()
             .filter(is_counted)
             .count();
+
         if count > most && !truth.is_crowded() {
             let message = format!(
                 "{} made {count} checks in the second after a stall",
@@ -338,6 +357,7 @@ pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations)
             .map(|(_, it)| it.shows(target, |it| it.state == State::Paused))
             .collect();
         let pauses = truth.spans(Action::Pause, target) & &truth.whole.held(SECOND * 10);
+
         let is_allowed = |probe: &&Probe| {
             let node = usize::from(probe.node);
             let is_paused = pauses.contains(probe.at)
@@ -349,6 +369,7 @@ pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations)
                     .clone()
                     .any(|it| !it.paused && truth.is_eligible(it, node, probe.at))
         };
+
         if let Some(probe) = probes.iter().find(|it| !is_allowed(it)) {
             let node = usize::from(probe.node);
             let verb = if probe.is_vote { "voted on" } else { "checked" };
@@ -362,6 +383,7 @@ pub(super) fn probes_are_allowed(truth: &Truth<'_>, violations: &mut Violations)
             violations.add(Invariant::ProbesAreAllowed, probe.at, about, message);
         }
     }
+
     for (node, record) in truth.nodes() {
         if let Some(at) = record.spins {
             let message = format!(

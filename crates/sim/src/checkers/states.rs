@@ -36,6 +36,7 @@ impl Truth<'_> {
         if !edition.is_job() {
             return Spans::since(Time::ZERO);
         }
+
         // If the receiving process exits within a second, it may never have acknowledged the heartbeat.
         // Ignore such a heartbeat.
         let is_received = |it: &&Probe| {
@@ -45,6 +46,7 @@ impl Truth<'_> {
                 && boot.is_some_and(|boot| self.runs[node].length(it.at, boot.until) >= SECOND)
         };
         let received = self.record.probes[target].iter().filter(is_received);
+
         // A job that is removed and defined again loses its heartbeats.
         let edits = self.removals_of(target);
         let losses = self.data_losses();
@@ -161,6 +163,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
         let stall = |it: &Probe| truth.spans(Action::Stall, it.node.into()).around(it.at);
         let read = heartbeats.filter_map(stall).map(|it| it.1);
         let passed = Spans::after(truth.passes(target).chain(read), validity);
+
         // After a restart or a takeover, a failing target stays up until `fall` checks have failed. So add a
         // limited time after the first failure to `passed`, the times when the target may be shown as up.
         let failures = truth.record.probes[target].iter();
@@ -169,6 +172,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
         let failing = Spans::after(failures.map(|it| it.at), stale) & &truth.any_runs();
         let passed =
             passed | &(failing.clone() - &failing.held(truth.limit(target).min(validity * 2)));
+
         let wrong = truth.nodes().filter_map(|(node, record)| {
             let shown = record.shows(target, |it| it.state == State::Up && !it.is_stale);
             // Ignore the first 100 ms after a stall, because a process that is short of CPU responds late.
@@ -181,6 +185,7 @@ pub(super) fn no_false_up(truth: &Truth<'_>, violations: &mut Violations) {
             let undated = Spans::after(boots, validity) & &behind.recently(SECOND * 2);
             Some((((shown & &responds) - &passed - &undated).first()?, node))
         });
+
         if let Some((at, node)) = wrong.min() {
             let message = format!(
                 "{} is shown as up on {}, but no check has passed for {validity:?}",
@@ -205,6 +210,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             .sum()
     };
     let clock_error = jumps(&Spans::since(Time::ZERO));
+
     for target in 0..truth.env.targets.len() {
         let Some((node, uptime)) = truth
             .nodes()
@@ -212,6 +218,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
+
         let name = truth.name(target);
         let about = (Some(node), Some(target));
         let down = truth.downtime(target);
@@ -223,6 +230,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
             );
             violations.add(Invariant::NoFalseDowntime, end, about, message);
         }
+
         // A node has no history of the checks from before it lost its data, or of those made by a peer that
         // it has never reached. Judge the uptime from the first check that the node can know of.
         let wiped = truth.spans(Action::Wipe, node).iter().last().map(|it| it.1);
@@ -241,6 +249,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
+
         // Compute `unchecked`: the time since the first check that counts as neither up, down nor paused.
         let shown = truth.any_shows(target, |it| it.state == State::Paused);
         let is_removed = truth.removals_of(target).first().is_some();
@@ -250,6 +259,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let unchecked = end
             .since(first.at)
             .saturating_sub(uptime.up + uptime.down + excluded.length(first.at, end));
+
         // A crash loses the last minute of uptime history, although the target was checked then. That loss is
         // allowed, so limit `unchecked` to the time in which the target really had no results.
         let stale = truth.longest(target, stale_age);
@@ -263,6 +273,7 @@ pub(super) fn uptime(truth: &Truth<'_>, violations: &mut Violations) {
         let results = probes.filter(|it| it.response != Response::Missing);
         let checked = Spans::after(results.map(|it| it.at), stale) | &outages.collect();
         let unchecked = unchecked.min((checked | &excluded).complement().length(first.at, end));
+
         if unchecked > stale + SECOND * 10 + clock_error && !uptime.is_partial && !is_removed {
             let message =
                 format!("the uptime of {name} omits {unchecked:?}, but is not marked as partial");
@@ -280,6 +291,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
             + stale_age(edition) * (1 + u32::from(edition.each.is_some()))
             + truth.distance() * 4
             + truth.transfer_time();
+
         let wrong = truth.nodes_with_capacity().filter_map(|(node, record)| {
             let passes = verdicts[node].when(|it| *it == Some(Verdict::Up))
                 & &truth.has_reported(target, edition);
@@ -291,6 +303,7 @@ pub(super) fn no_false_stale(truth: &Truth<'_>, violations: &mut Violations) {
                 node,
             ))
         });
+
         if let Some((at, node)) = wrong.min() {
             let name = truth.name(target);
             let on = truth.node_name(node);
@@ -307,11 +320,13 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
     let nodes = 0..truth.env.nodes.len();
     let looks_lost = Vec::from_iter(nodes.map(|it| truth.looks_isolated(it) | &looks_lost));
     let edits = Spans::after(edits(truth), SECOND * 3 + truth.transfer_time());
+
     for (target, edition) in truth.editions() {
         let verdicts = truth.verdicts(target, edition);
         let looks_offline = truth.looks_offline(target);
         let excused = edition.is_job().then(|| truth.windows(target));
         let excused = truth.until_next_run(target, &excused.unwrap_or_default());
+
         // If each zone checks the target, allow extra time: the overall state changes only once every zone
         // has a result or has become stale.
         let extra = if edition.each.is_some() {
@@ -326,6 +341,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         let eventful = edition.is_job().then(|| truth.eventful(bound));
         let eventful = eventful.unwrap_or_default();
         let overdue = |fails: &Spans| (fails.held(down) - &eventful) | &fails.held(bound);
+
         // A job that reports a failure is held down. According to the manual, a restart renews the hold.
         let failures = truth.record.probes[target].iter();
         let failures = failures.filter(|it| edition.is_job() && it.response == Response::Bad);
@@ -333,6 +349,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
         let restarts =
             Spans::from_iter(boots.map(|it| (it[0].until - down, it[1].from + JOB_HOLD)));
         let held = Spans::after(failures.map(|it| it.at), JOB_HOLD).extended_by(&restarts);
+
         let wrong = truth.nodes_with_capacity().flat_map(|(node, record)| {
             let steady = (truth.lists(node, target, edition) & &settled) - &edits - &excused;
             let sees = |verdict| verdicts[node].when(|it| *it == Some(verdict)) & &steady;
@@ -352,6 +369,7 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                 - &truth.lost_support(node, target, edition)
                 - &looks_lost[node]
                 - &looks_offline;
+
             let rules: [(Spans, &str, Predicate); 5] = [
                 (overdue(&fails), "fails", |it| it.state.is_outage()),
                 (
@@ -376,10 +394,12 @@ pub(super) fn timely_state(truth: &Truth<'_>, violations: &mut Violations) {
                     |it| it.state == State::Unchecked || it.state == State::Up && it.is_stale,
                 ),
             ];
+
             rules.into_iter().filter_map(move |(due, fact, holds)| {
                 Some(((due - &record.shows(target, holds)).first()?, node, fact))
             })
         });
+
         if let Some((at, node, fact)) = wrong.min() {
             let name = truth.name(target);
             let shown = truth.record.nodes[node].status(target, at);
@@ -431,6 +451,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
     let replaced = truth.during(|it| matches!(it, Action::Wipe | Action::Restore));
     let departures = replaced.extended_by(&truth.whole.held(SECOND * 30).complement());
     let waits = truth.during(|it| it == Action::Stall) | &truth.rough;
+
     for (node, event) in truth.transitions() {
         let Event { at, target, .. } = event;
         let shown = truth.record.nodes[node].status(target, at);
@@ -440,6 +461,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         else {
             continue;
         };
+
         let probes = &truth.record.probes[target];
         let probes = &probes[..probes.partition_point(|it| it.at <= at)];
         // Find `from`, the earliest time at which a failed probe can count towards this verdict. Go back at
@@ -454,6 +476,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         let from = last_pass
             .map_or(Time::ZERO, |it| it.at)
             .min(from - waits.length(at - SECOND * 60, at));
+
         let failed = probes
             .iter()
             .rev()
@@ -463,6 +486,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
             .map(|it: &Probe| it.node)
             .collect::<BTreeSet<_>>()
             .len();
+
         // Find the members that could have voted. Leave the list empty, and so require no votes, if a member
         // has just stopped, if a node has lost its disk and may not know all members, or if this node has left.
         let has_left = |node| truth.retirements(node).meets(Time::ZERO, at);
@@ -477,6 +501,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         let members: Vec<usize> = members
             .filter(|_| !departures.meets(from, at) && !stops.meets(from, at) && !has_left(node))
             .collect();
+
         let is_connected = |it: &&usize| truth.connected(node, **it).meets(from, at);
         let connected = members.iter().filter(is_connected).count();
         let confirm = truth.env.editions(target).map(|it| it.confirm).min();
@@ -492,6 +517,7 @@ pub(super) fn no_false_down(truth: &Truth<'_>, violations: &mut Violations) {
         } else {
             members.len().clamp(1, usize::from(confirm) + 1)
         };
+
         let name = truth.name(target);
         let about = (Some(node), Some(target));
         if failed * 2 <= voters {
@@ -523,6 +549,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         .flat_map(|(_, it)| it.late_arrivals.clone())
         .collect();
     arrivals.sort_unstable();
+
     let losses = truth.data_losses();
     let passes: Vec<Vec<Time>> = (0..truth.env.targets.len())
         .map(|it| truth.passes(it).collect())
@@ -532,6 +559,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         .transitions()
         .into_iter()
         .for_each(|it| made[it.1.target].push(it));
+
     let mut reported = BTreeSet::new();
     for (node, age) in truth
         .nodes()
@@ -548,6 +576,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
         let slack =
             transit + truth.transfer_time() + stalls.length(age.checked - SECOND * 5, age.at);
         let claimed = age.checked - slack;
+
         let passes = &passes[age.target];
         let next_pass = passes
             .get(passes.partition_point(|at| *at < claimed))
@@ -555,6 +584,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
             .unwrap_or(NEVER);
         let is_probed = !truth.env.original(age.target).is_job()
             && truth.env.editions(age.target).all(|it| it.each.is_none());
+
         let is_missed = |(by, it): &&(usize, Event)| {
             Some(*by) == age.owner && it.number > age.status.number && it.at < claimed
         };
@@ -573,6 +603,7 @@ pub(super) fn honest_age(truth: &Truth<'_>, violations: &mut Violations) {
             }
             None => continue,
         };
+
         if reported.insert(age.target) {
             let name = truth.name(age.target);
             let checked = seconds(age.checked);

@@ -32,6 +32,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
                 Spans::since(Time::ZERO)
             }
         };
+
         if !resets(event.target).meets(Time::ZERO, event.at)
             && reported().contains(event.at + SECOND)
             && reported().contains(event.at - SECOND)
@@ -45,6 +46,7 @@ pub(super) fn no_invented_transition(truth: &Truth<'_>, violations: &mut Violati
             violations.add(Invariant::NoInventedTransition, event.at, about, message);
         }
     }
+
     if let [node] = &truth.record.nodes[..] {
         // Check that a standalone node follows `fall` and `rise`. Skip the times around crashes, which may
         // lose an unsaved streak, and around other faults, which make results inconclusive.
@@ -80,8 +82,10 @@ fn follows_thresholds(
         node.boot(it.at)
             .is_some_and(|boot| boot.until > end(it) + SHOWN_WITHIN)
     };
+
     let probes = truth.record.probes[target].iter();
     let probes = Vec::from_iter(probes.filter(|it| !it.is_vote).copied());
+
     for (count, response, state) in [
         (edition.fall, Response::Bad, State::Down),
         (edition.rise, Response::Good, State::Up),
@@ -95,6 +99,7 @@ fn follows_thresholds(
                     .all(|it| it.response == response && has_result(&it))
                 && !unsure.meets(first.at, end(last) + SHOWN_WITHIN)
         });
+
         let shown = node.shows(target, |it| it.state == state);
         let mut due = streaks.map(|streak| end(&streak[streak.len() - 1]));
         // The simulator first polls the API a second after a node starts.
@@ -115,6 +120,7 @@ fn follows_thresholds(
 pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
     let losses = truth.data_losses().recently(SECOND * 3);
     let until = losses.first().unwrap_or(truth.env.end());
+
     if let [node] = &truth.record.nodes[..] {
         let mut violate = |at, target, message| {
             violations.add(Invariant::CompleteHistory, at, (Some(0), target), message)
@@ -137,6 +143,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
                 violate(event.at, Some(event.target), message);
             }
         }
+
         // Skip each process that exited before it restored its event stream. Its `cursor` is `(0, 0)`.
         let boots = Vec::from_iter(node.boots.iter().filter(|it| it.cursor != (0, 0)));
         for pair in boots.windows(2).filter(|it| it[1].from < until) {
@@ -153,6 +160,7 @@ pub(super) fn complete_history(truth: &Truth<'_>, violations: &mut Violations) {
             }
         }
     }
+
     if losses.first().is_none() {
         outages_are_merged(truth, violations);
     }
@@ -179,10 +187,12 @@ fn outages_are_merged(truth: &Truth<'_>, violations: &mut Violations) {
         if truth.edits_of(target).first().is_some() {
             continue;
         }
+
         // A status keeps only its last eight transitions, so skip a target that has had more.
         if checkers.len() != 1 || edition.each.is_some() || outage.is_none() || own().count() > 8 {
             continue;
         }
+
         let lacks = |it: &&crate::NodeRecord| {
             it.transitions
                 .get(&target)

@@ -104,6 +104,7 @@ impl<'a> Truth<'a> {
         changes.retain(|at| *at <= env.end());
         changes.sort_unstable();
         changes.dedup();
+
         let mut truth = Self {
             runs: record.nodes.iter().enumerate().map(runs).collect(),
             env,
@@ -117,6 +118,7 @@ impl<'a> Truth<'a> {
             whole: Spans::default(),
             late: BTreeMap::new(),
         };
+
         truth.moments = truth.changes.iter().map(|&at| truth.snapshot(at)).collect();
         truth.classify();
         let jobs = (0..env.targets.len()).filter(|&it| env.original(it).is_job());
@@ -159,6 +161,7 @@ impl<'a> Truth<'a> {
             let can_dial = env.nodes[a].1 == env.nodes[b].1 || is_dialable(a) || is_dialable(b);
             can_dial && is_peer(a) && is_peer(b) && env.is_open(a, b, at) && env.is_open(b, a, at)
         };
+
         let mut sides = vec![None; nodes.len()];
         for first in nodes.clone() {
             let mut reached = vec![first];

@@ -132,12 +132,14 @@ impl Cluster {
         let env = Rc::clone(&self.env);
         let record = &mut self.record.nodes[node];
         record.sent_bytes.set(now, record.sent.total());
+
         let Some(api) = self
             .api(node)
             .filter(|it| it.process.polls.statuses_at <= now)
         else {
             return;
         };
+
         let mut statuses = vec![None; env.targets.len()];
         for row in api.process.node.view().rows(None) {
             let target = env
@@ -145,15 +147,18 @@ impl Cluster {
                 .expect("only the scenario defines targets");
             statuses[target] = Some(api.status(row));
         }
+
         let conflicts = api.process.node.siblings().into_iter();
         let conflicts = conflicts
             .filter_map(|name| env.target(split_zone(&name).0))
             .collect();
+
         let record = &mut self.record.nodes[node];
         record.conflicts.set(now, conflicts);
         for (series, status) in record.statuses.iter_mut().zip(statuses) {
             series.set(now, status);
         }
+
         self.process(node).polls.statuses_at = now + env.poll_period() - Duration::from_secs(1);
     }
 
@@ -164,6 +169,7 @@ impl Cluster {
         let Some(api) = self.api(node) else {
             return;
         };
+
         let polls = &api.process.polls;
         let Some(members) = api
             .process
@@ -174,6 +180,7 @@ impl Cluster {
         else {
             return;
         };
+
         let is_sampled = polls.ages_at <= now;
         if !Arc::ptr_eq(&polls.members, &members) {
             let live = members
@@ -187,6 +194,7 @@ impl Cluster {
                 .set(now, live.collect());
             self.process(node).polls.members = members;
         }
+
         if is_sampled {
             self.sample_ages(node);
         }
@@ -198,6 +206,7 @@ impl Cluster {
         let api = self.api(node).expect("it has just been read");
         let view = api.process.node.view();
         let process = api.process;
+
         let count = (AGES / env.nodes.len()).max(4);
         let rows: Vec<&Row> = view
             .rows(process.polls.ages_after.as_deref())
@@ -214,12 +223,14 @@ impl Cluster {
             })
         };
         let mut ages: Vec<Age> = rows.iter().filter_map(age).collect();
+
         let after = rows
             .last()
             .filter(|_| rows.len() == count)
             .map(|row| row.shared_name());
         let polls = &mut self.process(node).polls;
         (polls.ages_at, polls.ages_after) = (now + AGES_EVERY, after);
+
         let claim = |age: &Age| (age.checked, age.status);
         ages.retain(|age| polls.ages.insert(age.target, claim(age)) != Some(claim(age)));
         self.record.nodes[node].ages.extend(ages);
@@ -257,6 +268,7 @@ impl Cluster {
                 transition.number
             )
         });
+
         let Some(target) = self.env.target(name).filter(|_| zone.is_none()) else {
             return;
         };
@@ -273,6 +285,7 @@ impl Cluster {
             None if to == Some(State::Up) => return,
             None => {}
         }
+
         record.events.push(Event {
             at: self.now,
             target,
@@ -326,6 +339,7 @@ impl Cluster {
             | LogEvent::Collapsed { target: name } => target = Some(split_zone(name).0),
             _ => {}
         }
+
         self.log(Some(node), target, || format!("{log_event:?}"));
     }
 

@@ -62,6 +62,7 @@ pub fn definition(name: &Arc<str>, target: &Target, edition: u32) -> Definition 
         notify: target.notify.iter().map(Arc::from).collect(),
         ..Alerting::default()
     };
+
     Definition {
         interval: target.interval,
         timeout: target.timeout,

@@ -130,6 +130,7 @@ impl Cluster {
         let Some(defect) = self.edge_defect() else {
             return Some(output);
         };
+
         match (defect, &mut output) {
             (EdgeDefect::ConfirmEarly, Output::Persist { writes, .. }) => writes.clear(),
             (EdgeDefect::LosePersist, Output::Persist { writes, .. }) if self.rng.chance(10) => {
@@ -175,6 +176,7 @@ impl Cluster {
         let Some(defect) = self.edge_defect() else {
             return outputs;
         };
+
         let has_fallen_back = self.record.nodes.iter().any(|it| !it.reroutes.is_empty());
         let is_offer = |bytes: &[u8]| {
             matches!(
@@ -182,6 +184,7 @@ impl Cluster {
                 Some(links::Message::Offer(..))
             )
         };
+
         let distort = |output: &'_ links::Output| match (defect, output) {
             (EdgeDefect::NoRedial, Dial { .. }) | (EdgeDefect::NoRecovery, Control(..))
                 if has_fallen_back =>

@@ -141,6 +141,7 @@ impl Cluster {
         if self.process(node).uptimes.is_none() {
             return;
         }
+
         let is_clustered = self.record.nodes[node]
             .boots
             .last()
@@ -152,6 +153,7 @@ impl Cluster {
             let took = Duration::from_millis(20);
             recorder.check(&process.node, slot, (wall, result, took), |_| false);
         };
+
         match output {
             health::Output::Judged(slot, result) | health::Output::Overall(slot, result) => {
                 check(*slot, *result)
@@ -217,12 +219,14 @@ impl Cluster {
         {
             return;
         }
+
         self.feed_history(node, Input::Tick);
         let process = self.process(node);
         let view = Arc::clone(process.node.view());
         let Some(ledger) = process.uptimes.as_mut().and_then(|it| it.history.ledger()) else {
             return;
         };
+
         let mut timelines = Timelines::default();
         let status = ledger.read(Span::ALWAYS, &mut timelines);
         for row in view.rows(None) {

@@ -37,6 +37,7 @@ impl Cluster {
         let Some(process) = process.filter(|_| self.env.scenario.detail > Detail::Minimal) else {
             return;
         };
+
         let all = Selection {
             limit: usize::MAX,
             ..Selection::default()
@@ -50,6 +51,7 @@ impl Cluster {
             self.log(Some(node), Some(name), || {
                 format!("lists {} for {name}: {stored:?}", incident.kind.name())
             });
+
             if incident.kind != IncidentKind::Outage {
                 others.push(OtherIncident {
                     kind: incident.kind.name(),
@@ -65,6 +67,7 @@ impl Cluster {
                 .expect("only the scenario defines targets");
             by_target.entry(target).or_default().push(stored);
         }
+
         self.record.nodes[node].other_incidents = others;
         self.record.nodes[node].incidents.set(self.now, by_target);
     }

@@ -118,10 +118,12 @@ impl Cluster {
             let is_free = |it: &usize| *it != node && self.machines[*it].process.is_none();
             self.network.relocate(node, other.filter(is_free));
         }
+
         let config = self.node_config(node);
         let is_standalone = config.cluster.is_alone;
         let seed = config.cluster.seed;
         let is_older = config.cluster.wire < Locations::WIRE;
+
         self.record.nodes[node].reroutes.clear();
         self.record.nodes[node].boots.push(Boot {
             from: self.now,
@@ -131,6 +133,7 @@ impl Cluster {
             is_older,
             cursor: (0, 0),
         });
+
         let clock = Clock {
             started: self.now,
             rate: (1_000_000 + self.machines[node].drift) as u128,
@@ -147,6 +150,7 @@ impl Cluster {
             Uptimes::open(file, ledger, self.wall(node), seed)
         });
         self.machines[node].process = Some(process);
+
         if !is_standalone {
             self.network.listen(node, seed, is_older);
         }
@@ -154,6 +158,7 @@ impl Cluster {
         if let Some(until) = stalls.map(|it| it.until).max() {
             self.stall(node, until);
         }
+
         self.log(Some(node), None, || format!("starts at {address}"));
         self.load(node);
     }
@@ -167,6 +172,7 @@ impl Cluster {
         let peers = peers.filter(|&peer| peer != node);
         let older = env.active(Action::Older, node, now).last();
         let is_alone = env.nodes.len() == 1 || env.is(Action::Standalone, node, now);
+
         Config {
             cluster: ClusterConfig {
                 is_alone,
@@ -228,11 +234,13 @@ impl Cluster {
         if exit != Exit::Killed {
             self.shut_down(node);
         }
+
         let machine = &mut self.machines[node];
         (machine.process, machine.disk_idle_at) = (None, self.now);
         machine.disk.crash(&mut self.rng);
         self.network.close(self.now, node);
         self.deliver_packets();
+
         let record = &mut self.record.nodes[node];
         let boot = record.boots.last_mut().expect("it was running");
         (boot.until, boot.exit) = (self.now, exit);
@@ -245,6 +253,7 @@ impl Cluster {
             .iter_mut()
             .for_each(|it| it.set(self.now, None));
         self.log(Some(node), None, || format!("exits: {exit:?}"));
+
         let delay = match exit {
             Exit::Killed | Exit::Stopped => Duration::from_millis(50),
             Exit::NameTaken => Duration::from_secs(3),
@@ -279,6 +288,7 @@ impl Cluster {
         let slow = self.env.active(Action::SlowDisk, node, now);
         let slowness: Duration = slow.map(|it| it.step.delay).sum();
         let commit = shortest + self.up_to(longest - shortest) + slowness;
+
         let is_full = self.env.is(Action::FullDisk, node, now);
         let commits = &mut self.process(node).commits;
         commits.last = batch;
@@ -292,11 +302,13 @@ impl Cluster {
         } else {
             std::mem::take(&mut commits.refused)
         };
+
         let machine = &mut self.machines[node];
         machine.disk_idle_at = machine.disk_idle_at.max(now) + cost::of_records(writes.len());
         machine.disk.latency = Some(machine.disk_idle_at.since(now) + commit);
         let due = machine.disk.write(now, &mut self.rng, batch.0, writes);
         self.send_at(due, node, Message::Committed);
+
         if !is_watched {
             self.send_at(now + DISK_TIMEOUT, node, Message::CheckDisk);
         }

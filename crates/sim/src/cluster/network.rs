@@ -111,6 +111,7 @@ impl Network {
                 mapped_port: 40_000,
             }
         };
+
         let mut network = Self {
             arrivals: Vec::new(),
             env: Rc::clone(env),
@@ -255,6 +256,7 @@ impl Network {
         let mut at = now;
         let (from, to) = link;
         let rtt = (self.env.sites[self.site(from)].delay + self.env.sites[self.site(to)].delay) * 2;
+
         for leg in 0..legs {
             let link = if leg % 2 == 0 { (from, to) } else { (to, from) };
             let mut retransmission = rtt + Duration::from_millis(200);
@@ -285,6 +287,7 @@ impl Network {
             (Pipe::OutOfSite(source), uplink(source)),
             (Pipe::IntoSite(destination), uplink(destination)),
         ];
+
         let mut wait = Duration::ZERO;
         let mut is_timely = true;
         for (pipe, kbits) in pipes.into_iter().filter(|it| it.1 > 0) {
@@ -324,6 +327,7 @@ impl Network {
         let Some(to) = self.locate(now, from, to) else {
             return;
         };
+
         let link = (from, to);
         let is_local = self.site(from) == self.site(to);
         let is_new =
@@ -331,6 +335,7 @@ impl Network {
         if !is_local && !self.passes_routers(now, link, bytes.len()) {
             return;
         }
+
         let source = if is_local {
             self.address(from)
         } else {
@@ -341,6 +346,7 @@ impl Network {
             .serialize(now, link, bytes.len())
             .unwrap_or(FRAME_TIMEOUT);
         let is_doubled = self.happens(self.share(Action::Duplicate, now, link));
+
         for bytes in is_doubled.then(|| bytes.clone()).into_iter().chain([bytes]) {
             let packet = if is_control {
                 Packet::Router(Input::Control(source, bytes))
@@ -396,6 +402,7 @@ impl Network {
                 }
             },
         };
+
         let queue = self.streams.entry((from, to)).or_default();
         while queue.len() > 1 && queue[0].0 <= now {
             queue.pop_front();
@@ -403,11 +410,13 @@ impl Network {
         if queue.iter().map(|it| it.1).sum::<usize>() + bytes.len() > STREAM_QUEUE_BYTES {
             return;
         }
+
         let wait = self.serialize(now, (from, to), bytes.len());
         let Some((at, wait)) = at.zip(wait) else {
             self.streams.remove(&(from, to));
             return;
         };
+
         let at = at.max(now + wait);
         self.streams
             .entry((from, to))
@@ -426,6 +435,7 @@ impl Network {
                 .filter(|_| has_router);
             Ok((to, accepted, opened.ok_or(now + DIAL_TIMEOUT)?))
         });
+
         let (to, accepted, opened) = match opened {
             Ok(it) => it,
             Err(at) => {
@@ -434,6 +444,7 @@ impl Network {
                     .push((at, from, Packet::Router(Input::DialFailed(address))));
             }
         };
+
         self.dialed += 1;
         let named = |peer| Connection {
             peer,
@@ -443,6 +454,7 @@ impl Network {
             (from, named(address), opened),
             (to, named(self.address(from)), accepted),
         ];
+
         for ((end, connection, at), (other, is_dialed)) in
             ends.into_iter().zip([(to, true), (from, false)])
         {
@@ -454,6 +466,7 @@ impl Network {
             };
             self.arrivals.push((at, end, Packet::Router(opened)));
         }
+
         self.duplexes
             .insert(self.dialed, Duplex { ends, used: now });
     }
@@ -464,6 +477,7 @@ impl Network {
         let Some(mut duplex) = duplex.filter(|it| now.since(it.used) < FLOW_TIMEOUT) else {
             return;
         };
+
         let other = usize::from(duplex.ends[0].1 == on);
         let (to, connection, last) = duplex.ends[other];
         let link = (duplex.ends[1 - other].0, to);
@@ -473,6 +487,7 @@ impl Network {
             return;
         };
         let (first, at) = (first.max(last), (first + wait).max(last));
+
         // While a long frame arrives, the real transport reports progress, so that `links::Router` does not
         // consider the connection dead. Do the same every 250 ms.
         let parts = (1..).map(|nth| first + Duration::from_millis(250) * nth);
@@ -480,6 +495,7 @@ impl Network {
             self.arrivals
                 .push((part, to, Packet::Router(Input::Progress(connection))));
         }
+
         (duplex.used, duplex.ends[other].2) = (now, at);
         self.duplexes.insert(on.number, duplex);
         let input = bytes.map_or(Input::Closed(connection), |it| Input::Frame(connection, it));

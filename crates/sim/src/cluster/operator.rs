@@ -27,6 +27,7 @@ impl Cluster {
         let env = Rc::clone(&self.env);
         let effect = &env.effects[index];
         self.log(None, None, || effect.step.to_string());
+
         match effect.step.action {
             action
                 if (Action::Put..=Action::Acknowledge).contains(&action)
@@ -85,6 +86,7 @@ impl Cluster {
                 _ => self.exit(node, Exit::Killed),
             }
         }
+
         let machine = &mut self.machines[node];
         match action {
             Action::Wipe => {
@@ -169,6 +171,7 @@ impl Cluster {
         let name = &env.targets[target].name;
         let until = Wall(from.0 + env.effects[effect].until.since(self.now).as_millis() as i64);
         let request = Request(self.record.writes.len() as u64);
+
         let input = match step.action {
             Action::Put => {
                 let entry = env.edition(target, step.edition)?;
@@ -208,6 +211,7 @@ impl Cluster {
                 Input::Silence(request, vec![silence])
             }
         };
+
         let replaced = self.process(node).node.view().get(name).map(api::edition);
         self.record_write(node, (effect, target), replaced);
         Some(input)

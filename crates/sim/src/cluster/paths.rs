@@ -81,6 +81,7 @@ impl Cluster {
         if it.plugin || it.domain {
             return Transit::default();
         }
+
         let has_connected = !matches!(
             result,
             CheckResult::Failed(Reason::Refused | Reason::Timeout(Phase::Connect))
@@ -93,6 +94,7 @@ impl Cluster {
         };
         let is_proxied = env.route_to_target(node, target) == Route::Proxy;
         let path = env.path_to_target(node, target, now);
+
         Transit {
             proxy: is_proxied.then(|| (Arc::new(proxy()), health::host_id(&it.name))),
             is_proxy_unreachable: self.lacks_proxy(node, target),
@@ -118,6 +120,7 @@ impl Cluster {
         let is_proxied = dial.server.proxy.is_some();
         let is_cut = is_proxied && env.is(Action::NoProxy, site, now)
             || dial.is_ipv6 && env.is(Action::NoIpv6, site, now);
+
         let (path, route) = match sink {
             Some(sink) => (
                 env.path_to_sink(node, sink, now),
@@ -140,6 +143,7 @@ impl Cluster {
                 },
             ),
         };
+
         let is_down =
             sink.is_some_and(|it| env.meets(&[Action::SinkDown], it, node, now).is_some());
         let failed = || Connection::Failed("cannot connect".into());
@@ -157,6 +161,7 @@ impl Cluster {
             () if self.gets_through(path) => (Connection::Slow, RETRANSMITTED),
             () => (failed(), SINK_CONNECT_TIMEOUT),
         };
+
         let has_address = !is_proxied && result != Connection::Untestable;
         let address = has_address.then(|| address(route, &name));
         if has_address || is_proxied {

@@ -232,18 +232,21 @@ impl Cluster {
         let Some(input) = input.and_then(|input| self.distort_input(node, input)) else {
             return;
         };
+
         let now = self.now;
         let mut work = cost::of_input(&input);
         let process = self.process(node);
         (process.busy_since, process.responder) = (now, process.node.responder());
         let outputs = process.handle(now, input);
         work += outputs.iter().map(cost::of_output).sum();
+
         work *= self.env.nodes[node].0.slowness;
         let longest = &mut self.record.nodes[node].longest_turn;
         *longest = work.max(*longest);
         let process = self.process(node);
         process.busy_until = now + work;
         process.idle_ticks *= u32::from(outputs.is_empty());
+
         if work < NOTICEABLE {
             return self.execute_all(node, outputs);
         }
@@ -308,6 +311,7 @@ impl Cluster {
         {
             check.deadline = local + check.definition.timeout;
         }
+
         match output {
             Output::Probe(check) => self.start_probe(node, check),
             Output::Heartbeat(check, outcome) => self.evaluate_job(node, check, *outcome),
@@ -408,6 +412,7 @@ impl Cluster {
                 Action::LostSecret => (Fault::Secret, env.is(action, node, now)),
                 _ => continue,
             };
+
             if process.faults.insert(fault, is_failing) != Some(is_failing) {
                 self.submit(
                     node,
@@ -424,6 +429,7 @@ impl Cluster {
             return;
         }
         process.wake_at = None;
+
         let local = process.clock.local(now);
         let is_due = |deadline: Option<Time>| deadline.is_some_and(|due| due <= local);
         let is_router_due = is_due(process.router.as_ref().and_then(Router::deadline));
@@ -437,6 +443,7 @@ impl Cluster {
                 self.record.nodes[node].spins.get_or_insert(now);
             }
         }
+
         if is_router_due {
             self.route(node, links::Input::Tick);
         }

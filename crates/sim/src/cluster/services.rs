@@ -54,6 +54,7 @@ impl Cluster {
         let definition = Arc::clone(&defined.definition);
         let timeout = definition.timeout;
         let is_vote = check.ticket.0 >= VOTE_TICKETS;
+
         let (mut result, took) = self.probe(node, target, timeout);
         let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
         let response = match result {
@@ -65,6 +66,7 @@ impl Cluster {
             CheckResult::Failed(_) => Some(Response::Bad),
             CheckResult::Inconclusive(_) => None,
         };
+
         self.record.probes[target].extend(response.map(|response| Probe {
             at: now,
             took_ms: took.as_millis() as u32,
@@ -72,12 +74,14 @@ impl Cluster {
             is_vote,
             response,
         }));
+
         if env.original(target).plugin && matches!(result, CheckResult::Failed(_)) {
             result = CheckResult::Failed(Reason::Exit(2));
         }
         let kind = if is_vote { "votes on" } else { "checks" };
         let name = &env.targets[target].name;
         self.trace(node, Some(name), || format!("{kind} {name}: {result:?}"));
+
         let is_domain = env.original(target).domain;
         let probed = Probed {
             slot: check.slot,
@@ -145,6 +149,7 @@ impl Cluster {
         if env.original(target).domain {
             return (self.look_up_domain(node, target), Duration::from_millis(1));
         }
+
         if env.original(target).by_name {
             let resolved = &mut self.process(node).resolved;
             if env.has_dns(node, now) {
@@ -159,6 +164,7 @@ impl Cluster {
                 );
             }
         }
+
         let is_reset = self.is_reset(node, env.path_to_target(node, target, now));
         if is_reset
             && env.route_to_target(node, target) == Route::Proxy
@@ -178,6 +184,7 @@ impl Cluster {
         if !self.gets_through(env.path_to_target(node, target, now)) {
             return (timed_out(Phase::Connect), timeout);
         }
+
         let latency =
             Duration::from_millis(1) + self.up_to(Duration::from_millis(40).min(timeout / 2));
         let faults = [
@@ -288,6 +295,7 @@ impl Cluster {
                 && matches!(env.path(site, env.nodes[node].1, now), Path::Open(..))
         };
         let receiver = nodes.into_iter().find(accepts);
+
         // Record that the job ran, unless its site is offline and no node accepted the heartbeat. In that
         // case, the nodes cannot tell that the job ran at all.
         if receiver.is_some() || !env.is(Action::Offline, site, now) {
@@ -296,6 +304,7 @@ impl Cluster {
         self.trace(receiver.unwrap_or(0), Some(name), || {
             format!("{name} reports {is_success} to {receiver:?}")
         });
+
         let Some(node) = receiver else {
             return;
         };
@@ -310,6 +319,7 @@ impl Cluster {
                 Response::Bad
             },
         });
+
         let heartbeat = Heartbeat {
             is_well: is_success,
             took: None,
@@ -326,6 +336,7 @@ impl Cluster {
             .position(|it| *it.name == *message.sink)
             .expect("it is configured");
         let (is_accepted, answer, took) = self.respond(node, sink, message);
+
         for item in &message.items {
             let name = &item.subject.name;
             self.log(Some(node), Some(name), || {
@@ -339,6 +350,7 @@ impl Cluster {
                 )
             });
         }
+
         if is_accepted {
             self.record.notifications.push(Notification {
                 at: self.now,
@@ -349,6 +361,7 @@ impl Cluster {
                 alerts: message.items.iter().map(alert).collect(),
             });
         }
+
         let response = (self.now + took, answer.clone());
         self.process(node).responses.insert(message.id, response);
         let answered = Message::Input(Input::Alerted(message.id, answer));
@@ -373,6 +386,7 @@ impl Cluster {
                 SINK_CONNECT_TIMEOUT,
             );
         }
+
         let is_recovery = message.act == Act::Ends;
         let rejects = if is_recovery {
             Action::RejectRecoveries
@@ -389,6 +403,7 @@ impl Cluster {
             Action::LoseResponses,
             Action::RespondLate,
         ];
+
         let timeout = || Answer::Lost("timeout".into());
         match (
             env.meets(&faults, sink, node, now),
@@ -442,6 +457,7 @@ fn alert(item: &Item) -> Alert {
     let is = |reason: Reason| *subject.reason == *reason.description();
     let mut reasons = [Reason::None, Reason::Unconfirmed].into_iter();
     let reason = reasons.find(|it| is(*it)).unwrap_or(Reason::NoLiveNode);
+
     Alert {
         key: item.key(),
         group: item.group,

@@ -181,6 +181,7 @@ pub(super) fn forecast(simulation: &Simulation, run: &Run) -> Forecast {
     let running = truth.any_runs();
     let shown = delays(truth, &running, bounds, true);
     let recovered = delays(truth, &running, bounds, false);
+
     let transitions = truth.transitions();
     let count = |state| {
         transitions
@@ -198,9 +199,11 @@ pub(super) fn forecast(simulation: &Simulation, run: &Run) -> Forecast {
             .effects_on(Subject::Target, target)
             .any(|it| (it.from..it.until).contains(&at))
     };
+
     let counts = run.record.probes.iter().map(|it| checks(it).count() as u64);
     let ran = running.length(Time::ZERO, run.env.end()).as_micros();
     let due = |targets: u32| (ran * u128::from(targets) / simulation.interval.as_micros()) as u64;
+
     Forecast {
         bounds,
         unseen: simulation.outages() as usize - shown.iter().map(|it| it.count).sum::<usize>(),
@@ -282,6 +285,7 @@ fn delays(truth: &Truth<'_>, running: &Spans, bounds: Bounds, of_starts: bool) -
         } else {
             (outage.until, truth.env.end())
         };
+
         let Some(delay) = time_until_right(
             &(wrong.collect::<Spans>() | &running.complement()),
             from,
@@ -289,6 +293,7 @@ fn delays(truth: &Truth<'_>, running: &Spans, bounds: Bounds, of_starts: bool) -
         ) else {
             continue;
         };
+
         let fault = *truth
             .changes
             .iter()
@@ -401,6 +406,7 @@ fn summarize(run: &Run) -> Vec<Summary> {
                 | Invariant::HonestIncidents
         )
     };
+
     for violation in run.violations.iter().filter(is_reported) {
         let first = by_invariant
             .entry(violation.invariant)
@@ -416,6 +422,7 @@ fn summarize(run: &Run) -> Vec<Summary> {
             });
         first.count += 1;
     }
+
     let mut summaries: Vec<Summary> = by_invariant.into_values().collect();
     summaries.sort_by_key(|it| it.at);
     summaries

@@ -45,6 +45,7 @@ impl Draw {
             };
             self.scenario.sites.push(site);
         }
+
         self.flat(nodes);
         let naming = self.rng.below(5);
         for nth in 0..nodes as usize {
@@ -79,6 +80,7 @@ impl Draw {
         let has_locations = !self.zones().is_empty() && self.rng.chance(55);
         let [has_names, has_jobs, has_warnings, has_dependencies] =
             [25, 25, 20, 15].map(|it| self.rng.chance(it));
+
         let groups = self.between(1, 4) as usize;
         for name in &["web", "db", "api", "vm"][..groups] {
             let sites: Vec<String> = self
@@ -105,6 +107,7 @@ impl Draw {
             }
             self.scenario.targets.push(target);
         }
+
         if has_jobs {
             self.job();
         }
@@ -205,6 +208,7 @@ impl Draw {
             alive: true,
             ..named("switch")
         };
+
         self.scenario.sinks.push(named("hook"));
         for (chance, sink) in [(50, pager), (25, mail), (50, switch)] {
             if self.rng.chance(chance) {

@@ -142,6 +142,7 @@ impl Draw {
         let others = self.nodes();
         let is_cluster = self.scenario.nodes.len() > 1;
         let instant = (at, at);
+
         match family {
             Family::Blackout => _ = self.add(span, Action::Blackout, &site),
             Family::Uplink => _ = self.add(span, Action::Offline, &site),
@@ -252,6 +253,7 @@ impl Draw {
         let target = self.target().1;
         let is_firewall = self.rng.chance(50);
         let delay = Duration::from_millis(self.pick(&[0, 50, 10_000]));
+
         let step = self.add(span, action, sink);
         match action {
             SinkDown if is_firewall => (step.by, step.until) = (nodes, FOREVER),
@@ -267,6 +269,7 @@ impl Draw {
         let (_, target) = self.target();
         let count = self.scenario.nodes.len() as u32;
         let has = |draw: &Self, action| draw.scenario.steps.iter().any(|it| it.action == action);
+
         match family {
             Family::Pause => _ = self.add(span, Action::Pause, &target),
             Family::Silence => _ = self.add(span, Action::Silence, &target),
@@ -333,6 +336,7 @@ impl Draw {
         if !changed.is_job() {
             changed.interval *= self.pick(&[1, 2]);
         }
+
         let added = Target {
             edition,
             ..self.small_target(&format!("added{edition}"))
@@ -343,6 +347,7 @@ impl Draw {
         self.scenario
             .targets
             .extend([changed].into_iter().chain(is_added.then_some(added)));
+
         let kept = self
             .scenario
             .targets
@@ -381,6 +386,7 @@ impl Draw {
             let (entry, name) = self.target();
             let (at, until) = self.span();
             let until = if self.rng.chance(8) { FOREVER } else { until };
+
             let action = match () {
                 () if entry.is_job() => self.pick(&[Action::Drop, Action::Error]),
                 () if entry.warn && self.rng.chance(60) => {
@@ -395,6 +401,7 @@ impl Draw {
                     Action::Error,
                 ]),
             };
+
             let zone = self.pick(&self.scenario.nodes.clone()).zone;
             let in_zone = self
                 .scenario
@@ -414,6 +421,7 @@ impl Draw {
                 () if entry.each.is_some() => in_zone,
                 () => self.node().as_str().into(),
             };
+
             self.add((at, until), action, &name).by = by;
         }
     }

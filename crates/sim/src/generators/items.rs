@@ -13,6 +13,7 @@ impl Draw {
             format!("items of {}", self.scenario.name).as_bytes(),
         ));
         let [has_sink, has_windows, has_others] = [30, 25, 25].map(|it| self.rng.chance(it));
+
         if has_sink {
             let sink = Sink {
                 name: "chat".into(),
@@ -24,6 +25,7 @@ impl Draw {
             self.scenario.sinks.push(sink);
             self.item("chat", Action::PutSink, Action::DeleteSink);
         }
+
         for nth in 1..=self.between(1, 2) {
             if has_windows {
                 self.item(
@@ -47,6 +49,7 @@ impl Draw {
                 self.add((from, from), delete, name);
                 continue;
             }
+
             let is_early = nth == 0 && self.rng.chance(60);
             let at = if is_early {
                 self.window.0 - seconds(2)
@@ -60,6 +63,7 @@ impl Draw {
                 }
                 _ => (Names::default(), (at, Duration::ZERO)),
             };
+
             let step = self.add((at, until), put, name);
             (step.targets, step.delay) = (targets, delay);
         }

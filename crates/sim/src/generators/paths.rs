@@ -10,8 +10,10 @@ impl Draw {
         if !has_sites || self.rng.chance(50) {
             return;
         }
+
         let has_uplink = self.rng.chance(35);
         (self.scenario.nodes.iter_mut()).for_each(|it| it.uplink = has_uplink);
+
         // A router that resets connections is recognized only by a public sink that otherwise accepts them, and
         // only for public targets.
         let accepts = (self.scenario.steps.iter()).all(|it| it.action != Action::SinkDown);
@@ -19,6 +21,7 @@ impl Draw {
             (self.scenario.sites.iter_mut()).for_each(|it| it.resets = true);
             return;
         }
+
         self.place_sinks();
         let mut faults = Vec::new();
         for index in 0..self.scenario.targets.len() {
@@ -37,6 +40,7 @@ impl Draw {
                 (it.plugin, it.vpn, it.ipv6, it.proxy) =
                     (kind == 0, kind == 1, kind == 2, kind == 3);
             }
+
             let cuts = [
                 None,
                 Some(Action::NoVpn),
@@ -45,6 +49,7 @@ impl Draw {
             ];
             faults.extend(cuts.get(kind as usize).copied().flatten());
         }
+
         if !faults.is_empty() && self.rng.chance(50) {
             let span = self.span();
             let fault = self.pick(&faults);

@@ -49,6 +49,7 @@ impl Truth<'_> {
         } else {
             created
         } - SECOND * 3;
+
         let successes = runs.iter().filter(|it| it.1).map(|it| it.0);
         let next =
             |all: &[Time], after| all.iter().copied().find(|at| *at > after).unwrap_or(NEVER);
@@ -56,6 +57,7 @@ impl Truth<'_> {
         let next_success = |after| next(&all, after);
         let seen =
             Vec::from_iter((successes.clone()).filter(|at| !self.is_lost_unnoticed(job, *at)));
+
         let failures = runs
             .iter()
             .filter(|it| !it.1)
@@ -69,6 +71,7 @@ impl Truth<'_> {
         let may_be_late = overdue
             .chain(failures.map(|it| (it.0, it.1 + Duration::from_millis(1))))
             .collect();
+
         // An edit, a pause or the loss of a disk resets the job's deadline, so a new period starts.
         let resets = self.edits_of(job) | &self.spans(Action::Pause, job) | &self.data_losses();
         let unreachable = self.may_hide_heartbeats();
@@ -95,8 +98,10 @@ impl Truth<'_> {
             let missed = (Spans::since(at) - &blind).held(every + grace + unnoticed);
             (missed.first().map_or(NEVER, |it| it - unnoticed), until)
         };
+
         let starts = successes.map(|at| (at, true)).chain([(created, false)]);
         let is_late: Spans = starts.map(|(at, is_run)| late(at, is_run)).collect();
+
         // Nodes that have lost their data, or the job's definition, forget that the job was late. They wait
         // for its first heartbeat again.
         let is_only_edited = settings.api && self.spans(Action::Delete, job).first().is_none();

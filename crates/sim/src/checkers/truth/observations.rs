@@ -94,6 +94,7 @@ impl<'a> Truth<'a> {
                 is_clear,
             };
         }
+
         let is_broken = env.meets(&OUTAGES, target, node, at).is_some();
         let has_dns = !env.original(target).by_name || env.has_dns(node, at);
         // The resolver caches addresses, so it is enough that DNS worked when the process started.
@@ -101,6 +102,7 @@ impl<'a> Truth<'a> {
         let has_address = has_dns || boot.is_some_and(|it| env.has_dns(node, it.from));
         let path = env.path_to_target(node, target, at);
         let is_dark = env.is(Action::Blackout, site, at) || env.is(Action::Offline, site, at);
+
         let (can_pass, can_fail) = match path {
             Path::Open(own, loss) => (
                 !is_broken && has_address,
@@ -115,6 +117,7 @@ impl<'a> Truth<'a> {
             ),
             Path::Unreachable => (false, true),
         };
+
         // If a node's uplink is offline or congested, the node cannot know whether the uplink or the target
         // caused a timeout. This holds even for a target in the node's own site.
         let own_site = env.nodes[node].1;
@@ -126,6 +129,7 @@ impl<'a> Truth<'a> {
                     .is_some());
         let is_clear =
             has_dns && !is_ambiguous && (path == Path::CLEAR || path == Path::Unreachable);
+
         Sight {
             can_pass,
             can_fail,
