@@ -30,14 +30,17 @@ fn main() -> io::Result<()> {
         .next()
         .and_then(|word| word.parse().ok())
         .unwrap_or(3);
+
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder)?;
+
     for seed in 0..seeds {
         let trace = spec_trace::membership(seed, None);
         fs::write(folder.join(format!("good_membership_{seed}.trace")), trace)?;
         let trace = spec_trace::store(seed, None);
         fs::write(folder.join(format!("good_store_{seed}.trace")), trace)?;
     }
+
     let trace = spec_trace::membership(0, Some(EdgeDefect::ForgetsDeadSoon));
     fs::write(folder.join("bad_membership_forgets_dead_soon.trace"), trace)?;
     for (name, rule) in DEFECTS {

@@ -108,6 +108,7 @@ pub fn run(
     for _ in 0..nodes {
         run.cluster.add();
     }
+
     for round in 0..rounds {
         run.cluster.work(Duration::from_mins(25));
         let fault = faults[run.cluster.rng.below(faults.len() as u64) as usize];
@@ -180,12 +181,14 @@ impl Run {
             self.cluster.check(0, state);
             self.cluster.pass(Duration::from_secs(5));
         }
+
         let now = self.cluster.now();
         self.excused.push((Wall(now.0 - 65_000), now));
         self.cluster.kill(owner);
         self.cluster.work(Duration::from_mins(10));
         self.cluster.start(owner);
         (0..TARGETS).for_each(|target| self.cluster.check(target, State::Up));
+
         // The minute that a crash may cost never includes an outage that has ended.
         let periods = self.cluster.read(
             owner,
@@ -321,6 +324,7 @@ impl Run {
             (ring, last + 1 - ring.count(), last)
         });
         let periods = self.cluster.read(reader, target, peers, &slices);
+
         for (ring, first, last) in slices {
             let slack = match ring {
                 Ring::Minutes | Ring::Hours | Ring::Days => SLACK,
@@ -335,17 +339,20 @@ impl Run {
                 let scaled: u64 = overfull.map(|(_, part)| part.1 / 2).sum();
                 let (up, down) =
                     parts.fold((0, 0), |(up, down), (_, part)| (up + part.0, down + part.1));
+
                 let overlap = |(a, b): &(Wall, Wall)| {
                     (b.0.min(until.0) - a.0.max(from.0)).max(0).unsigned_abs()
                 };
                 let misdated: u64 = self.misdated.iter().map(overlap).sum();
                 let excused: u64 = self.excused.iter().map(overlap).sum();
+
                 let cell = periods.get(&(ring, period)).copied().unwrap_or_default();
                 let (seen, shown) = (cell.seen_ms(), u64::from(cell.down_ms));
                 let (missing, extra) = (excused + slack, misdated + slack);
                 // History that is dated before the first result makes the time up to that result a gap.
                 let ends_gap = (from..until).contains(&self.began)
                     && self.misdated.iter().any(|(at, _)| *at < self.began);
+
                 let violated = if down > missing && shown == 0 {
                     Invariant::OutageShown
                 } else if seen + missing < up + down

@@ -127,17 +127,21 @@ impl Checker {
                 }
             }
         }
+
         if step.at < self.next_check {
             return None;
         }
         self.next_check = step.at + CHECK_INTERVAL;
+
         let view = self.registry_view();
         let found = (self.stale_session(world, &view)).or_else(|| self.served_early(&view));
+
         // The end of a backoff moves a resource, like a fault does.
         let mut resources = view.resources.keys();
         if resources.any(|name| view.failing_on(name).next().is_some()) {
             self.settled = self.settled.max(step.at + self.bound);
         }
+
         if found.is_some() || step.at < self.settled {
             return found;
         }
@@ -295,6 +299,7 @@ impl Checker {
                 run.token, other.token
             )
         };
+
         let last = self.tokens.insert(name.clone(), run.token).unwrap_or(0);
         if run.token <= last {
             return Some(violation(
@@ -302,6 +307,7 @@ impl Checker {
                 format!("{name} by n{} under {} after {last}", run.host.0, run.token),
             ));
         }
+
         let only_tokens = matches!(self.kind, Kind::LongPauses | Kind::Restored);
         let running = self.works.get(name).and_then(|runs| runs.first());
         if let Some(other) = running.filter(|_| !only_tokens) {
@@ -313,6 +319,7 @@ impl Checker {
                 format!("{name} by n{}", run.host.0),
             ));
         }
+
         let mut earlier = self.works.values().flatten();
         let earlier = earlier.find(|other| other.round < run.round && other.host != run.host);
         let barrier = self.strategy == Strategy::GlobalBarrier && !only_tokens;

@@ -137,10 +137,12 @@ impl MemberProcess {
             .copied()
             .filter(|_| waits)
             .collect();
+
         let boot_info = BootInfo {
             seed: boot.seed,
             wall_micros: (boot.wall_ms - boot.skew_ms - behind) * 1_000,
         };
+
         let mut options = Options::default();
         options.acknowledges_starts = true;
         options.rebalance_delay = scenario.rebalance_delay;
@@ -148,6 +150,7 @@ impl MemberProcess {
         let list = scenario.list(boot.host).map(ResourceList::new);
         options.resources = list.map(|list| list.expect("the names are valid"));
         let core = Member::with_options(config, boot_info, options).expect("the config is valid");
+
         let mut rng = Rng::new(boot.seed ^ 0x5e11);
         let mut member = Self {
             core,
@@ -171,6 +174,7 @@ impl MemberProcess {
             gone: false,
             effects: VecDeque::new(),
         };
+
         if scenario.work.hangs > 0 {
             member.later(boot.now, Timer::Progress);
         }

@@ -39,12 +39,14 @@ pub fn run(scenario: &Scenario, keep: usize) -> Report {
     let world = World::new(scenario.plan.clone(), move |boot| {
         process(&of, &boot, &transit, &quorum, &sessions[boot.host.index()])
     });
+
     let mut driver = Driver::new(scenario, world);
     let mut report = Report {
         violation: None,
         trace: Trace::new(keep),
         starts: 0,
     };
+
     while let Some(step) = driver.world.step() {
         let starts = step
             .observed
@@ -54,6 +56,7 @@ pub fn run(scenario: &Scenario, keep: usize) -> Report {
         if keep > 0 {
             write(&mut report.trace, &step);
         }
+
         if let Some(found) = checker.after(&driver.world, &step) {
             report.trace.line(step.at, || found.to_string());
             report.violation = Some(found);
@@ -64,6 +67,7 @@ pub fn run(scenario: &Scenario, keep: usize) -> Report {
         }
         driver.react(&step);
     }
+
     report.violation = Some(checker.unfinished());
     report
 }
@@ -100,10 +104,12 @@ fn process(
         let server = Server::new(quorum.clone(), transit.clone(), boot.seed);
         return Process::Server(Box::new(server));
     }
+
     let mut config = scenario.config.clone();
     let has_duplicate_name = scenario.duplicate_names && boot.host.0 == scenario.plan.hosts - 1;
     let number = boot.host.0 - u32::from(has_duplicate_name);
     config.name = scenario.named.then(|| format!("m{number}").into());
+
     let servers = (0..scenario.servers)
         .map(|at| Host(at).address(0))
         .collect();

@@ -124,6 +124,7 @@ impl Scenario {
         config.stop_budget = Duration::from_millis(700);
         config.wary = false;
         config.debounce = Duration::from_millis(50);
+
         let mut scenario = Self {
             kind: Kind::NoFaults,
             plan: Plan::fault_free(seed, SERVERS + members, FAULT_PHASE),
@@ -169,6 +170,7 @@ impl Scenario {
         let mut scenario = Self::idle(seed, members, resources);
         scenario.kind = kind;
         scenario.randomize_config(&mut rng);
+
         for _ in 0..2 + rng.below(8) {
             let latest = micros(FAULT_PHASE) * 6 / 10;
             let at = Time(200_000 + rng.below(latest));
@@ -176,6 +178,7 @@ impl Scenario {
                 scenario.actions.push((at, action));
             }
         }
+
         if kind == Kind::Restored {
             let at = Time(rng.below(micros(FAULT_PHASE) / 4));
             scenario.actions.push((at, Action::BackUp));
@@ -184,12 +187,14 @@ impl Scenario {
                 .actions
                 .push((back, Action::Restore(rng.chance(30))));
         }
+
         scenario.vary(&mut Rng::new(seed ^ 0x3c1d_77a1));
         for fault in [Fault::DefaultLink(Link::lan()), Fault::Heal] {
             scenario
                 .actions
                 .push((Time::ZERO + FAULT_PHASE, Action::Fault(fault)));
         }
+
         scenario.actions.sort_by_key(|(at, _)| *at);
         scenario.set_end();
         scenario
@@ -203,6 +208,7 @@ impl Scenario {
         if self.work.ends_itself > 0 && rng.chance(50) {
             self.work.ends_itself = 80;
         }
+
         // Add members beyond the three that watch the heartbeats.
         if rng.chance(10) {
             self.plan.hosts += 3;
@@ -212,6 +218,7 @@ impl Scenario {
             let resource = below(rng, self.resources);
             self.actions.push((at, Action::Remove(resource)));
         }
+
         self.work.starts_within = Duration::from_millis(rng.below(2) * rng.below(1_000));
         if rng.chance(15) {
             self.work.hangs = 30;
@@ -223,6 +230,7 @@ impl Scenario {
                 Lists::Different
             };
         }
+
         let stalls = if rng.chance(25) { 70 } else { 0 };
         for host in self.servers..self.plan.hosts {
             if rng.chance(stalls) {
@@ -262,6 +270,7 @@ impl Scenario {
         if self.named && rng.chance(20) {
             self.config.grace = Duration::from_millis(rng.below(3_000));
         }
+
         match self.kind {
             Kind::NoFaults | Kind::ShortPauses | Kind::Restored => {}
             Kind::WaitPolicy => {
@@ -287,6 +296,7 @@ impl Scenario {
         let member = Host(self.servers + below(rng, self.plan.hosts - self.servers));
         let server = Host(below(rng, self.servers));
         let short = Duration::from_millis(rng.below(4_000)).min(left);
+
         match rng.below(14) {
             0 | 1 => return Some(Action::Recreate(below(rng, self.resources), short)),
             2 | 3 => return Some(Action::Leave(member, short)),
@@ -294,6 +304,7 @@ impl Scenario {
             4 | 5 => return Some(Action::LoseLeader(short)),
             _ => {}
         }
+
         let fault = match rng.below(9) {
             0 => Fault::Pause(server, short),
             1 => Fault::Crash(server, short, DiskAfter::Kept),

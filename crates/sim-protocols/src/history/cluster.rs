@@ -83,6 +83,7 @@ impl Cluster {
                 skew_ms: 0,
             },
         );
+
         let terms = |target| Terms {
             name: name(target),
             good_for: 3 * INTERVAL,
@@ -96,6 +97,7 @@ impl Cluster {
                     .collect(),
             ),
         );
+
         self.live.insert(node);
         self.assign();
     }
@@ -163,6 +165,7 @@ impl Cluster {
                 });
             }
         }
+
         let names = |nodes: Vec<usize>| nodes.into_iter().map(node_name).collect::<Vec<Arc<str>>>();
         let replicas: Vec<_> = (0..TARGETS)
             .map(|target| names(self.replicas(target)))
@@ -277,6 +280,7 @@ impl Cluster {
                 slices: slices.to_vec(),
             }),
         );
+
         self.pass(Duration::ZERO);
         self.world.network.default = link;
         self.result

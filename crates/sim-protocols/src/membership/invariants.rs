@@ -267,6 +267,7 @@ impl Checker {
         if !is_false || by != table.of {
             return;
         }
+
         let minute = Duration::from_secs(60);
         while table
             .accused
@@ -274,6 +275,7 @@ impl Checker {
             .is_some()
         {}
         table.accused.push_back(now);
+
         let count = table.accused.len();
         if count > ACCUSATIONS {
             self.fails(Invariant::FewFalseAccusations, || {
@@ -355,6 +357,7 @@ impl Checker {
         let Some(core) = peer.core() else {
             return;
         };
+
         let differs = core
             .members()
             .find(|&m| table.members.get(&m.id) != Some(m));
@@ -362,6 +365,7 @@ impl Checker {
         let (has, reported) = (core.members().count(), table.members.len());
         let identities = self.truth.identities();
         let [datagram, stream] = peer.largest();
+
         if let Some((inside, reported)) = differs {
             self.fails(Invariant::EveryChangeIsReported, || {
                 format!("host {} holds {inside:?} but reported {reported:?}", host.0)
@@ -442,6 +446,7 @@ impl Checker {
                     return Some((Invariant::Converges, what));
                 }
             }
+
             for member in table.members.values() {
                 let left = self.left_anywhere(member.id);
                 let gone = self.truth.identity(member.id).is_some_and(|identity| {
@@ -451,6 +456,7 @@ impl Checker {
                 if !gone {
                     continue;
                 }
+
                 if matches!(member.state, State::Alive | State::Suspect) {
                     let what = format!("host {} sees {}, which is gone", host.0, brief(member));
                     let invariant = [Invariant::Converges, Invariant::LeftStaysLeft];

@@ -239,6 +239,7 @@ impl Node for Peer {
             return Some(effect);
         }
         let output = self.core.as_mut()?.poll()?;
+
         let suspects = matches!(&output, Output::Changed(m) if m.state == State::Suspect);
         if suspects && self.edge_defect == Some(EdgeDefect::HidesSuspicions) {
             return self.poll();
@@ -252,6 +253,7 @@ impl Node for Peer {
             self.effects
                 .push_back(Effect::Report(Observation::Changed(member)));
         }
+
         Some(match output {
             Output::Send(to, way, bytes) => {
                 self.measure(way, bytes.len());

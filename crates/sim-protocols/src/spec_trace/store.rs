@@ -31,6 +31,7 @@ pub fn store(seed: u64, defect: Option<Defect>) -> String {
     for (at, host, call) in scenario.calls.drain(..) {
         world.call_at(at, host, call);
     }
+
     let mut detector = Detector::new(NODES, scenario.retention);
     let is_rolled_back = |(_, fault): &(Time, Fault)| match fault {
         Fault::Crash(host, _, DiskAfter::RolledBack) => Some(*host),
@@ -41,6 +42,7 @@ pub fn store(seed: u64, defect: Option<Defect>) -> String {
         trace: format!("# seed {seed}, {defect:?}\ntrace store\nnodes n1 n2 n3\n"),
         ..Recorder::default()
     };
+
     loop {
         detector.update(&mut world);
         let Some(step) = world.step() else {
@@ -62,6 +64,7 @@ impl Scenario {
         let mut rng = Rng::new(seed ^ 0x7ace);
         let mut plan = Plan::fault_free(seed, NODES, SPAN);
         plan.link = Link::lossy(rng.below(150));
+
         let first = u32::try_from(rng.below(3)).expect("below three");
         let [one, two, three] = [0, 1, 2].map(|n| Host((first + n) % NODES));
         let mut at = |second: u64| Time(second * 1_000_000 + rng.below(900_000));
@@ -78,6 +81,7 @@ impl Scenario {
                 Fault::Crash(three, Duration::from_secs(1), DiskAfter::RolledBack),
             ),
         ];
+
         let put = |key: &str| Call::Put(key.into(), vec![b'x'; 100]);
         let delete = |key: &str| Call::Delete(key.into());
         let mut calls = vec![
@@ -95,6 +99,7 @@ impl Scenario {
             (at(28), two, delete("k")),
         ];
         calls.sort_by_key(|(at, ..)| *at);
+
         let retention = [4, 25][usize::from(rng.chance(50))];
         Self {
             plan,
@@ -125,11 +130,13 @@ impl Recorder {
         let Some(node) = world.node(host) else {
             return;
         };
+
         let boot = world.boot_count(host) - 1;
         if let Some(origin) = node.store().origin() {
             self.origins.entry(origin).or_insert((host, boot));
         }
         let row = self.row(host, boot, node.store());
+
         let (action, key) = match &step.what {
             Happened::Booted if boot == 0 => return,
             Happened::Booted if self.rolled_back == Some(host) => ("Rollback", None),
@@ -141,6 +148,7 @@ impl Recorder {
             Happened::Persisted(_) => ("Persisted", None),
             _ => ("Tick", None),
         };
+
         let request = key.map(|key| format!(" asks {}", String::from_utf8_lossy(key)));
         let has_changed = self.rows.get(&host) != Some(&row);
         if has_changed || request.is_some() {
@@ -161,10 +169,12 @@ impl Recorder {
                     .expect("writing to a string cannot fail");
             }
         };
+
         let numbered = |(origin, seq): (&Origin, &u64)| format!("{}:{seq}", self.origin(*origin));
         let seen = view.prefix.iter().chain(&view.retired);
         let seen = seen.filter(|(_, seq)| **seq > 0);
         field("vector", seen.clone().map(numbered).collect());
+
         let held = view.held.iter().map(|held| {
             let key = String::from_utf8_lossy(&held.key);
             let origin = self.origin(held.dot.origin);
@@ -173,11 +183,13 @@ impl Recorder {
             format!("{key}={origin}#{}{end}{context}", held.dot.seq)
         });
         field("live", held.collect());
+
         let floors = self.origins.keys();
         let floors = floors.map(|origin| (*origin, store.floor(*origin)));
         let floors = floors.filter(|(_, floor)| *floor > 0);
         field("floor", floors.map(|(o, f)| numbered((&o, &f))).collect());
         field("closed", view.retired.iter().map(numbered).collect());
+
         let own = store.origin().map(|origin| self.origins[&origin]);
         let (owner, boot) = own.unwrap_or((host, boot));
         field("own", vec![format!("{}.{boot}", name(owner))]);

@@ -48,6 +48,7 @@ impl Detector {
             return;
         }
         self.due = now + EVERY;
+
         let hosts: Vec<Host> = (0..self.last_contact.len())
             .map(|n| Host(u32::try_from(n).expect("few hosts")))
             .collect();
@@ -59,6 +60,7 @@ impl Detector {
                 }
             }
         }
+
         for &host in hosts.iter().filter(|host| runs[host.index()]) {
             let call = self.call(now, host, &hosts);
             let update = Some((world.boot_count(host), call.clone()));

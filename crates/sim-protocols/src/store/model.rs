@@ -156,6 +156,7 @@ impl Model {
         let Some(dot) = last.filter(|_| state.view.last != last) else {
             return Ok(());
         };
+
         let mut past = Bits::default();
         for held in state.view.held.iter().filter(|held| held.key == key) {
             if let Some(&n) = self.numbers.get(&(held.dot.origin, held.dot.seq)) {
@@ -168,6 +169,7 @@ impl Model {
                 past.add(&requested.past);
             }
         }
+
         let (key, value) = (key.to_vec(), value.map(<[u8]>::to_vec));
         let twin = state.requested.insert(dot, Requested { key, value, past });
         if twin.is_some() || self.numbers.contains_key(&(dot.origin, dot.seq)) {
@@ -239,6 +241,7 @@ impl Model {
         let Some(&n) = self.numbers.get(&(dot.origin, dot.seq)) else {
             return Ok(());
         };
+
         let state = &self.hosts[host.index()];
         let here = state.durable.has(n);
         let others = self.hosts.iter().enumerate();
@@ -246,6 +249,7 @@ impl Model {
             .filter(|(at, _)| *at != host.index())
             .any(|(_, state)| state.ever.has(n));
         self.written[n].is_confirmed = true;
+
         // A node without peers confirms a write after its own disk alone.
         if here && (elsewhere || is_alone) {
             return Ok(());
@@ -265,6 +269,7 @@ impl Model {
         if let Some(last) = view.last {
             self.owners.entry(last.origin).or_insert(host);
         }
+
         let held = self.entries(host, &view)?;
         let state = &self.hosts[host.index()];
         let seen = self.seen_by(&view);
@@ -272,6 +277,7 @@ impl Model {
             let details = format!("{} was seen and is unseen again", self.name(n));
             return Err((Invariant::ClaimsAreHeld, details));
         }
+
         let covered = self.covered_by(&seen);
         self.check_claims(&seen, &covered, &held, "the node")?;
         for n in seen.iter().filter(|&n| !state.seen.has(n)) {
@@ -280,6 +286,7 @@ impl Model {
                 return Err((Invariant::ClaimsAreOnDisk, details));
             }
         }
+
         let state = &mut self.hosts[host.index()];
         (state.view, state.seen, state.covered, state.held) = (view, seen, covered, held);
         Ok(())
@@ -295,6 +302,7 @@ impl Model {
         for entry in fresh {
             self.write(host, entry)?;
         }
+
         for (at, entry) in view.held.iter().enumerate() {
             let twin =
                 |other: &Held| other.key == entry.key && other.dot.origin == entry.dot.origin;
@@ -302,6 +310,7 @@ impl Model {
                 let details = format!("{:?} and {entry:?}", view.held[at - 1]);
                 return Err((Invariant::SiblingsBounded, details));
             }
+
             let n = self.numbers[&(entry.dot.origin, entry.dot.seq)];
             let written = &self.written[n];
             if written.key != entry.key || written.value != entry.value {
@@ -326,9 +335,11 @@ impl Model {
         });
         let requested_here = requested.as_ref().map(|(_, requested)| requested);
         let past = self.past_of_new(entry, requested_here, copy_of.map(|(n, _)| n))?;
+
         let owner = *self.owners.get(&dot.origin).unwrap_or(&host);
         let by = requested.as_ref().map_or(owner, |(by, _)| *by);
         self.is_next(by, entry)?;
+
         let n = self.written.len();
         self.numbers.insert((dot.origin, dot.seq), n);
         if entry.value.is_none() {
@@ -468,6 +479,7 @@ impl Model {
             let details = format!("{subject} holds {} and has not seen it", self.name(n));
             return Err((Invariant::ClaimsAreHeld, details));
         }
+
         let mut enough = held.clone();
         enough.add(covered);
         enough.add(&self.deletes);

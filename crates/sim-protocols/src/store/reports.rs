@@ -39,12 +39,14 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
         push,
         None,
     );
+
     let mut writes = Vec::new();
     for n in 0..changes {
         let at = Time::ZERO + SETTLE + between(&mut rng, span);
         world.call_at(at, any(&mut rng, nodes), change(n));
         writes.push(at);
     }
+
     let mut shown: BTreeMap<Vec<u8>, (u32, Time)> = BTreeMap::new();
     while let Some(step) = world.step() {
         for observation in step.observed {
@@ -54,6 +56,7 @@ pub fn visible(seed: u64, nodes: u32, push: bool, changes: u64) -> Visible {
             }
         }
     }
+
     let mut spans = Spans::default();
     for (n, at) in (0..).zip(writes) {
         if let Some((count, last)) = shown.get(&key(n))
@@ -153,6 +156,7 @@ fn world(
     let mut world = World::new(plan, move |boot| {
         Replica::new(&boot, &tuning, |config| config.push = push)
     });
+
     for host in (0..nodes).map(Host) {
         let others: Vec<_> = (0..nodes)
             .map(Host)

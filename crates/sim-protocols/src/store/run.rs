@@ -94,9 +94,11 @@ impl<'a> Runner<'a> {
             };
             Replica::new(&boot, &settings, change)
         });
+
         for (at, host, call) in &scenario.calls {
             world.call_at(*at, *host, call.clone());
         }
+
         Self {
             scenario,
             tuning,
@@ -179,6 +181,7 @@ impl<'a> Runner<'a> {
         let Some(host) = step.host else {
             return Ok(());
         };
+
         match &step.what {
             Happened::Crashed => {
                 self.crashed(host, step.at);
@@ -188,6 +191,7 @@ impl<'a> Runner<'a> {
             Happened::Persisted(_) => self.settled(host)?,
             _ => {}
         }
+
         let Some(node) = self.world.node(host) else {
             return Ok(());
         };
@@ -195,6 +199,7 @@ impl<'a> Runner<'a> {
         if let Happened::Called(call) = &step.what {
             self.called(host, call, &view)?;
         }
+
         let node = self.world.node(host).expect("it is still there");
         self.writers[host.index()] = view.last.map(|last| last.origin);
         self.origins.extend(view.last.map(|last| last.origin));
@@ -202,6 +207,7 @@ impl<'a> Runner<'a> {
         let claimed = View::of_vector(&node.store().claimed());
         self.model.claimed(host, &claimed)?;
         bounded(node)?;
+
         for observation in step.observed {
             match observation {
                 Observation::Confirmed(dot) => {
@@ -306,6 +312,7 @@ impl<'a> Runner<'a> {
                     return failure(Invariant::RetiredGoesAway, details);
                 }
             }
+
             let (first, mine) = (&all[0].view, &state.view);
             if dots(first) != dots(mine) || first.prefix != mine.prefix {
                 let details = format!("{first:?}\nand host {}: {mine:?}", host.0);
@@ -320,6 +327,7 @@ impl<'a> Runner<'a> {
                     return failure(Invariant::ContextsClear, format!("{held:?} is left"));
                 }
             }
+
             for (n, write) in self.model.written.iter().enumerate() {
                 let kept = all.iter().any(|state| state.durable.has(n));
                 let known = state.seen.has(n) || state.covered.has(n);

@@ -45,6 +45,7 @@ impl Kind {
             pauses: Duration::ZERO,
             moves: false,
         };
+
         match self {
             Self::Network => mix.bad_links = true,
             Self::Partitions => {
@@ -138,6 +139,7 @@ fn writes(kind: Kind, rng: &mut Rng, plan: &Plan) -> Vec<(Time, Host, Call)> {
     let span = plan.healthy_from.0;
     // Either each key has one writer, which changes periodically, or all hosts write all keys.
     let shift = rng.chance(50).then(|| 2_000_000 + rng.below(10_000_000));
+
     let mut calls = Vec::new();
     let count = 5 + rng.below(60);
     for n in 0..count {
@@ -155,6 +157,7 @@ fn writes(kind: Kind, rng: &mut Rng, plan: &Plan) -> Vec<(Time, Host, Call)> {
             calls.push((Time(at + more * rng.below(3_000)), host, call));
         }
     }
+
     if rng.chance(6) {
         burst(&mut calls, rng, plan);
     }

@@ -172,6 +172,7 @@ impl Cluster {
                 return None;
             }
         };
+
         let of = self.hosts[&member.id];
         self.set(host, of, Some(member.state));
         Some(TableChange {

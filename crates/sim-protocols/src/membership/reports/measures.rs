@@ -83,6 +83,7 @@ pub fn stalls(
 ) -> Stalls {
     let staller = Host(7.min(hosts - 1));
     let mut cluster = converged(seed, hosts, link, CONVERGENCE_TIMEOUT + SETTLE + span);
+
     let mut report = Stalls::default();
     let end = cluster.world.now() + span;
     let mut at = cluster.world.now() + SETTLE;
