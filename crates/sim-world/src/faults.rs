@@ -125,6 +125,7 @@ impl Plan {
         let mix = random_subset(mix, &mut rng);
         let mut plan = Self::fault_free(seed, hosts, fault_phase + healthy_phase);
         plan.healthy_from = Time::ZERO + fault_phase;
+
         let span = micros(fault_phase);
         let count = 1 + rng.below(12);
         for _ in 0..count {
@@ -138,6 +139,7 @@ impl Plan {
                 plan.faults.push((at, fault));
             }
         }
+
         plan.faults
             .push((plan.healthy_from, Fault::DefaultLink(Link::lan())));
         plan.faults.push((plan.healthy_from, Fault::Heal));

@@ -73,6 +73,7 @@ impl<N: Node> World<N> {
             make: Box::new(make),
             plan,
         };
+
         for (at, fault) in world.plan.faults.clone() {
             world.agenda.push(at, Event::Fault(fault));
         }
@@ -238,6 +239,7 @@ impl<N: Node> World<N> {
             | Event::Call(host, _) => Some(*host),
             Event::Fault(_) | Event::Reconnect(_) | Event::Boot(_) | Event::DiskIsFast(_) => None,
         };
+
         let Some(machine) = host.and_then(|host| self.machines.get_mut(host.index())) else {
             return Some(event);
         };
@@ -245,12 +247,14 @@ impl<N: Node> World<N> {
             machine.waiting = 0;
             return Some(event);
         }
+
         if matches!(event, Event::Datagram(..)) {
             machine.waiting += 1;
             if machine.waiting > SOCKET_BUFFER {
                 return None;
             }
         }
+
         let until = machine.paused_until;
         self.agenda.push(until, event);
         None
@@ -375,6 +379,7 @@ impl<N: Node> World<N> {
         if self.machines.get(host.index())?.node.is_some() {
             return None;
         }
+
         let address = self.address(host);
         let machine = &mut self.machines[host.index()];
         machine.booted = now;
@@ -389,6 +394,7 @@ impl<N: Node> World<N> {
             seed,
             disk: machine.disk.read(),
         };
+
         machine.start((self.make)(boot));
         let observed = self.drain(host);
         Some(Step {

@@ -12,6 +12,7 @@ impl<N: Node> World<N> {
     pub fn inflict(&mut self, fault: Fault) -> Step<N> {
         let mut host = None;
         let mut what = Happened::Faulted(fault.clone());
+
         match fault {
             Fault::DefaultLink(link) => self.network.default = link,
             Fault::SetLink(from, to, link) => self.network.set(from, to, Some(link)),
@@ -53,6 +54,7 @@ impl<N: Node> World<N> {
                     .take_if(|event| matches!(event, Event::Stream(..)));
             }
         }
+
         Step {
             at: self.now,
             host,
