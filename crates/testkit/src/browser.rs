@@ -61,10 +61,12 @@ impl Browser {
             .stderr(Stdio::piped())
             .spawn();
         let mut process = Process(child.expect("Chromium starts"));
+
         let mut stderr = BufReader::new(process.0.stderr.take().expect("piped"));
         let url = devtools_url(&mut stderr);
         // Chromium goes on writing; a full pipe would stop it.
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
+
         let host = url
             .trim_start_matches("ws://")
             .split('/')
@@ -75,6 +77,7 @@ impl Browser {
             .set_read_timeout(Some(Duration::from_secs(30)))
             .expect("a socket option");
         let (socket, _) = tungstenite::client(url.as_str(), stream).expect("a websocket");
+
         let mut browser = Self {
             _process: process,
             socket,

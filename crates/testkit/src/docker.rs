@@ -187,6 +187,7 @@ impl Daemon {
             is_busy: true,
             requests: Vec::new(),
         }));
+
         let directory = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(directory.path().join("docker.sock")).unwrap();
         let shared = Arc::clone(&state);
@@ -196,6 +197,7 @@ impl Daemon {
                 thread::spawn(move || respond(&state, stream));
             }
         });
+
         let shared = Arc::clone(&state);
         let port = serve(move |stream| respond(&shared, stream));
         Self {
@@ -343,6 +345,7 @@ impl State {
             let recording = Recording::of(engine, name);
             response(recording.status, "", &recording.body)
         };
+
         if line == "GET /_ping" {
             return response(200, &format!("Api-Version: {}\r\n", self.version), "OK");
         }
@@ -352,6 +355,7 @@ impl State {
         let Some(path) = line.strip_prefix(&format!("GET /v{}/containers/", self.version)) else {
             return replay("docker", "old-version");
         };
+
         if path.starts_with("json") {
             let is_listed =
                 |it: &&Container| path.contains("all=1") || it.summary["State"] == "running";
@@ -359,6 +363,7 @@ impl State {
             let listed = Value::from_iter(listed.map(|it| it.summary.clone()));
             return response(200, "", &listed.to_string());
         }
+
         let name = path.strip_suffix("/json").unwrap();
         // A name takes precedence over the start of an ID.
         let has_id = |it: &&Container| it.details["Id"].as_str().unwrap().starts_with(name);

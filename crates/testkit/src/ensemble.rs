@@ -99,6 +99,7 @@ impl Ensemble {
             Path::new(JAR).exists(),
             "{JAR} is missing; install the package zookeeper"
         );
+
         let folder = TempDir::new()?;
         let ports: [[u16; 3]; 3] = free_ports();
         let lines = ports.iter().enumerate();
@@ -106,6 +107,7 @@ impl Ensemble {
             format!("server.{}={}:{data}:{votes}\n", at + 1, hosts[at].ip)
         });
         let settings = format!("maxClientCnxns=0\n{}", String::from_iter(lines));
+
         let mut servers = Vec::new();
         for (at, [port, ..]) in ports.into_iter().enumerate() {
             let data = folder.path().join(at.to_string());
@@ -120,6 +122,7 @@ impl Ensemble {
                 Kind::ZooKeeper,
             ));
         }
+
         Self::start_all("zookeeper", servers, folder)
     }
 
@@ -210,6 +213,7 @@ impl Ensemble {
             let mut all = self.servers.iter();
             all.position(|server| server.address == leader)
         };
+
         let mut all = self.servers.iter();
         match self.servers.first()?.kind {
             Kind::Log => log(),

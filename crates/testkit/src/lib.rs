@@ -164,6 +164,7 @@ fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
     if skip_in_basic_run() {
         return false;
     }
+
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--net", "--mount", "sh", "-c"]);
@@ -174,6 +175,7 @@ fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
         skip("needs network namespaces, unshare and ip");
         return false;
     }
+
     let thread = std::thread::current();
     let test = thread.name().expect("a test's thread has the test's name");
     let mut command = unshare();
@@ -185,6 +187,7 @@ fn enter(prepare: impl FnOnce(&mut Command)) -> bool {
         .stderr(io::stderr())
         .output()
         .expect("unshare starts");
+
     // A name that matches no test would also exit with 0.
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(report.contains(" 1 passed;"), "{test}: {report}");

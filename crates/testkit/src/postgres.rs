@@ -55,6 +55,7 @@ impl Postgres {
                 None => format!("unshare --ipc --map-user={NOBODY} --map-group={NOBODY}"),
             };
         }
+
         let runner = runner.split_whitespace().map(str::to_owned);
         let environment = [
             "env".to_owned(),

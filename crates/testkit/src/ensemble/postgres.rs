@@ -20,6 +20,7 @@ impl Ensemble {
         let folder = TempDir::new()?;
         let files = Postgres::new(folder.path())?;
         files.create("0", "")?;
+
         let ports: [[u16; 2]; 3] = free_ports();
         let address = |at: usize| SocketAddr::from((hosts[at % 2].ip, ports[at % 2][at / 2]));
         let mut servers = Vec::new();
@@ -31,6 +32,7 @@ impl Ensemble {
             let (host, port) = (hosts[at % 2], address(at).port());
             servers.push(Server::new(host, &line[0], &line[1..], port, kind));
         }
+
         let [.., one, other] = &servers[..] else {
             unreachable!("there are two or four servers")
         };
@@ -40,6 +42,7 @@ impl Ensemble {
             postgres: Some((files, 0)),
             folder,
         };
+
         ensemble.start(0)?;
         ensemble.rebuild_replica()?;
         for at in 2..ensemble.servers.len() {
