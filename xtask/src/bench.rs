@@ -59,6 +59,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
         Name::Scale => "scale",
         Name::Uptime => "uptime",
     };
+
     let mut build = cargo(&["build", "--release", "--package", "roundsman-bench"]);
     build.args(["--bin", binary]);
     let runs_programs = matches!(
@@ -79,6 +80,7 @@ pub(crate) fn run(name: Name, rest: &[String]) -> Result<()> {
             command.env("ROUNDSMAN_BENCH_RELEASE", dist::build()?);
         }
     }
+
     process::run(&mut build)?;
     process::run(command.args(rest).current_dir(root()))
 }

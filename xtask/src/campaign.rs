@@ -34,6 +34,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     let suites = suites::find(&options.only)?;
     let names: Vec<&str> = suites.iter().map(|suite| suite.name.as_str()).collect();
     let mut rotation = Rotation::load(root().join("target/campaign.json"))?;
+
     if options.list {
         for at in rotation.order(&names) {
             let last = rotation.last_result(names[at]).unwrap_or("never run");
@@ -41,6 +42,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         return Ok(());
     }
+
     let limit = options
         .minutes
         .map(|minutes| Duration::from_secs(minutes.saturating_mul(60)));
@@ -50,6 +52,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         println!("== {} (after {} s)", names[at], started.elapsed().as_secs());
         suites[at].run(first_seed)
     })?;
+
     println!("\n{}", report(&names, &turns));
     let has_failed = |turn: &Turn| matches!(turn.outcome, Outcome::Failed(_));
     ensure!(!turns.iter().flatten().any(has_failed), "suites failed");
@@ -72,6 +75,7 @@ fn report(names: &[&str], turns: &[Vec<Turn>]) -> String {
             not_run.push(format!("not run  {name}: the time was over"));
             continue;
         };
+
         let seconds = turns.iter().map(|turn| turn.took).sum::<Duration>();
         let seeds = turns.iter().filter_map(|turn| turn.seeds.as_ref());
         let seeds: Vec<String> = seeds.map(|seeds| format!("{seeds:?}")).collect();
@@ -79,12 +83,14 @@ fn report(names: &[&str], turns: &[Vec<Turn>]) -> String {
         if !seeds.is_empty() {
             ran = format!("{ran}, seeds {}", seeds.join(", "));
         }
+
         match &last.outcome {
             Outcome::Passed => passed.push(format!("passed   {ran}")),
             Outcome::NotRun(reason) => not_run.push(format!("not run  {name}: {reason}")),
             Outcome::Failed(replay) => failed.push(format!("FAILED   {ran}\n  replay: {replay}")),
         }
     }
+
     let totals = format!(
         "suites: {} passed, {} failed, {} not run",
         passed.len(),

@@ -52,9 +52,11 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     if options.build_only {
         return build().map(drop);
     }
+
     let dist = root().join("target/dist");
     remove(&dist)?;
     fs::create_dir_all(&dist)?;
+
     let given = [&options.program, &options.rebalanser];
     if given.iter().all(|program| program.is_none()) {
         let built = build()?;
@@ -62,6 +64,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             put(&built.join(name), &dist.join(name), 0o755)?;
         }
     }
+
     let version = Version::current()?;
     tools::install(tools::TOOLS.iter().filter(|tool| tool.name == "ip"));
     let trials = [trial::roundsman, trial::rebalanser];
@@ -86,6 +89,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             }
         }
     }
+
     let rebalanser = dist.join(REBALANSER.name);
     if rebalanser.exists() {
         if wheel::install_tools() {
@@ -94,6 +98,7 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
             results.push(format!("skipped the wheel, which {}", python::MISSING));
         }
     }
+
     write_checksums(&dist)?;
     println!("{}", results.join("\n"));
     println!("artifacts in {}:", dist.display());

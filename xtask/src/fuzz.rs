@@ -30,6 +30,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
             .env("RUSTFLAGS", INSTRUMENTED),
     )?;
     let guided = target.join(machine).join("release/guided");
+
     let corpus = target.join("corpus");
     let names = cargo(&[
         "run",
@@ -44,6 +45,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
     .output()
     .context("names")?;
     ensure!(names.status.success(), "cannot write the corpus");
+
     let names = String::from_utf8(names.stdout).context("names")?;
     let all: Vec<&str> = names.lines().collect();
     for name in chosen {
@@ -53,6 +55,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
             all.join(", ")
         );
     }
+
     let mut broken = Vec::new();
     for name in all {
         if !chosen.is_empty() && !chosen.iter().any(|c| c == name) {
@@ -72,6 +75,7 @@ pub(crate) fn run_all(seconds: u64, chosen: &[String]) -> Result<()> {
             broken.push(name);
         }
     }
+
     if broken.is_empty() {
         return Ok(());
     }

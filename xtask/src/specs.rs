@@ -84,6 +84,7 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
     if options.trace.is_empty() {
         println!("{HEAD}");
     }
+
     let at_once = parallel::cores().min(AT_ONCE);
     let ends = parallel::map(tasks.iter().collect(), at_once, |task| check(&tlc, task));
     let (mut rows, mut wrong) = (Vec::new(), Vec::new());
@@ -94,11 +95,13 @@ pub(crate) fn run(options: &Options) -> Result<usize> {
             Err(error) => wrong.push(format!("{error:#}")),
         }
     }
+
     let bad = rows.iter().filter(|row| !row.is_expected);
     wrong.extend(bad.map(|row| format!("{}: {}", row.name, row.actual)));
     if !wrong.is_empty() {
         bail!("unexpected results: {}", wrong.join("; "));
     }
+
     if options.write {
         let folder = root().join("specs");
         write_table(&folder.join("README.md"), &rows)?;
@@ -184,6 +187,7 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
     let name = file.file_stem().unwrap_or_default().to_string_lossy();
     let text = fs::read_to_string(file).with_context(|| file.display().to_string())?;
     let module = trace::module(&text).with_context(|| file.display().to_string())?;
+
     let folder = root()
         .join("target")
         .join("specs")
@@ -197,6 +201,7 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
         name: &name,
         is_short: true,
     })?;
+
     let is_good = run.violated.as_deref() == Some("Unfinished");
     if !is_good && !run.holds {
         bail!("trace {name}: {}", run.first_error);
@@ -204,6 +209,7 @@ fn check_trace(tlc: &Tlc, file: &Path, must_be_good: bool) -> Result<()> {
     let steps = module.steps();
     let verdict = if is_good { "allowed" } else { "refused" };
     println!("trace {name}: {verdict} ({steps} steps, {} s)", run.seconds);
+
     if is_good != must_be_good {
         let next = run.consumed + 1;
         let line = module.line(next).unwrap_or("the end of the trace");

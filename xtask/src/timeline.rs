@@ -127,6 +127,7 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
     for note in &clocks {
         println!("{note}");
     }
+
     let first = lines.first().map_or(0, |line| line.at);
     let from = options
         .from
@@ -144,6 +145,7 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
             && until.is_none_or(|until| line.at <= until)
             && options.target.as_ref().is_none_or(|t| line.concerns(t))
     };
+
     let chosen: Vec<&Line> = lines.iter().filter(is_selected).collect();
     for text in output::render(&chosen) {
         println!("{text}");
@@ -151,6 +153,7 @@ fn print(lines: &[Line], options: &Options) -> Result<()> {
     for text in holders::render(&lines, options.target.as_deref()) {
         println!("{text}");
     }
+
     let nodes: BTreeSet<&str> = lines.iter().map(|line| &*line.node).collect();
     println!(
         "{} of {} lines of {} nodes",

@@ -383,6 +383,7 @@ pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
     if missing.is_empty() {
         return;
     }
+
     let packages = missing.join(" ");
     if !works(Command::new("apt-get").arg("--version")) {
         eprintln!("cannot install missing packages, because apt-get is not available: {packages}");
@@ -392,6 +393,7 @@ pub(crate) fn install<'a>(tools: impl IntoIterator<Item = &'a Tool>) {
         eprintln!("packages are missing; run as root: apt-get install {packages}");
         return;
     }
+
     eprintln!(
         "required programs are missing ({}); installing the Debian packages {packages}",
         names.join(", ")

@@ -45,6 +45,7 @@ fn table() -> Vec<(&'static str, Row)> {
     let simulations = simulations::filter();
     let others = format!("not ({ELSEWHERE} | ({UPGRADE_REPORTS}) | ({MYSQL}) | {simulations})");
     let others = Row::PerModule(tests(Build::Development, true, &others));
+
     vec![
         ("simulation", simulated(false)),
         ("upgrade/roundsman", ignored(UPGRADE)),
@@ -122,6 +123,7 @@ pub(super) fn find(only: &[String]) -> Result<Vec<Suite>> {
             }
         }
     }
+
     suites.retain(|suite| is_selected(&suite.name));
     for name in only {
         ensure!(
@@ -162,6 +164,7 @@ fn modules(row: &str, tests: &Tests, listing: &Value) -> Result<Vec<Suite>> {
             suites.push(Suite { name, job });
         }
     }
+
     ensure!(!suites.is_empty(), "found no tests for the suite {row}");
     Ok(suites)
 }
@@ -172,6 +175,7 @@ impl Suite {
         let started = Instant::now();
         let mut replay = format!("cargo xtask campaign --only {}", self.name);
         let mut seeds = None;
+
         let result = match &self.job {
             Job::Task(task) => task(),
             Job::Tests(tests) => match tests.build {
@@ -184,6 +188,7 @@ impl Suite {
                 }
             },
         };
+
         let outcome = result.unwrap_or_else(|error| {
             eprintln!("{}: {error:#}", self.name);
             Outcome::Failed(replay)

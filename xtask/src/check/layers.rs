@@ -247,6 +247,7 @@ impl Import {
             DependencyKind::Build => "imports for its build",
             _ => "imports somehow",
         };
+
         if self.ours {
             let allowed = allowed_imports(from).unwrap_or_default();
             let is_test_support = self.kind == DependencyKind::Development
@@ -260,6 +261,7 @@ impl Import {
                 format!("{from} {kind} {to}; it may import {may}")
             });
         }
+
         let pure = CORES.contains(&from.as_str()) && self.kind != DependencyKind::Development;
         (pure && !CORES_MAY_USE.contains(&to.as_str())).then(|| {
             format!(

@@ -97,15 +97,18 @@ fn errors(layers: &[&str], files: &BTreeMap<String, String>) -> Vec<String> {
                 .map(|it| (it, module)),
         );
     }
+
     let (mut errors, mut found) = (Vec::new(), BTreeSet::new());
     for (name, text) in files.iter().filter(|it| it.0 != "lib.rs") {
         let module = words(name).next().unwrap_or_default();
         found.insert(module);
         let higher = Vec::from_iter(layers.iter().take_while(|it| **it != module));
+
         let code = text.lines().filter(|it| !it.trim_start().starts_with("//"));
         let code = Vec::from_iter(code).join("\n");
         // With this many levels, a relative path reaches the crate's root.
         let code = code.replace(&"super::".repeat(name.split('/').count()), "crate::");
+
         for path in code.split("crate::").skip(1) {
             let count = if path.starts_with('{') { usize::MAX } else { 1 };
             let imported = words(path.split(';').next().unwrap_or_default()).take(count);
@@ -120,6 +123,7 @@ fn errors(layers: &[&str], files: &BTreeMap<String, String>) -> Vec<String> {
             }
         }
     }
+
     if found != BTreeSet::from_iter(layers.iter().copied()) || layers.len() > MODULES_MAX {
         errors.push(format!(
             "it has the modules {found:?}, but the layers {layers:?}; \

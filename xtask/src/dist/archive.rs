@@ -21,6 +21,7 @@ pub(super) fn pack(
     let scratch = tempfile::tempdir()?;
     let name = name(product, version);
     let tree = scratch.path().join(&name);
+
     put(program, &tree.join(product.name), 0o755)?;
     put_all(product, product.archive_files, &tree)?;
     write(&tree.join(notices::FILE), notices)?;
@@ -38,6 +39,7 @@ pub(super) fn pack(
         .arg("-R")
         .arg(root().join("docs"))
         .arg(&tree))?;
+
     let archive = dist.join(format!("{name}.tar.gz"));
     compress(scratch.path(), &name, version, &archive)?;
     Ok(archive)

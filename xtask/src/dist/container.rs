@@ -97,6 +97,7 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         let line = lines.find_map(|line| line.strip_prefix(word)?.strip_prefix(' '));
         line.with_context(|| format!("the Containerfile has no {word} instruction"))
     };
+
     let list = |text: &str| serde_json::from_str::<Vec<String>>(text);
     let ports = instruction("EXPOSE")?
         .split(' ')
@@ -107,6 +108,7 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         "aarch64" => "arm64",
         other => other,
     };
+
     let mut image = json!({
         "architecture": architecture,
         "os": "linux",
@@ -122,6 +124,7 @@ fn configure(recipe: &str, layer: &str) -> Result<Value> {
         },
         "rootfs": { "type": "layers", "diff_ids": [layer] },
     });
+
     if let Ok(health) = instruction("HEALTHCHECK") {
         let command = list(
             health

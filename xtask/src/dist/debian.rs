@@ -27,10 +27,12 @@ pub(super) fn pack(
         println!("skipping the Debian package: dpkg-deb is not installed (apt-get install dpkg)");
         return Ok(None);
     }
+
     let tree = dist.join("debian");
     fill(&tree, product, program, version)?;
     write(&tree.join(product.notices_path()), notices)?;
     describe(&tree, product, version)?;
+
     let architecture = architecture()?;
     let name = format!("{}_{}_{architecture}.deb", product.name, number(version));
     let mut build = Command::new("dpkg-deb");
@@ -39,6 +41,7 @@ pub(super) fn pack(
     build.env("SOURCE_DATE_EPOCH", version.committed.to_string());
     let package = dist.join(name);
     run(build.arg(&tree).arg(&package))?;
+
     remove(&tree)?;
     Ok(Some(package))
 }
@@ -92,20 +95,24 @@ fn describe(tree: &Path, product: &Product, version: &Version) -> Result<()> {
         .split_whitespace()
         .next()
         .context("du printed no size")?;
+
     let template = fs::read_to_string(product.source("debian/control"))?;
     let text = template
         .replace("@VERSION@", &number(version))
         .replace("@ARCHITECTURE@", &architecture()?)
         .replace("@MAINTAINER@", MAINTAINER)
         .replace("@SIZE@", size);
+
     let sums = "find . -type f ! -path './DEBIAN/*' -printf '%P\\0' | sort -z | xargs -0 md5sum";
     let sums = read(Command::new("sh").args(["-c", sums]).current_dir(tree))?;
     write(&control.join("control"), text)?;
     write(&control.join("md5sums"), sums)?;
+
     // dpkg keeps the operator's changes to these files through an upgrade and a removal.
     let conffiles = "find etc -type f -printf '/%p\\n' | sort";
     let conffiles = read(Command::new("sh").args(["-c", conffiles]).current_dir(tree))?;
     write(&control.join("conffiles"), conffiles)?;
+
     for script in ["postinst", "prerm", "postrm"] {
         let from = product.source("debian").join(script);
         put(&from, &control.join(script), 0o755)?;

@@ -37,6 +37,7 @@ pub(super) fn generate(product: &Product) -> Result<String> {
             notices.add_folder(&root().join("crates/web/src/ui/static/vendor"))?;
         }
     }
+
     // Packages for one's own use can be built on any system, but the release workflow must fail.
     for result in [notices.add_glibc(), notices.add_standard_library()] {
         if std::env::var_os("CI").is_some() {
@@ -48,6 +49,7 @@ pub(super) fn generate(product: &Product) -> Result<String> {
             );
         }
     }
+
     let mut whole = format!(
         "{} contains the following third-party software.\n\
          Numbers in brackets refer to the texts after the list.\n{}",

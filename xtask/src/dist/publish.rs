@@ -30,6 +30,7 @@ pub(crate) fn publish(options: &Options) -> Result<()> {
         *tag == format!("v{number}"),
         "the tag is {tag}, but Cargo.toml has the version {number}; change one of them"
     );
+
     let folder = root().join("target/publish");
     let (assets, text) = (folder.join("assets"), folder.join("notes.md"));
     remove(&folder)?;
@@ -38,10 +39,12 @@ pub(crate) fn publish(options: &Options) -> Result<()> {
         collect(build, &number, &assets).with_context(|| build.display().to_string())?;
     }
     write_checksums(&assets)?;
+
     if options.dry_run {
         println!("the release is in {}", folder.display());
         return Ok(());
     }
+
     let mut gh = Command::new("gh");
     gh.args(["release", "create", tag, "--verify-tag", "--title", &number]);
     run(gh

@@ -51,6 +51,7 @@ pub(super) fn quick_start(archive: &Path, dist: &Path) -> Result<String> {
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok("the quick start was not tested, which needs root and unshare".to_owned());
     }
+
     const ARCHIVE: &str = r#"tar -xf "$0"; cd roundsman-*; program=./roundsman"#;
     const DEBIAN: &str =
         r#"dpkg-deb -x "$0" .; cd usr/share/roundsman; program=../../bin/roundsman"#;
@@ -59,6 +60,7 @@ pub(super) fn quick_start(archive: &Path, dist: &Path) -> Result<String> {
         for _ in $(seq 150); do
             $program status 2>&1 | grep 'roundsman api' | grep -qiw up && exit; sleep 0.2
         done; exit 1";
+
     let is_debian = |file: &PathBuf| {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("roundsman_")
@@ -83,17 +85,20 @@ pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
     if !works(&mut isolated(Path::new("/"), "/bin/true")) {
         return Ok(format!("{version} runs; {UNTESTED}"));
     }
+
     let image = Image::unpack(archive, "rebalanser")?;
     let start = |arguments: String| -> Result<Container> {
         let mut command = isolated(&image.root(), "/rebalanser");
         command.args(["--log", "warn"]).args(arguments.split(' '));
         Ok(Container(command.spawn()?))
     };
+
     let [log, log_http] = [free_address()?, free_address()?];
     let mut server = start(format!(
         "serve --listen {log} --data /data/log --http {log_http}"
     ))?;
     wait_until_ready(log_http)?;
+
     let group = format!("--group trial --registry log://{log}");
     read(Command::new(program).args(format!("add {group} one").split(' ')))?;
     // The root contains no other program, so the member's command is another server.
@@ -102,6 +107,7 @@ pub(super) fn rebalanser(program: &Path, archive: &Path) -> Result<String> {
         format!("/rebalanser serve --listen {inner} --data /data/one --http {inner_http}");
     let mut member = start(format!("run {group} -- {command} --log warn"))?;
     wait_until_ready(inner_http)?;
+
     let took = (member.stop()? + server.stop()?).as_millis();
     Ok(format!(
         "{version}: its image serves a log, runs a command, and stops within {took} ms"
@@ -201,6 +207,7 @@ impl Image {
                 .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin");
             outer
         };
+
         let mut network = Command::new("unshare");
         network.args([
             "--net",
@@ -216,6 +223,7 @@ impl Image {
         output
             .read_exact(&mut [0])
             .context("cannot create a network namespace; install iproute2")?;
+
         let (check, until) = (self.words("/Healthcheck/Test")?, Instant::now() + START);
         loop {
             let mut network = Command::new("nsenter");

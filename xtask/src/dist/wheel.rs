@@ -33,9 +33,11 @@ pub(super) fn pack(
         command.args(arguments);
         command
     };
+
     run(tool("flit_core.wheel", &["python", "--outdir"]).arg(scratch))?;
     let pure = find(scratch)?;
     run(tool("wheel", &["unpack", "--dest"]).args([scratch, &pure]))?;
+
     let name = format!("rebalanser-{}", version.number);
     let tree = scratch.join(&name);
     // Installers put this directory's files on the PATH, so no interpreter wraps the program.
@@ -43,11 +45,13 @@ pub(super) fn pack(
     put(program, &script, 0o755)?;
     let licences = tree.join(format!("{name}.dist-info/licenses"));
     write(&licences.join(notices::FILE), notices)?;
+
     let platforms = check(&script, version)
         .and_then(|()| platforms(&script))
         .with_context(|| format!("cannot put {} into a wheel", program.display()))?;
     run(tool("wheel", &["pack", "--dest-dir"]).args([scratch, &tree]))?;
     run(tool("wheel", &["tags", "--remove", "--platform-tag", &platforms]).arg(pure))?;
+
     let built = find(scratch)?;
     let wheel = folder.join(built.file_name().context("path has no file name")?);
     put(&built, &wheel, 0o644)?;

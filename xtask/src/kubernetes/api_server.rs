@@ -46,10 +46,12 @@ impl ApiServer {
         let directory = tempfile::tempdir()?;
         let path = |name: &str| directory.path().join(name);
         let [port, client, peer] = free_ports()?;
+
         let key = ["genrsa", "-out", "accounts.key", "2048"];
         read(Command::new("openssl").args(key).current_dir(&directory))?;
         let administrator = format!("{TOKEN},admin,1,system:masters\n");
         fs::write(path("tokens.csv"), administrator)?;
+
         let kubeconfig = format!(
             "apiVersion: v1\nkind: Config\ncurrent-context: test\n\
              contexts: [{{ name: test, context: {{ cluster: test, user: test }} }}]\n\
@@ -58,12 +60,14 @@ impl ApiServer {
              certificate-authority: certs/apiserver.crt }} }}]\n"
         );
         fs::write(path("kubeconfig"), kubeconfig)?;
+
         let etcd_url = format!("http://127.0.0.1:{client}");
         let mut etcd = Command::new(programs.join("etcd"));
         etcd.current_dir(&directory)
             .args(["--data-dir=etcd", "--listen-client-urls", &etcd_url])
             .args(["--advertise-client-urls", &etcd_url])
             .arg(format!("--listen-peer-urls=http://127.0.0.1:{peer}"));
+
         let mut server = Self {
             server: None,
             _etcd: Daemon::start(&mut etcd, &path("etcd.log"))?,
@@ -104,6 +108,7 @@ impl ApiServer {
                 // No controller creates the default service accounts.
                 "--disable-admission-plugins=ServiceAccount",
             ]);
+
         let log = self.directory.path().join("kube-apiserver.log");
         self.server = Some(Daemon::start(&mut command, &log)?);
         let is_ready = || Ok(works(self.kubectl().args(["get", "--raw", "/readyz"])));

@@ -54,17 +54,21 @@ pub(super) fn run(program: &Path) -> Result<()> {
 pub(crate) fn run_isolated(program: &Path) -> Result<()> {
     let routes = read(Command::new("ip").arg("route"))?;
     ensure!(routes.is_empty(), "run `cargo xtask kubernetes` instead");
+
     let server = ApiServer::start()?;
     server.apply(SETUP)?;
     create_network(server.port)?;
+
     let release = Release { server };
     release.helm(&["lint", "--strict", "--set=image=roundsman"], &json!({}))?;
     ensure!(release.helm(&["install", NAME], &json!({})).is_err());
     release.helm(&["install", "--set=image=roundsman", NAME], &json!({}))?;
     let keys = release.files("secret", NAME)?;
+
     invalid_values_are_rejected(&release)?;
     permissions_follow_the_config(&release)?;
     optional_objects_are_valid(&release)?;
+
     let mut cluster = Cluster {
         release,
         program,
@@ -75,6 +79,7 @@ pub(crate) fn run_isolated(program: &Path) -> Result<()> {
         cluster.release.files("secret", NAME)? == keys,
         "the keys changed"
     );
+
     let result = cluster.run(&keys[0].1);
     for pod in cluster.pods.iter().filter(|_| result.is_err()) {
         eprintln!("{}: {}\n{}", pod.name, pod.get("/v1/members"), pod.log());
@@ -122,6 +127,7 @@ fn permissions_follow_the_config(release: &Release) -> Result<()> {
         (json!({ "config": { "discover": discover } }), &slices, &[]),
         (json!({}), &[], &[]),
     ];
+
     for (values, own, shop) in cases {
         release.upgrade(&values)?;
         for (namespace, resources) in [(NAMESPACE, own), ("shop", shop)] {
@@ -132,6 +138,7 @@ fn permissions_follow_the_config(release: &Release) -> Result<()> {
                 "{values} in {namespace}: {found:?}"
             );
         }
+
         let pod = &release.get("statefulset", NAME)?["spec"]["template"]["spec"];
         let needs_token = own.len() + shop.len() > 0;
         ensure!(
@@ -201,12 +208,14 @@ impl Cluster<'_> {
         let template = |release: &Release| -> Result<Value> {
             Ok(release.get("statefulset", NAME)?["spec"]["template"].take())
         };
+
         let before = template(&self.release)?;
         self.upgrade(3, "second")?;
         ensure!(
             template(&self.release)? == before,
             "new targets restart the pods"
         );
+
         self.pods[0].sync_volumes(&self.release)?;
         self.wait_for_outage("second")?;
         self.pods[1].start(self.program)?;
@@ -216,6 +225,7 @@ impl Cluster<'_> {
             ensure!(!self.pods.iter().any(is_old), "the old config is back");
             std::thread::sleep(Duration::from_millis(500));
         }
+
         let patch = r#"--patch={"stringData":{"api-token":"rotated"}}"#;
         self.release.kubectl(&["patch", "secret", NAME, patch])?;
         for pod in &mut self.pods {

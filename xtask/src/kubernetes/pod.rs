@@ -89,10 +89,12 @@ impl Pod {
             name: format!("{NAME}-{ordinal}"),
             address: format!("10.244.0.{host}"),
         };
+
         pod.connect(host)?;
         fs::create_dir_all(pod.path("/etc"))?;
         fs::write(pod.path("/etc/host.conf"), "multi on\n")?;
         pod.sync_volumes(release)?;
+
         if pod.spec["automountServiceAccountToken"] == true {
             let account = pod.path("/var/run/secrets/kubernetes.io/serviceaccount");
             let token =
@@ -146,6 +148,7 @@ impl Pod {
             let mode = fs::Permissions::from_mode(u32::try_from(mode)?);
             Ok(fs::set_permissions(path, mode)?)
         };
+
         for mount in items(&self.spec["containers"][0]["volumeMounts"]) {
             let directory = self.path(text(&mount["mountPath"])?);
             fs::create_dir_all(&directory)?;
@@ -162,12 +165,14 @@ impl Pod {
                     release.files("secret", text(&secret["secretName"])?)?,
                 ),
             };
+
             fs::create_dir(directory.join(&version))?;
             for (name, content) in &files {
                 let file = directory.join(&version).join(name);
                 fs::write(&file, content)?;
                 share(&file, source["defaultMode"].as_u64().context("no mode")?)?;
             }
+
             symlink(&version, directory.join("..data_tmp"))?;
             fs::rename(directory.join("..data_tmp"), directory.join("..data"))?;
             for (name, _) in files.iter().filter(|_| self.versions == 1) {
@@ -198,6 +203,7 @@ impl Pod {
             ))
             .arg(format!("KUBERNETES_SERVICE_HOST={API_SERVICE}"))
             .arg("KUBERNETES_SERVICE_PORT=443");
+
         for variable in items(&container["env"]) {
             let value = match variable["valueFrom"]["fieldRef"]["fieldPath"].as_str() {
                 Some("metadata.name") => &self.name,
@@ -208,6 +214,7 @@ impl Pod {
         }
         let arguments = items(&container["args"]).filter_map(Value::as_str);
         command.arg("/roundsman").args(arguments);
+
         let log = self.directory.path().join("log");
         self.container = Some(Daemon::start(&mut command, &log)?);
         Ok(())

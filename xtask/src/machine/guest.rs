@@ -40,6 +40,7 @@ impl Guest {
         let guest = Self {
             tree: folder.join("root"),
         };
+
         let stamp = folder.join("installed");
         let contents = format!("{RELEASE} {PACKAGES}");
         if fs::read_to_string(&stamp).ok().as_ref() != Some(&contents) {
@@ -48,6 +49,7 @@ impl Guest {
             guest.bootstrap()?;
             fs::write(stamp, contents)?;
         }
+
         dist::remove(&guest.tree.join("files"))?;
         fs::create_dir(guest.tree.join("files"))?;
         guest.write("etc/hostname", "machine\n")?;
@@ -145,6 +147,7 @@ impl Disk {
              systemd.mask=haproxy.service systemd.wants=command.service \
              systemd.setenv=\"PASSED={PASSED}\" systemd.setenv=\"COMMAND={command}\""
         );
+
         let mut qemu = Command::new("timeout");
         qemu.args(["--foreground", LIMIT, "qemu-system-x86_64", "-no-reboot"]);
         // Emulation works on every host, including virtual ones, and the scenarios' waits assume its speed.
@@ -158,6 +161,7 @@ impl Disk {
         let image = self.image.display();
         let drive = format!("file={image},format=raw,if=virtio,cache=unsafe");
         qemu.args(["-drive", &drive, "-append", &parameters]);
+
         let (has_ended, lines) = run_and_read(qemu.stdin(Stdio::null()))?;
         ensure!(has_ended, "QEMU failed, or was stopped after {LIMIT}");
         ensure!(

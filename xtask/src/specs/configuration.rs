@@ -38,6 +38,7 @@ impl Configuration {
                 bail!("{name}.cfg: first line must be `\\* must hold` or `\\* must fail: NAME`")
             }
         };
+
         let properties = text
             .lines()
             .filter_map(|line| {
@@ -91,6 +92,7 @@ impl Configuration {
             (Some(name), false) => format!("{name} fails"),
             _ => format!("broke: {}", run.first_error),
         };
+
         Row {
             name: self.name.clone(),
             must: self

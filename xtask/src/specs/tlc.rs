@@ -106,6 +106,7 @@ impl Tlc {
         fs::create_dir_all(&own)?;
         let log_path = scratch.join(format!("{}.txt", check.name));
         let file = File::create(&log_path).with_context(|| log_path.display().to_string())?;
+
         let limit = time_limit(check.config, env::var(LONG_SECONDS).ok().as_deref())?;
         let begun = Instant::now();
         let mut java = self
@@ -118,6 +119,7 @@ impl Tlc {
         let status = wait(&mut java, limit)?;
         let code = status.and_then(|status| status.code());
         let is_timed_out = status.is_none();
+
         let output = String::from_utf8_lossy(&fs::read(&log_path)?).into_owned();
         let _ = fs::remove_dir_all(&own);
         let mut ended = Run::read(&output, code);

@@ -59,6 +59,7 @@ impl Module {
             let file = format!("{name}.tla");
             fs::copy(specs.join(&file), folder.join(&file)).with_context(|| file)?;
         }
+
         let text = format!(
             "---- MODULE {MODULE} ----\nEXTENDS {}\n{}Steps == <<\n{}\n>>\n====\n",
             self.spec,
@@ -69,6 +70,7 @@ impl Module {
             self.steps.join(",\n")
         );
         fs::write(folder.join(format!("{MODULE}.tla")), text)?;
+
         let settings = self
             .constants
             .lines()
@@ -101,6 +103,7 @@ pub(crate) fn module(text: &str) -> Result<Module> {
         !nodes.is_empty() && nodes.iter().all(|node| is_name(node)),
         "node names must contain only letters and digits"
     );
+
     let rest: Vec<(usize, &str)> = lines.collect();
     ensure!(rest.len() <= MOST_STEPS, "more than {MOST_STEPS} steps");
     match kind {
@@ -166,6 +169,7 @@ fn membership(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
         }
         read.push((node, action, row));
     }
+
     let entry = |row: &[Belief<'_>], member: &str| {
         row.iter().find(|belief| belief.0 == member).map_or_else(
             || "None".to_owned(),
@@ -184,6 +188,7 @@ fn membership(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
             cells.join(" [] ")
         )
     });
+
     let constants = format!(
         "    Nodes = {}\n    Suspicions = 100000\n    Crashes = 100000\n    Leaves = 100000\n    \
          Changes = 100000\n    Forgets = 100000\n    Boots = {{0}}\n    Single = TRUE\n    \
@@ -246,6 +251,7 @@ fn store(nodes: &[&str], lines: &[(usize, &str)]) -> Result<Module> {
         let step = store_step(nodes, line, &mut extent).with_context(|| format!("line {at}"))?;
         steps.push(step);
     }
+
     let writes: u64 = extent.sequences.values().sum();
     let keys: Vec<&str> = extent.keys.iter().copied().collect();
     let constants = format!(
@@ -306,6 +312,7 @@ fn store_step<'a>(nodes: &[&str], line: &'a str, extent: &mut Extent<'a>) -> Res
             _ => bail!("unexpected token {word}"),
         }
     }
+
     Ok(format!(
         "[node |-> \"{node}\", action |-> \"{action}\", asks |-> \"{requested}\", vector |-> {}, \
          live |-> {{{}}}, floor |-> {}, closed |-> {}, own |-> {}]",

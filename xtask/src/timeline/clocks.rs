@@ -23,6 +23,7 @@ pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
         }
         return Vec::new();
     }
+
     let orders = orders(lines);
     let mut shifts: BTreeMap<Arc<str>, u64> = BTreeMap::new();
     let nodes: BTreeSet<Arc<str>> = lines.iter().map(|line| Arc::clone(&line.node)).collect();
@@ -33,9 +34,11 @@ pub(super) fn correct(lines: &mut [Line]) -> Vec<String> {
             break;
         }
     }
+
     for line in lines.iter_mut() {
         line.at += shifts.get(&line.node).copied().unwrap_or(0);
     }
+
     let mut notes: Vec<String> = shifts
         .iter()
         .map(|(node, shift)| {
@@ -85,6 +88,7 @@ fn orders(lines: &[Line]) -> Vec<Order> {
             requests.entry(case).or_default().push(line.at);
         }
     }
+
     let mut orders = Vec::new();
     for line in lines.iter().filter(|line| line.is("vote_sent")) {
         let Some(case) = line.text("to").and_then(|by| case(line, by)) else {

@@ -75,6 +75,7 @@ fn parse(text: &str) -> Option<Line> {
     let Some(Value::Object(mut fields)) = whole.remove("fields") else {
         return None;
     };
+
     let mut take = |key| Some(fields.remove(key)?.as_str()?.to_owned());
     let message = take("message").unwrap_or_default();
     let legacy = || {
@@ -87,6 +88,7 @@ fn parse(text: &str) -> Option<Line> {
         )
     };
     let event = take("event").or_else(legacy).unwrap_or_default();
+
     Some(Line {
         at: u64::try_from(at.duration_since(UNIX_EPOCH).ok()?.as_micros()).ok()?,
         node: "".into(),
@@ -181,6 +183,7 @@ impl Line {
             "fault_injected" | "simulated" => "{what}",
             _ => "",
         };
+
         // Every second part is the name of a field.
         let fill = |(at, part): (usize, &str)| match at % 2 {
             0 => part.to_owned(),
@@ -197,6 +200,7 @@ impl Line {
         } else if self.is("target_state_changed") {
             text += &self.because();
         }
+
         match &*self.level {
             "WARN" | "ERROR" => format!("! {text}"),
             _ => text,
