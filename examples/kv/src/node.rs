@@ -335,6 +335,7 @@ impl Node {
                 State::Left => {}
             }
         }
+
         self.dead = dead;
         if self.peers != (live.clone(), frontier.clone()) {
             self.peers = (live.clone(), frontier.clone());

@@ -224,6 +224,7 @@ async fn receive_stream<E: From<Arrival>>(
     if from.ip() != stream.peer_addr()?.ip() {
         return Err(invalid());
     }
+
     loop {
         let Ok(Ok(len)) = timeout(IDLE + CONNECT, stream.read_u32()).await else {
             return Ok(());
@@ -232,10 +233,12 @@ async fn receive_stream<E: From<Arrival>>(
         if len > MESSAGE_MAX {
             return Err(invalid());
         }
+
         // The buffer grows with the received bytes, so that a false length allocates nothing.
         let mut message = Vec::new();
         let mut part = (&mut stream).take(len as u64);
         timeout(IDLE, part.read_to_end(&mut message)).await??;
+
         let arrival = Arrival::new(from, Way::Stream, &message);
         let arrival = arrival.filter(|_| message.len() == len);
         let event = arrival.ok_or_else(invalid)?.into();
@@ -280,6 +283,7 @@ async fn send_stream(
             }
         }
     }
+
     waiting.close();
     while waiting.recv().await.is_some() {
         dropped.one();

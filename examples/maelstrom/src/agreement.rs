@@ -336,6 +336,7 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
         let Role::Leader(progress) = &mut self.role else {
             return;
         };
+
         let mut rpcs = Vec::new();
         for (other, progress) in progress {
             let after = if again {
@@ -353,6 +354,7 @@ impl<C: Clone + Serialize + for<'a> Deserialize<'a>> Agreement<C> {
             };
             rpcs.push((other.clone(), rpc));
         }
+
         for (other, rpc) in rpcs {
             self.send(&other, &rpc);
         }

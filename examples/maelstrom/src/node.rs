@@ -179,6 +179,7 @@ impl Node {
             let text = "this node has had no init yet".to_owned();
             return Err((Code::TEMPORARILY_UNAVAILABLE, text));
         };
+
         let replica = match (&mut named.copy, message.kind()) {
             (_, "echo") => {
                 let echo = field(message, "echo")?;
@@ -191,6 +192,7 @@ impl Node {
             (Copy::Common(ordered), _) => return ordered.submit(now, message).map(|()| None),
             (Copy::Own(replica), _) => replica,
         };
+
         let workload = self.setup.workload;
         let answer = match message.kind() {
             // The store gossips among all nodes; the graph that is offered is not needed.
@@ -215,6 +217,7 @@ impl Node {
             let text = "this node has had its init".to_owned();
             return Err((Code::PRECONDITION_FAILED, text));
         }
+
         let malformed = |text: &str| (Code::MALFORMED_REQUEST, text.to_owned());
         let me = message
             .text("node_id")
@@ -223,6 +226,7 @@ impl Node {
             .as_array()
             .and_then(|all| all.iter().map(|n| n.as_str().map(str::to_owned)).collect());
         let names = names.ok_or_else(|| malformed("node_ids is no list of names"))?;
+
         // Two nodes that were given the same seed still draw different origins.
         let mut rng = Rng::new(self.setup.seed ^ hash64(me.as_bytes()));
         let ids = Ids(Version {
@@ -238,6 +242,7 @@ impl Node {
                 replica.map_err(|text| (Code::MALFORMED_REQUEST, text))?,
             ))
         };
+
         self.named = Some(Named { ids, copy });
         Ok(object(json!({"type": "init_ok"})))
     }
@@ -254,6 +259,7 @@ fn add(
         replica.insert(now, field(message, "element")?);
         return Ok(object(json!({"type": "add_ok"})));
     }
+
     let delta = field(message, "delta")?;
     let delta = delta
         .as_i64()
@@ -263,6 +269,7 @@ fn add(
             "delta is {delta}; a g-counter only grows"
         )));
     }
+
     replica
         .count(now, delta)
         .map_err(|text| (Code::PRECONDITION_FAILED, text))?;

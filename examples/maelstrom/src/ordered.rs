@@ -131,6 +131,7 @@ impl Ordered {
                 ));
             }
         };
+
         let written = matches!(first, Command::Write { .. });
         let pending = Pending {
             message: message.clone(),
@@ -223,6 +224,7 @@ fn next(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
     if message.kind() == "txn" {
         return transact(message, entries);
     }
+
     let name = field(message, "key")?;
     let Some(entry) = entries.first() else {
         let text = format!("key {name} does not exist");
@@ -234,11 +236,13 @@ fn next(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
             json!({"type": "read_ok", "value": value}),
         )));
     }
+
     let (from, to) = (field(message, "from")?, field(message, "to")?);
     if value != *from {
         let text = format!("{name} is {value}, not {from}");
         return Err((Code::PRECONDITION_FAILED, text));
     }
+
     let write = Command::Write {
         seen: [(key(name), entry.revision.0)].into(),
         put: [(key(name), to.to_string())].into(),
@@ -283,6 +287,7 @@ fn transact(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
             done.push(json!(["r", name, list]));
             continue;
         }
+
         match list.as_array_mut() {
             Some(list) => list.push(value.clone()),
             None => *list = json!([value]),
@@ -290,6 +295,7 @@ fn transact(message: &Message, entries: &[Entry]) -> Result<Next, Refusal> {
         put.insert(key, list.to_string());
         done.push(json!(["append", name, value]));
     }
+
     let answer = object(json!({"type": "txn_ok", "txn": done}));
     if put.is_empty() {
         return Ok(Next::Answer(answer));

@@ -60,6 +60,7 @@ pub fn run(mut lab: Lab, program: &Program) -> Result<History, StartError> {
     let start = |i| start(program, i, &sender);
     let nodes: Vec<Running> = (0..lab.plan().nodes).map(start).collect::<Result<_, _>>()?;
     drop(sender);
+
     let begin = Instant::now();
     let clock = || Time(u64::try_from(begin.elapsed().as_micros()).unwrap_or(u64::MAX));
     while !lab.is_finished() {
@@ -75,6 +76,7 @@ pub fn run(mut lab: Lab, program: &Program) -> Result<History, StartError> {
                 Input::Tick
             }
         };
+
         lab.handle(clock(), input);
         while let Some(Output::Deliver(i, message)) = lab.poll() {
             if let Err(TrySendError::Full(_)) = nodes[i].to.try_send(message) {

@@ -51,6 +51,7 @@ impl Replica {
         names.dedup();
         let place = names.iter().position(|name| name == me);
         let place = place.ok_or_else(|| format!("node_ids does not list {me:?} itself"))?;
+
         let id = |place: usize| NodeId(place as u64 + 1);
         let live: Vec<NodeId> = tuning
             .peers(place, names.len())
@@ -64,9 +65,11 @@ impl Replica {
             ..Config::lan(id(place), Origin(rng.word()), rng.word())
         };
         let mut store = Store::new(config, Vec::new()).map_err(|e| e.to_string())?;
+
         let all = (0..names.len()).filter(|i| *i != place).map(id);
         let frontier = all.collect();
         store.handle(now, Input::Peers { live, frontier });
+
         Ok(Self {
             store,
             streams: Streams::new(rng.word()),
@@ -99,6 +102,7 @@ impl Replica {
         let Some(Ok(bytes)) = bytes else {
             return false;
         };
+
         let from = NodeId(place as u64 + 1);
         match message.body.get("stream") {
             None => {

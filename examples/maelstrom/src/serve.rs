@@ -78,6 +78,7 @@ pub(crate) fn read_messages(
                 return;
             }
         }
+
         if line.last() != Some(&b'\n') && line.len() as u64 == LINE_MAX {
             give(Err(format!(
                 "a line of more than {LINE_MAX} bytes; giving up"
@@ -87,6 +88,7 @@ pub(crate) fn read_messages(
         if line.trim_ascii().is_empty() {
             continue;
         }
+
         let read = serde_json::from_slice(&line).map_err(|error| {
             let shown = String::from_utf8_lossy(&line[..line.len().min(200)]).into_owned();
             format!("no message ({error}): {}", shown.trim_end())

@@ -104,6 +104,7 @@ impl Consumer {
         let connection = connection.context("cannot connect to the broker")?;
         let channel = request(connection.open_channel(None)).await?;
         let mut messages = subscribe(&channel, work.resource()).await?;
+
         loop {
             let next = tokio::select! {
                 biased;
@@ -114,6 +115,7 @@ impl Consumer {
                 verify_subscription(&channel, work.resource()).await?;
                 continue;
             };
+
             let message = message.context("the broker closed the channel")?;
             let tag = message.deliver.context("no delivery tag")?.delivery_tag();
             // A message that has begun is finished and acknowledged, so a handover repeats nothing.
@@ -121,6 +123,7 @@ impl Consumer {
                 .await?;
             request(channel.basic_ack(BasicAckArguments::new(tag, false))).await?;
         }
+
         // The queue is released when this function returns. By then, the broker must have put the
         // prefetched message back at the head of the queue.
         request(channel.close()).await?;

@@ -195,6 +195,7 @@ fn main() -> ExitCode {
         Command::All(options) => (options, Workload::value_variants().to_vec()),
         Command::Node { workload, tuning } => return node(workload, tuning),
     };
+
     let mut passed = true;
     for workload in workloads {
         match options.run(workload) {

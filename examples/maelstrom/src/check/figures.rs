@@ -73,6 +73,7 @@ pub fn figures(plan: &Plan, history: &History) -> Figures {
         let all = history.operations.iter();
         all.filter(|o| keep(&o.outcome)).count()
     };
+
     let operations = history.operations.len();
     let is_write = |request: &Request| match request {
         Request::Insert(_) | Request::Count(_) | Request::Set(..) | Request::Swap(..) => true,
@@ -87,6 +88,7 @@ pub fn figures(plan: &Plan, history: &History) -> Figures {
     } else {
         Vec::new()
     };
+
     Figures {
         operations,
         writes,
@@ -129,6 +131,7 @@ fn stable_latencies(history: &History) -> Vec<Duration> {
             _ => {}
         }
     }
+
     // The latest read first: the first that misses an element is the last that did.
     reads.sort_by_key(|(invoked, _)| std::cmp::Reverse(*invoked));
     let latency = |(element, known): (&u64, &Time)| {

@@ -152,6 +152,7 @@ fn is_linearizable(uses: &[Use<'_>], answers: usize) -> bool {
         }
     }
     events.sort_unstable();
+
     let mut tester = LinearizabilityTester::new(Register::default());
     let mut responses = 0;
     for (_, is_answer, at) in events {

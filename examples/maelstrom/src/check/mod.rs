@@ -78,11 +78,13 @@ fn availability(plan: &Plan, history: &History) -> Result<String, String> {
     if all == 0 {
         return Err("no operation was started".to_owned());
     }
+
     let share = ratio(done, all);
     let details = format!("{done} of {all} operations answered");
     if share >= plan.availability {
         return Ok(details);
     }
+
     let first = history.operations.iter().find(|o| !is_served(o));
     let why = first.map_or_else(String::new, |o| {
         let why = match &o.outcome {

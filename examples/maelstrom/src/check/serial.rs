@@ -197,6 +197,7 @@ fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, S
         }
         *longest = long.clone();
     }
+
     let mut wrong = Vec::new();
     for (key, order) in &orders {
         let mut seen = BTreeSet::new();
@@ -211,6 +212,7 @@ fn orders(transactions: &[Transaction<'_>]) -> Result<BTreeMap<u64, Vec<u64>>, S
             }
         }
     }
+
     if wrong.is_empty() {
         return Ok(orders);
     }
@@ -272,6 +274,7 @@ impl Reasons {
             if left[start] {
                 continue;
             }
+
             // The current path, with the next edge to try at each vertex.
             let mut way = vec![(start, 0)];
             place[start] = Some(0);
@@ -283,6 +286,7 @@ impl Reasons {
                     continue;
                 };
                 *next += 1;
+
                 if let Some(begin) = place[*to] {
                     let cycle = way[begin..].iter();
                     let cycle = cycle.map(|(at, next)| (*at, self.after[*at][next - 1].1));

@@ -65,16 +65,19 @@ impl<'a> Set<'a> {
             let (got, nodes) = (finals.len(), plan.nodes);
             return Err(format!("{got} of {nodes} nodes answered the final read"));
         }
+
         let seen = self.reads.iter().flat_map(|(_, list)| *list);
         let seen = seen.filter_map(Value::as_u64);
         let mut wanted: BTreeSet<u64> = seen.filter(|e| self.attempted.contains(e)).collect();
         wanted.extend(&self.acknowledged);
+
         let mut lost = Vec::new();
         for (operation, list) in finals {
             let shown: BTreeSet<u64> = list.iter().filter_map(Value::as_u64).collect();
             let missing = wanted.difference(&shown);
             lost.extend(missing.map(|element| format!("{element} on n{}", operation.node)));
         }
+
         if lost.is_empty() {
             let nodes = plan.nodes;
             return Ok(format!("{} elements on all {nodes} nodes", wanted.len()));
@@ -120,12 +123,14 @@ impl<'a> Set<'a> {
             {
                 continue;
             }
+
             for value in *list {
                 *times.entry(value.to_string()).or_default() += 1;
             }
             let many = times.into_iter().filter(|(_, n)| *n > 1);
             twice.extend(many.map(|(v, n)| format!("{v} {n} times on n{}", operation.node)));
         }
+
         if twice.is_empty() {
             return Ok(format!("in {} reads", self.reads.len()));
         }

@@ -210,6 +210,7 @@ impl Clients {
         if message.dest.starts_with('w') {
             return self.seen(node, id, message, history);
         }
+
         let worker = &mut self.workers[node];
         if worker.name != message.dest {
             return; // Too late: that client has given up.
@@ -221,6 +222,7 @@ impl Clients {
             );
             return history.violation(text);
         };
+
         let operation = &mut history.operations[waits.operation];
         operation.completed = now;
         operation.outcome = outcome(&operation.request, self.workload, message);
@@ -301,6 +303,7 @@ fn outcome(request: &Request, workload: Workload, message: &Message) -> Outcome 
             Outcome::Open(format!("error {}: {text}", code.0))
         };
     }
+
     let (kind, field) = match request {
         Request::Echo(_) => ("echo_ok", Some("echo")),
         Request::Generate => ("generate_ok", Some("id")),
@@ -312,6 +315,7 @@ fn outcome(request: &Request, workload: Workload, message: &Message) -> Outcome 
         Request::Swap(..) => ("cas_ok", None),
         Request::Transact(_) => ("txn_ok", Some("txn")),
     };
+
     if message.kind() != kind {
         return Outcome::Open(format!("answered {:?}, not {kind:?}", message.kind()));
     }

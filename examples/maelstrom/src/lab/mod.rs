@@ -273,12 +273,14 @@ impl Lab {
         if !silent.is_empty() && now < until {
             return;
         }
+
         let is_init = matches!(self.phase, Phase::Init(_));
         let what = if is_init { "init" } else { "topology" };
         for node in &silent {
             self.history
                 .violation(format!("n{node} did not answer {what}"));
         }
+
         if !silent.is_empty() {
             self.phase = Phase::Finished;
         } else if is_init && self.plan.workload == Workload::Broadcast {

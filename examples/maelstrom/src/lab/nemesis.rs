@@ -62,6 +62,7 @@ fn cut(names: &[String], rng: &mut Rng) -> Cut {
     for i in (1..shuffled.len()).rev() {
         shuffled.swap(i, index(rng, i + 1));
     }
+
     let half = shuffled.len() / 2;
     let (left, right, both_ways) = match rng.below(4) {
         0 => (&shuffled[..1], &shuffled[1..], true),
@@ -73,6 +74,7 @@ fn cut(names: &[String], rng: &mut Rng) -> Cut {
         ),
         _ => (&shuffled[..half], &shuffled[half..], false),
     };
+
     let mut cut = Cut::new();
     for a in left {
         for b in right {

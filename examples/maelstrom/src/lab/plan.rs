@@ -192,6 +192,7 @@ impl Plan {
                 bounds,
             })
         };
+
         if !(1..=1_000).contains(&self.nodes) {
             return out("nodes", self.nodes.to_string(), "1 to 1000");
         }
