@@ -2,8 +2,8 @@
 //!
 //! A member that is wrongly suspected or declared dead recovers in four steps:
 //!
-//! 1. It receives the claim about itself. Besides gossip and table syncs, every ping to it and every ack to
-//!    one of its pings carries the claim ([`Membership::claim_to_refute`]). Dead members are still pinged
+//! 1. It receives the claim about itself. Besides gossip and table syncs, pings to it and most direct
+//!    acks to its pings carry the claim ([`Membership::claim_to_refute`]). Dead members are still pinged
 //!    ([`Membership::recontact`]), so the claim also reaches them.
 //! 2. It raises its incarnation above that of the claim ([`Membership::refute`]). No other node may do that.
 //! 3. It gossips that it is alive at the new incarnation ([`Membership::announce`]). If the claim came in a

@@ -593,7 +593,7 @@ impl Store {
             let known = &self.known[usize::from(slot)];
             let seen = dots_of(known);
 
-            // A dot outside the final set has reopened the origin.
+            // The origin is closed, unless a dot outside the final set has reopened it.
             if let Some(all) = final_dots_of(known)
                 && all.covers(seen)
             {

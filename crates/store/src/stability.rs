@@ -488,7 +488,7 @@ impl Store {
         self.gc_state = None;
 
         if known.is_closed() {
-            // The new record lists every seen dot, so the origin's other records of dots are redundant.
+            // The new record lists the seen dots, so it replaces the origin's other records of dots.
             known.gone = Seen::default();
             known.gone_written = true;
             self.batch.writes.insert(record::gone_key(origin), None);

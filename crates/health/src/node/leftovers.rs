@@ -71,7 +71,7 @@ impl Node {
         // The other side of a partition, or a revision in transit, may have what is missing here. That only
         // postpones the deletion. If it restarted the wait, frequent joins would prevent it for ever.
         let is_informed = cluster.is_informed() && self.shared.continuity.is_current(now);
-        // Each node waits longer than the one before it, so that usually only one deletes the entries.
+        // The wait grows with the rank, so that usually only one node deletes the entries.
         let delay = LEFTOVERS_TURN * cluster.rank().min(15);
         let kept = is_informed.then_some(LEFTOVERS_KEPT + delay);
         let id_kept = is_informed.then_some(ID_KEPT + delay);

@@ -171,7 +171,7 @@ impl Scheduler {
         let definition = row.scheduled();
         let ignores_phase = Defect::TakeoverWithoutPhase.is_in(cx.defect);
 
-        // A target is *uncovered* if no other node has checked it while this node was restarting.
+        // A target is *uncovered* if no other node can have checked it while this node was restarting.
         let last_start = self.stopped.remove(slot);
         let is_starting = last_start.is_none() && cx.now.since(cx.members().began()) < SILENT_MAX;
         let is_uncovered = cx.is_alone || (is_starting && !cx.cluster.was_covered(slot));

@@ -1,6 +1,6 @@
 //! Decodes messages, and rejects those that are corrupt or exceed a limit.
 //!
-//! Each `get_` function reads what its counterpart in `encode.rs` writes.
+//! It reads what `encode.rs` writes.
 
 use base::Origin;
 use base::wire::{DecodeError as WireError, Reader};

@@ -1,7 +1,7 @@
 //! Encodes messages, and estimates the size of entries.
 //!
-//! Each `put_` function has a `get_` counterpart in `decode.rs`. The disk records use the same
-//! encoding for entries and for sets of dots.
+//! `decode.rs` reads what this file writes. The disk records use the same encoding for entries and
+//! for sets of dots.
 
 use base::Origin;
 use base::wire::Writer;

@@ -11,7 +11,7 @@
 //! 3. The holder asks its work to stop. If the next owner prepares, the holder first waits for that record,
 //!    for at most `prepare_budget` (`must_stop_now`).
 //! 4. Once the work has ended or was abandoned, the holder writes the next owner and a larger fencing token
-//!    into the lock (`releases` in `locks.rs`).
+//!    into the lock (`releases` in `locks.rs`). With `Silence::Wait`, it only frees the lock.
 //! 5. The next owner sees that it holds the lock, and starts the work (`start_or_renew_token`).
 //!
 //! If the lock is free, or its holder was evicted, the next owner acquires it with a write of its own
