@@ -1,0 +1,146 @@
+//! Builds the driver, and loads the stored records and the config into its node.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::SyncSender;
+
+use base::Time;
+use config_reader::secret::SecretFiles;
+use health::{Batch, Dropped, File, Input, Node, Request};
+use probes::{Shared, Workers};
+use transport::Transport;
+
+use super::by_slot::BySlot;
+use super::faults::Faults;
+use super::history::HistoryBuffer;
+use super::prepare::Preparer;
+use super::sections::Sections;
+use super::self_check::SelfCheck;
+use super::shortage::Shortage;
+use super::{
+    AutoReload, Capacity, Dispatcher, Driver, LOG_TARGET, Loader, LocalFile, Message, Urgent,
+    changes, guard, origins,
+};
+use crate::handle::NodeHandle;
+use crate::handle::running::RestartSettings;
+use crate::storage::disk::Disk;
+
+/// What a [`Driver`] is built from.
+pub struct Parts {
+    /// The pure core.
+    pub node: Node,
+    /// Where the driver publishes its state.
+    pub handle: Arc<NodeHandle>,
+    /// The sending end of the driver's own queue.
+    pub queue: SyncSender<Message>,
+    /// The probe threads.
+    pub workers: Workers,
+    /// The state that all probes share.
+    pub shared: Arc<Shared>,
+    /// The store's file.
+    pub disk: Disk,
+    /// The cluster port. A standalone node has none.
+    pub cluster: Option<Transport>,
+    /// The packets that bypass the queue.
+    pub urgent: Arc<Urgent>,
+    /// Sends notifications.
+    pub dispatcher: Dispatcher,
+    /// The sections of this node's config file.
+    pub local: LocalFile,
+    /// The files that the config's secrets were read from.
+    pub secret_files: SecretFiles,
+    /// The config file, if there is one.
+    pub config_path: Option<PathBuf>,
+    /// Reads the config file for a reload.
+    pub loader: Loader,
+    /// Watches the config's files, with `--auto-reload`.
+    pub auto_reload: Option<AutoReload>,
+    /// The settings that the node started with.
+    pub fixed: RestartSettings,
+    /// The limits on concurrent checks.
+    pub capacity: Capacity,
+}
+
+impl Driver {
+    /// Creates the driver and loads the stored records and the config into its node.
+    #[must_use]
+    pub fn new(parts: Parts, records: Vec<health::Record>, file: File) -> Self {
+        let self_check = SelfCheck::new(&file, parts.config_path.as_deref());
+        let guard = guard(&parts.handle);
+        let mut driver = Self {
+            guard,
+            node: parts.node,
+            handle: parts.handle,
+            queue: parts.queue,
+            workers: parts.workers,
+            shared: parts.shared,
+            disk: parts.disk,
+            cluster: parts.cluster,
+            urgent: parts.urgent,
+            responder: None,
+            exit_reason: None,
+            defined: BySlot::default(),
+            held_checks: HashMap::new(),
+            preparer: Preparer::default(),
+            is_leaving: false,
+            jobs: Vec::new(),
+            completed_locally: Vec::new(),
+            current_result: None,
+            waiting: BTreeMap::new(),
+            last_request: Request(0),
+            config_path: parts.config_path,
+            loader: parts.loader,
+            auto_reload: parts.auto_reload,
+            dispatcher: parts.dispatcher,
+            sections: Sections::default(),
+            plan_at: Time::ZERO,
+            fixed: parts.fixed,
+            shortage: Shortage::new(parts.capacity),
+            dropped_at_limit: origins::DroppedMessages::default(),
+            reloading: Vec::new(),
+            reloaded_by: String::new(),
+            loads: VecDeque::new(),
+            is_reading: false,
+            has_reload_failed: false,
+            cause: None,
+            read_again: false,
+            self_check,
+            wall_at: Time::ZERO,
+            too_new_at: Time::ZERO,
+            last_batch: Batch(0),
+            loaded: Batch(0),
+            synced: Batch(0),
+            unconfirmed: VecDeque::new(),
+            unsynced_since: None,
+            disk_checked_at: Time::ZERO,
+            dropped: Dropped::default(),
+            api_refused: 0,
+            history: HistoryBuffer::default(),
+            faults: Faults::default(),
+            subnets_at: Time::ZERO,
+        };
+        driver.faults.secret_files = parts.secret_files;
+        driver.apply_node_settings();
+        driver.update_wall_clock();
+        driver.feed(Input::Restored(records));
+        let unreadable = driver.node.totals().unreadable;
+        driver.handle.meters.store_unreadable.set(unreadable);
+        if unreadable > 0 {
+            tracing::warn!(
+                target: LOG_TARGET,
+                event = "store_records_skipped",
+                records = unreadable,
+                "skipping records in the store file that this version cannot read"
+            );
+        }
+        driver.take_urgent();
+        driver.load_sections(parts.local);
+        let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
+        driver.load(file, Vec::new(), Some(changes::Load::Start));
+        driver.loaded = driver.last_batch;
+        driver.apply_sections();
+        driver.report_load(&[]);
+        driver
+    }
+}
