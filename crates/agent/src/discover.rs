@@ -103,9 +103,10 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
             zone: Arc::clone(&member.zone),
             weight: u32::from(member.weight),
             supports_zones: member.wire >= health::Locations::WIRE,
-            standing: match member.is_draining {
-                true => Standing::Draining,
-                false => Standing::Usable,
+            standing: if member.is_draining {
+                Standing::Draining
+            } else {
+                Standing::Usable
             },
         })
         .collect();
@@ -157,9 +158,10 @@ impl Follower {
         loop {
             let name = &self.discovery.name;
             let is_ready = self.handle.is_ready();
-            let is_owner = match self.discovery.is_per_node() {
-                true => per_node::is_ready(&self.handle),
-                false => is_owner(&self.handle, name),
+            let is_owner = if self.discovery.is_per_node() {
+                per_node::is_ready(&self.handle)
+            } else {
+                is_owner(&self.handle, name)
             };
             // A node that has passed the list on keeps trying, so that it can take it back.
             let is_retrying = self.handle.applied.unreadable().contains_key(name);
@@ -302,10 +304,11 @@ impl Follower {
             targets: self.entries,
             invalid: self.target_errors.len(),
         };
-        match is_owner || is_unserved {
-            true => self.handle.meters.lists().insert(name, listed),
-            false => self.handle.meters.lists().remove(&name),
-        };
+        if is_owner || is_unserved {
+            self.handle.meters.lists().insert(name, listed);
+        } else {
+            self.handle.meters.lists().remove(&name);
+        }
         is_owner || is_unserved
     }
 

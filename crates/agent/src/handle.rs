@@ -179,10 +179,11 @@ impl NodeHandle {
             .warnings
             .write()
             .unwrap_or_else(PoisonError::into_inner);
-        match warnings.is_empty() {
-            true => all.remove(&target),
-            false => all.insert(target, warnings),
-        };
+        if warnings.is_empty() {
+            all.remove(&target);
+        } else {
+            all.insert(target, warnings);
+        }
     }
 
     /// Returns a target's active warnings.
@@ -344,9 +345,10 @@ impl NodeHandle {
             Some(_) => "https",
             None => "http",
         };
-        match address.ip().is_unspecified() {
-            true => format!("{scheme}://{}:{}", self.identity.name, address.port()).into(),
-            false => format!("{scheme}://{address}").into(),
+        if address.ip().is_unspecified() {
+            format!("{scheme}://{}:{}", self.identity.name, address.port()).into()
+        } else {
+            format!("{scheme}://{address}").into()
         }
     }
 
@@ -426,9 +428,10 @@ impl NodeHandle {
         is_forced: bool,
         by: String,
     ) -> Response<Result<Diff, Vec<ConfigError>>> {
-        let cause = match is_forced {
-            true => Cause::Forced,
-            false => Cause::Requested,
+        let cause = if is_forced {
+            Cause::Forced
+        } else {
+            Cause::Requested
         };
         self.call_within(RELOAD_TIMEOUT, |tx| NodeRequest::Reload(cause, by, tx))
             .await

@@ -152,12 +152,13 @@ fn describe(errors: &[String]) -> Option<Arc<str>> {
     let more = (errors.len() > LISTED_MAX).then_some("and more");
     let listed = errors.iter().take(LISTED_MAX).map(String::as_str);
     let text = Vec::from_iter(listed.chain(more)).join("; ");
-    let words = text
-        .split_whitespace()
-        .map(|word| match word.contains("://") {
-            true => health::redact::url(word),
-            false => word.into(),
-        });
+    let words = text.split_whitespace().map(|word| {
+        if word.contains("://") {
+            health::redact::url(word)
+        } else {
+            word.into()
+        }
+    });
     let text = Vec::from_iter(words).join(" ");
     (!errors.is_empty()).then(|| ENVIRONMENT.redact(&text).into())
 }

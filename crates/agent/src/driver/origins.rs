@@ -11,9 +11,10 @@ const REMEDY: &str = "stop any crash loop, then take a backup and follow \"Reset
 
 /// The description of the fault, which begins at half the limit.
 pub(super) fn fault(OriginUsage { count, limit }: OriginUsage) -> Option<String> {
-    let effect = match count < limit {
-        true => "at the limit, nodes that restart can no longer exchange changes",
-        false => "nodes that restart can no longer exchange changes",
+    let effect = if count < limit {
+        "at the limit, nodes that restart can no longer exchange changes"
+    } else {
+        "nodes that restart can no longer exchange changes"
     };
     (count * 2 >= limit).then(|| {
         format!(

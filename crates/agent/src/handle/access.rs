@@ -34,9 +34,10 @@ impl Settings {
     /// Whether reads require credentials. So does a stored value that only a newer release knows.
     #[must_use]
     pub fn closes_reads(&self, items: &ApiItems) -> bool {
-        match self.sets_read() {
-            true => self.readers.is_some(),
-            false => stored(items, "read").is_some_and(|it| it != "open"),
+        if self.sets_read() {
+            self.readers.is_some()
+        } else {
+            stored(items, "read").is_some_and(|it| it != "open")
         }
     }
 }

@@ -115,9 +115,10 @@ impl NodeHandle {
         let answer = tokio::time::timeout(timeout, delivery).await;
         let answer = answer.unwrap_or_else(|_| {
             let why = format!("no response within {timeout:?}").into();
-            match way.channel.fans_out() && client.may_have_sent() {
-                true => Answer::Doubtful(Vec::new(), why),
-                false => Answer::Lost(why),
+            if way.channel.fans_out() && client.may_have_sent() {
+                Answer::Doubtful(Vec::new(), why)
+            } else {
+                Answer::Lost(why)
             }
         });
         let page = &*subscriber.page;

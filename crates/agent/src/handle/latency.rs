@@ -143,9 +143,10 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
     }
     let mut probed = Vec::with_capacity(rows.len());
     for &row in rows {
-        match row.is_overall() {
-            true => probed.extend(view.zone_rows(row).map(|(_, row)| row)),
-            false => probed.push(row),
+        if row.is_overall() {
+            probed.extend(view.zone_rows(row).map(|(_, row)| row));
+        } else {
+            probed.push(row);
         }
     }
     let deadline = Instant::now() + timeout;

@@ -32,9 +32,10 @@ impl NodeHandle {
     /// This node's statistics of `row`. An overall row has none, even if it had before `each` was set.
     #[must_use]
     pub fn reading(&self, row: &Row) -> Reading {
-        match row.is_overall() {
-            true => Reading::default(),
-            false => self.statistics.read(row.slot),
+        if row.is_overall() {
+            Reading::default()
+        } else {
+            self.statistics.read(row.slot)
         }
     }
 

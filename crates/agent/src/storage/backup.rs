@@ -169,9 +169,10 @@ fn number(from: &mut impl Read) -> io::Result<u32> {
 fn bytes(from: &mut impl Read, length: u32) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     from.take(u64::from(length)).read_to_end(&mut bytes)?;
-    match bytes.len() == length as usize {
-        true => Ok(bytes),
-        false => Err(ErrorKind::UnexpectedEof.into()),
+    if bytes.len() == length as usize {
+        Ok(bytes)
+    } else {
+        Err(ErrorKind::UnexpectedEof.into())
     }
 }
 
@@ -182,9 +183,10 @@ fn read_trailer(mut from: Hashing<impl Read>, count: u64) -> io::Result<()> {
     let mut sum = [0; SHA256_OUTPUT_LEN];
     from.inner.read_exact(&mut sum)?;
     let is_over = from.inner.read(&mut [0])? == 0;
-    match is_over && u64::from_be_bytes(counted) == count && sum == expected.as_ref() {
-        true => Ok(()),
-        false => Err(ErrorKind::InvalidData.into()),
+    if is_over && u64::from_be_bytes(counted) == count && sum == expected.as_ref() {
+        Ok(())
+    } else {
+        Err(ErrorKind::InvalidData.into())
     }
 }
 

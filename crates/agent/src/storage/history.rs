@@ -194,15 +194,15 @@ impl HistoryHandle {
                 targets: targets.collect(),
                 slices: slices.clone(),
             };
-            let batch = match all.silent.contains(me) {
-                true => HistoryResponse::default(),
-                false => self
-                    .query(question)
+            let batch = if all.silent.contains(me) {
+                HistoryResponse::default()
+            } else {
+                self.query(question)
                     .await
                     .unwrap_or_else(|| HistoryResponse {
                         histories: Vec::new(),
                         silent: vec![Arc::clone(me)],
-                    }),
+                    })
             };
             all.silent.extend(batch.silent);
             let mut histories = batch.histories.into_iter();

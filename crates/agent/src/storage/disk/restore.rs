@@ -184,9 +184,10 @@ fn fill(
             }
             _ => waiting.push(renumbered(pair, origin)),
         }
-        match waiting.len() < AT_ONCE {
-            true => Ok(()),
-            false => insert(&database, &mut waiting),
+        if waiting.len() < AT_ONCE {
+            Ok(())
+        } else {
+            insert(&database, &mut waiting)
         }
     })?;
     let kept = salvage.map(Salvage::into_records);

@@ -91,10 +91,10 @@ fn settle_conversion(path: &Path) -> PathBuf {
     }
     let converted = path.with_extension(CONVERTED);
     // Neither file usually exists.
-    let _ = match converted.exists() && Format::of(&mut HistoryFile::open(path)) == Ok(Format::One)
-    {
-        true => fs::rename(converted, path.with_extension(MIGRATING)),
-        false => fs::remove_file(converted),
+    let _ = if converted.exists() && Format::of(&mut HistoryFile::open(path)) == Ok(Format::One) {
+        fs::rename(converted, path.with_extension(MIGRATING))
+    } else {
+        fs::remove_file(converted)
     };
     let _ = fs::remove_file(sum);
     path.to_owned()

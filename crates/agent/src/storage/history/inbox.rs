@@ -95,10 +95,11 @@ impl Inbox {
     /// Drops the message if its queue is full. The sender repeats it or reports a partial result.
     pub(super) fn receive(&self, from: Arc<str>, bytes: Vec<u8>) {
         let queues = &mut *self.lock();
-        let (queue, max) = match Message::is_read(&bytes) {
-            true => (&mut queues.reads, READS_MAX),
+        let (queue, max) = if Message::is_read(&bytes) {
+            (&mut queues.reads, READS_MAX)
+        } else {
             // The other half is reserved for local commands.
-            false => (&mut queues.others, OTHERS_MAX / 2),
+            (&mut queues.others, OTHERS_MAX / 2)
         };
         if queue.len() < max && queues.bytes < BYTES_MAX {
             queues.bytes += bytes.len();
@@ -151,9 +152,10 @@ impl Inbox {
         queues.is_turn_of_reads ^= true;
         let reads_first = queues.is_turn_of_reads;
         let Queues { reads, others, .. } = &mut *queues;
-        let command = match reads_first {
-            true => reads.pop_front().or_else(|| others.pop_front()),
-            false => others.pop_front().or_else(|| reads.pop_front()),
+        let command = if reads_first {
+            reads.pop_front().or_else(|| others.pop_front())
+        } else {
+            others.pop_front().or_else(|| reads.pop_front())
         };
         if let Some(Command::Received(_, bytes)) = &command {
             queues.bytes -= bytes.len();

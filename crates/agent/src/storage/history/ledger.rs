@@ -98,9 +98,10 @@ pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> 
             chown(path, Some(owner.uid()), Some(owner.gid()))?;
         }
     }
-    match is_written {
-        true => files.sync().map(|()| added),
-        false => Err(io::Error::other("the ledger cannot be written")),
+    if is_written {
+        files.sync().map(|()| added)
+    } else {
+        Err(io::Error::other("the ledger cannot be written"))
     }
 }
 

@@ -86,12 +86,11 @@ impl StagedHistory {
             return Ok(RestoredHistory::NotInBackup);
         }
         let sources = self.sources();
-        let restored = match sources.is_empty() {
-            true => RestoredHistory::Copied,
-            false => {
-                let merged = self.merge(&sources, now)?;
-                RestoredHistory::Merged(sources, merged)
-            }
+        let restored = if sources.is_empty() {
+            RestoredHistory::Copied
+        } else {
+            let merged = self.merge(&sources, now)?;
+            RestoredHistory::Merged(sources, merged)
         };
         self.file.sync_all()?;
         Ok(restored)

@@ -117,9 +117,10 @@ impl Worker {
                 is_leaving: self.is_leaving,
             }));
             self.report(before.totals, totals);
-            wake_at = match is_current && totals.is_ready {
-                true => self.verify_at,
-                false => self.layout_at.max(self.now + LAYOUT_EVERY),
+            wake_at = if is_current && totals.is_ready {
+                self.verify_at
+            } else {
+                self.layout_at.max(self.now + LAYOUT_EVERY)
             };
             wake_at = self
                 .history
