@@ -123,6 +123,7 @@ pub fn require_targets<'d>(
     let Some(oldest) = members.map(wire_of).min() else {
         return Ok(());
     };
+
     let feature = |target: &Definition| Feature::Target(target.wire_version());
     let Some(target) = definitions
         .into_iter()
@@ -130,6 +131,7 @@ pub fn require_targets<'d>(
     else {
         return Ok(());
     };
+
     let needs = |from: &Locations| from.wire_version() > oldest;
     let is_probe_known = health::probe_wire_version(target.probe.tag()) <= Some(oldest);
     let part =
@@ -140,6 +142,7 @@ pub fn require_targets<'d>(
         } else {
             "the probe"
         };
+
     let (name, _) = split_zone(&target.name);
     require(view, feature(target), &format!("{part} of target '{name}'"))
 }
@@ -164,6 +167,7 @@ pub fn require_sink(view: &View, name: &str, settings: &Value) -> Result<(), Str
         let subject = format!("the filter 'urlencode' of sink '{name}'");
         require(view, Feature::SinkSettings, &subject)?;
     }
+
     let Some(pointer) = SINK_SETTINGS
         .iter()
         .find(|it| settings.pointer(it).is_some())

@@ -61,14 +61,17 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
             tasks.spawn(sweep(Arc::clone(handle), lists));
         }
         tasks.spawn(per_node::sweep(Arc::clone(handle)));
+
         while Arc::ptr_eq(&settings, &handle.settings.load())
             && Arc::ptr_eq(&lists, &handle.applied.lists.load())
         {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
+
         // The config changed. The new tasks repeat any write that is canceled here.
         tasks.shutdown().await;
         handle.meters.lists().clear();
+
         let lists = handle.applied.lists.load_full();
         let is_usable = |name: &Arc<str>| lists.usable.iter().any(|list| list.name == *name);
         handle
@@ -91,6 +94,7 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
     let Some(cluster_view) = view.cluster_view() else {
         return true;
     };
+
     let members = cluster_view.members.iter();
     // Any node can delete the targets of a list that was removed.
     let item = handle.applied.get(DISCOVER, list);
@@ -110,6 +114,7 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
             },
         })
         .collect();
+
     let first = order(&format!("discover/{list}"), &members)
         .into_iter()
         .next();
@@ -163,6 +168,7 @@ impl Follower {
             } else {
                 is_owner(&self.handle, name)
             };
+
             // A node that has passed the list on keeps trying, so that it can take it back.
             let is_retrying = self.handle.applied.unreadable().contains_key(name);
             if is_owner || is_retrying {
@@ -177,6 +183,7 @@ impl Follower {
                     self.set_error(None);
                 }
             }
+
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -189,6 +196,7 @@ impl Follower {
             .unwrap_or_else(|| self.handle.clock.wall());
         self.failing_since = update.error.as_ref().map(|_| since);
         self.log_fetch_error(update.error);
+
         if let Some(listing) = update.listing {
             if !listing.is_partial || listing.entries() > 0 {
                 self.entries = listing.entries();
@@ -198,10 +206,12 @@ impl Follower {
             }
             self.listing = Some(listing);
         }
+
         let is_responsible = self.report(is_owner);
         if is_responsible && now >= self.next_write {
             self.apply(now, is_owner).await;
         }
+
         let error = self
             .fetch_error
             .as_ref()
@@ -299,6 +309,7 @@ impl Follower {
             Some(error) => applied.unreadable().insert(Arc::clone(&name), error),
             None => applied.unreadable().remove(&name),
         };
+
         let listed = DiscoveryMeters {
             is_readable: self.fetch_error.is_none(),
             targets: self.entries,

@@ -87,6 +87,7 @@ pub(super) async fn sweep(handle: Arc<NodeHandle>) {
         if !is_ready(&handle) || !lists.is_applied {
             continue;
         }
+
         // A source that this node cannot use keeps its targets, whose alert then gives the reason.
         let exists = |list: &str| {
             lists.usable.iter().any(|it| *it.name == *list)
@@ -102,6 +103,7 @@ pub(super) async fn sweep(handle: Arc<NodeHandle>) {
             .map(Row::shared_name)
             .collect();
         drop(view);
+
         write::remove(&handle, names).await;
         follow_own_name(&handle).await;
         tokio::time::sleep(Duration::from_mins(10)).await;
@@ -122,6 +124,7 @@ async fn follow_own_name(handle: &NodeHandle) {
     let rows = view
         .rows(None)
         .take_while(|_| view.cluster_view().is_none());
+
     for name in Vec::from_iter(rows.filter(is_outdated).map(Row::shared_name)) {
         let current = handle.view.load().get(&name).map(Row::definition);
         if let Some(current) = current.filter(|it| probes::needs_node(&it.probe)) {

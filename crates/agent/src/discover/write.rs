@@ -35,11 +35,13 @@ pub(super) async fn write(
     if changes.is_empty() {
         return Ok(());
     }
+
     let removed = changes
         .iter()
         .filter(|one| matches!(one, Change::Remove(_)));
     let removed = removed.count();
     let changed = changes.len() - removed;
+
     let written = apply_all(handle, changes).await;
     tracing::info!(
         event = "discovery_updated",
@@ -111,6 +113,7 @@ fn changes(handle: &NodeHandle, source: &Discovery, mut defined: Defined) -> Vec
             None => {}
         }
     }
+
     let new = defined.targets.into_values();
     changes.extend(new.map(|new| Change::Define(Box::new(new))));
     changes

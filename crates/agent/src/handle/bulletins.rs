@@ -106,6 +106,7 @@ impl NodeHandle {
         let Some(way) = sinks.iter().find(|it| it.sink.name == subscriber.sink) else {
             return Answer::Refused("the sink is no longer configured".into());
         };
+
         let guard = way.is_restricted.then(|| self.sink_guard());
         let client = Arc::new(HttpClient::new().restricted(guard));
         let origin = self.origin();
@@ -121,6 +122,7 @@ impl NodeHandle {
                 Answer::Lost(why)
             }
         });
+
         let page = &*subscriber.page;
         let sink = &*subscriber.sink;
         let (result, why) = super::deliveries::result_of(&answer);

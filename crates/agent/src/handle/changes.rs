@@ -193,6 +193,7 @@ impl NodeHandle {
                 }
                 answers.push(answer.ok_or(RequestError::Busy)?);
             }
+
             let all = async {
                 for answer in answers {
                     answer.await.map_err(|_| RequestError::Disk)?;
@@ -201,6 +202,7 @@ impl NodeHandle {
             };
             tokio::time::timeout(WAIT, all).await.unwrap_or(Ok(()))
         };
+
         if let Err(error) = stored.await {
             warn(error);
         }
@@ -247,10 +249,12 @@ impl NodeHandle {
     ) -> Vec<Write> {
         let items = self.items.load();
         let at = self.clock.wall();
+
         // The entries of one subject stay in order, whatever the clocks of their nodes say.
         let latest = items.latest_change(subject);
         let latest = latest.and_then(|it| i64::from_str_radix(it.id.split('-').next()?, 16).ok());
         let order = at.0.max(latest.map_or(0, |it| it + 1));
+
         let version = version.map(|it| it.to_string().into_bytes());
         let version = version.filter(|it| it.len() <= ApiItem::CONTENT_MAX);
         let class = match (&version, &*entry.source, &entry.changes[..]) {
@@ -264,6 +268,7 @@ impl NodeHandle {
             class.letter()
         )
         .into();
+
         let by: Arc<str> = entry.by.as_str().into();
         let write = |kind, name: &Arc<str>, content: Option<Vec<u8>>| {
             let section = subject.section(kind).into();
@@ -275,11 +280,13 @@ impl NodeHandle {
             });
             (ItemId { section, name }, item.map(Arc::new))
         };
+
         let mut writes = Vec::new();
         for old in items.excess(subject, class) {
             writes.extend(items.version(old).map(|_| write(VERSIONS, old, None)));
             writes.push(write(ENTRIES, old, None));
         }
+
         let node = self.identity.name.to_string();
         writes.push(write(
             ENTRIES,

@@ -39,6 +39,7 @@ pub(crate) fn writes(
     if deleted.is_empty() {
         return Vec::new();
     }
+
     let write = |page: &Arc<str>| {
         let own = view.notices.iter().filter(|it| it.pages().contains(page));
         let ids = Vec::from_iter(own.map(|it| Value::from(&*it.id)));
@@ -51,6 +52,7 @@ pub(crate) fn writes(
         let name = Arc::clone(page);
         (ItemId { section, name }, item.map(Arc::new))
     };
+
     let is_unused = |page: &&Arc<str>| !view.notices.iter().any(|it| it.pages().contains(page));
     let unused = items
         .section(SECTION)

@@ -141,6 +141,7 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
     if view.cluster_view().is_none() {
         return;
     }
+
     let mut probed = Vec::with_capacity(rows.len());
     for &row in rows {
         if row.is_overall() {
@@ -149,6 +150,7 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
             probed.push(row);
         }
     }
+
     let deadline = Instant::now() + timeout;
     let mut retry_at = Instant::now();
     let began = handle.clock.now();
@@ -163,6 +165,7 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
                 }
             }
         }
+
         {
             let timed_out = &mut handle.latencies.lock().timed_out;
             timed_out.retain(|_, at| began.since(*at) < BACKOFF);
@@ -174,6 +177,7 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
                 return;
             }
         }
+
         let _ = timeout_at(retry_at.min(deadline), updated).await;
     }
 }
@@ -192,6 +196,7 @@ fn missing<'a>(
         if row.state() == State::Paused || measured_here(handle, row).is_some() {
             continue;
         }
+
         let entry = cache.entries.get(&key(row.name())).unwrap_or(&empty);
         // A new owner has no latency before its first check. The previous owner is usually next in
         // the order.
@@ -253,6 +258,7 @@ fn respond(
     let mut expiries = Writer::new();
     let mut results = Writer::new();
     entries.number(request.number()?);
+
     while !request.is_empty() && entries.len() + expiries.len() + results.len() <= MESSAGE_BYTES {
         let name = request.text()?;
         let row = view.find(name);
@@ -261,15 +267,18 @@ fn respond(
             let row = row.filter(|_| reading.last.is_some());
             results.number(row.map_or(0, |row| Recent::of(&handle.statistics.recent(row.slot)).0));
         }
+
         let latency = reading.last.map(|last| last.latency);
         let expiry = reading.cert_expiry.or(reading.domain_expiry);
         if let Some(expiry) = expiry.filter(|_| split_zone(name).1.is_some()) {
             expiries.number(key(name));
             expiries.signed(expiry.0);
         }
+
         entries.number(key(name));
         entries.number(latency.map_or(0, |latency| latency.as_micros() as u64 + 1));
     }
+
     let mut w = Writer::new();
     w.field_bytes(RESPONSE, &entries.finish());
     if !expiries.is_empty() {
@@ -297,16 +306,19 @@ fn store(
             _ => {}
         }
     }
+
     let rank = usize::from(response.number()? > 0);
     let expires = handle.clock.now() + MAX_AGE;
     let mut cache = handle.latencies.lock();
     cache.timed_out.remove(from);
+
     // This bounds the entries of deleted targets.
     let view = handle.view.load();
     if cache.entries.len() > (view.len() + view.zone_checks(None).len()) * 2 + 1_000 {
         cache.entries.clear();
         cache.expiries.clear();
     }
+
     while !response.is_empty() {
         let key = response.number()?;
         let micros = response.number()?.checked_sub(1);
@@ -315,6 +327,7 @@ fn store(
         } else {
             results.number()?
         };
+
         if micros.is_some() {
             cache.expiries.remove(&key);
             cache.entries.entry(key).or_default().recent = Recent(recent);
@@ -330,11 +343,13 @@ fn store(
             handle.clock.now()
         };
     }
+
     while !expiries.is_empty() {
         let key = expiries.number()?;
         let expiry = Wall(expiries.signed()?);
         cache.expiries.insert(key, expiry);
     }
+
     handle.latencies.updated.notify_waiters();
     Ok(())
 }

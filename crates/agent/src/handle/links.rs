@@ -49,6 +49,7 @@ impl MemberLink {
         if member_view.name == cluster_view.me || !is_live(member_view) {
             return None;
         }
+
         let link = handle.meters.traffic.link(member_view.address)?;
         let via = match link.route {
             Route::Relay(address) => {
@@ -215,6 +216,7 @@ fn store(
         let transport = r.number()?;
         let via = r.text()?;
         let rtt = r.number()?;
+
         let index = transport.checked_sub(1);
         let reach = match index.map(|index| TRANSPORTS.get(index as usize)) {
             None => Reach::Unreachable,
@@ -226,12 +228,14 @@ fn store(
             // A transport of a later release.
             Some(None) => continue,
         };
+
         // Only the names of members are kept, which bounds the cache.
         if let Ok(at) = cluster.members.binary_search_by(|it| (*it.name).cmp(name)) {
             let pair = (Arc::clone(from), Arc::clone(&cluster.members[at].name));
             cache.reports.insert(pair, (now, reach));
         }
     }
+
     cache.awaited.retain(|peer| peer != from);
     handle.peer_links.updated.notify_waiters();
     Ok(())

@@ -79,6 +79,7 @@ pub fn write(
     let mut out = Hashing::new(out);
     out.write_all(HEAD)?;
     out.write_all(format!("{format}\n").as_bytes())?;
+
     let mut count = 0_u64;
     for record in records {
         let (key, value) = record?;
@@ -89,6 +90,7 @@ pub fn write(
         }
         count += 1;
     }
+
     out.write_all(&END.to_be_bytes())?;
     out.write_all(&count.to_be_bytes())?;
     let sum = out.sum.finish();

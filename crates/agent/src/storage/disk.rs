@@ -227,18 +227,21 @@ impl Writer {
             self.inbox.wait(RETRY, |it| it.last != seen);
             self.inbox.wait(pacer.delay(now()), |it| it.urgent > seen);
             std::thread::sleep(GROUP);
+
             let before = seen;
             let (is_closed, readers) = self.take(&mut seen);
             let is_idle = self.pending.is_empty() && self.store.database.is_some();
             if seen == before && is_idle && readers.is_empty() && !is_closed {
                 continue;
             }
+
             if !is_idle {
                 pacer.charge(now(), self.pending.len());
             }
             // The last attempt must not wait for the pause after a failure.
             self.failed_at.take_if(|_| is_closed);
             self.commit();
+
             self.serve_snapshots(readers);
             // Report even a failed commit, so that a failing disk cannot hide an outage from
             // readers.
@@ -279,6 +282,7 @@ impl Writer {
         if is_idle || is_too_soon {
             return;
         }
+
         let began = Instant::now();
         // The database may panic on corrupt data, which is treated as an error.
         let tried = catch_unwind(AssertUnwindSafe(|| self.try_commit()));
@@ -287,6 +291,7 @@ impl Writer {
         self.failed_at = tried.is_err().then(Instant::now);
         // Back off, so that failing rewrites of a large file do not saturate the disk.
         self.pause = RETRY.max(began.elapsed() * 10);
+
         match tried {
             Ok(()) => {
                 self.pending.clear();

@@ -108,6 +108,7 @@ impl HistoryHandle {
             at: clock.now(),
             ..Progress::default()
         }));
+
         let me = context
             .upgrade()
             .map(|it| Arc::clone(it.name()))
@@ -194,6 +195,7 @@ impl HistoryHandle {
                 targets: targets.collect(),
                 slices: slices.clone(),
             };
+
             let batch = if all.silent.contains(me) {
                 HistoryResponse::default()
             } else {
@@ -205,6 +207,7 @@ impl HistoryHandle {
                     })
             };
             all.silent.extend(batch.silent);
+
             let mut histories = batch.histories.into_iter();
             for row in rows {
                 let mut periods = histories.next().unwrap_or_default();

@@ -23,6 +23,7 @@ pub(crate) fn transition(event: &Event) {
             "target changed state in one zone"
         );
     }
+
     tracing::info!(
     target: "roundsman", event = "target_state_changed",
             name,
@@ -276,6 +277,7 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
         (target, None) => target.to_owned(),
     };
     let first = Vec::from_iter(first.iter().map(label)).join(" ");
+
     if is_taken {
         tracing::info!(
             event = "targets_acquired",

@@ -236,11 +236,13 @@ impl Entry {
         if !matches!(result, CheckResult::Inconclusive(_)) || keeps_state {
             self.checked_at.store(at.0, Relaxed);
         }
+
         for (place, micros) in self.phases.iter().zip(outcome.phases.0) {
             place.store(micros, Relaxed);
         }
         self.http_status
             .store(outcome.http_status.unwrap_or(0), Relaxed);
+
         if let Some(expiry) = outcome.expiry() {
             let word = expiry.at.0 << 1 | i64::from(expiry.of == Asset::Domain);
             self.expiry.store(word, Relaxed);
@@ -248,17 +250,20 @@ impl Entry {
             // The earlier date may be that of the name before an edit.
             self.expiry.store(0, Relaxed);
         }
+
         let bits = outcome
             .address
             .map_or(0, |address| to_v6(address).to_bits());
         self.address[0].store((bits >> 64) as u64, Relaxed);
         self.address[1].store(bits as u64, Relaxed);
+
         if outcome.tls_fallback.is_some() || self.tls_fallback.load().is_some() {
             self.tls_fallback.store(outcome.tls_fallback.clone());
         }
         if outcome.detail.is_some() || self.detail.load().is_some() {
             self.detail.store(outcome.detail.clone().map(Arc::new));
         }
+
         let written = usize::from(self.written.load(Relaxed));
         let micros = u32::try_from(outcome.phases.total().as_micros()).unwrap_or(u32::MAX);
         self.recent[written % RECENT].store(pack(wall, result), Relaxed);

@@ -126,6 +126,7 @@ fn open_checked(path: &Path) -> Result<(Store, Vec<Record>), OpenError> {
     // An unfinished rewrite means that the previous process did not trust the file.
     let is_suspect = store.new_path().exists();
     store.syncs.has_failed.store(is_suspect, Relaxed);
+
     let (database, records) = match store.open().and_then(checked) {
         Ok((database, records)) => (Some(database), records),
         Err(error) if is_unwritable(&error) => {
@@ -136,6 +137,7 @@ fn open_checked(path: &Path) -> Result<(Store, Vec<Record>), OpenError> {
         }
         Err(error) => return Err(explain(path, &error)),
     };
+
     if let Some(database) = database {
         // Targets created through the API may contain passwords.
         let owner_only = std::fs::Permissions::from_mode(0o600);
@@ -238,6 +240,7 @@ impl Store {
         let owner_only = std::fs::Permissions::from_mode(0o600);
         std::fs::set_permissions(new_path, owner_only)?;
         begin(&new)?;
+
         let from = old.begin_read()?.open_table(RECORDS)?;
         let mut rows = from.iter()?.peekable();
         while rows.peek().is_some() {
@@ -251,6 +254,7 @@ impl Store {
             }
             write.commit()?;
         }
+
         std::fs::rename(new_path, &self.path)?;
         // A rename is durable only after the directory is synced.
         let directory = self

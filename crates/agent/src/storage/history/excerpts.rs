@@ -42,6 +42,7 @@ impl Excerpts {
         let none = BTreeSet::new();
         let wanted = timelines.selected().unwrap_or(&none);
         let end = status.ends.get(&month).copied().unwrap_or_default();
+
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let earlier = all.remove(&month);
         let room = RECORDS_MAX.saturating_sub(all.values().map(|it| it.excerpt.held()).sum());
@@ -49,6 +50,7 @@ impl Excerpts {
             Some(kept) if kept.has(wanted) => kept,
             earlier => Kept::next_pass(month, earlier, wanted, room, now),
         };
+
         let mut result = Ok(());
         kept.excerpt.add(std::iter::from_fn(|| {
             let piece = (kept.end < end).then(|| read(month, kept.end))?;
@@ -59,6 +61,7 @@ impl Excerpts {
         if result.is_ok() {
             timelines.add_excerpt(&kept.excerpt, &status.marks);
         }
+
         if kept.excerpt.held() <= room {
             all.insert(month, kept);
         }

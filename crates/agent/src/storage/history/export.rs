@@ -24,6 +24,7 @@ impl HistoryHandle {
         let mut remote = view.all_rows().filter(move |row| {
             view.cluster_view().is_some() && replicas.of(row).all(|node| node != me)
         });
+
         let mut export = Export::START;
         std::iter::from_fn(move || {
             let now = self.inbox.get()?.clock.wall();
@@ -38,6 +39,7 @@ impl HistoryHandle {
             if let Some(piece) = piece {
                 return Some(Ok(piece));
             }
+
             let rows: Vec<&Row> = remote.by_ref().take(Export::TARGETS).collect();
             if rows.is_empty() {
                 return None;

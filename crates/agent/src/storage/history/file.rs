@@ -30,6 +30,7 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
     let mut pages = HistoryFile::open(path);
     let open = |pages: HistoryFile| History::new(Box::new(pages), wall, seed);
     let beside = || HistoryFile::open(&path.with_extension(MIGRATING));
+
     let replacement = match Format::of(&mut pages) {
         // The first write follows the creation at once, so an empty file was truncated.
         Ok(Format::Current) if pages.file.is_some() && pages.size() == 0 => pages,
@@ -52,6 +53,7 @@ pub(super) fn load(path: &Path, wall: Wall, seed: u64) -> (History, bool) {
         // A file that cannot be read now must not be overwritten.
         Ok(Format::Unknown) | Err(Broken) => beside(),
     };
+
     let mut history = open(replacement);
     history.lost_file();
     (history, false)

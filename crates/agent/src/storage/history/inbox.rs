@@ -145,10 +145,12 @@ impl Inbox {
             .arrived
             .wait_timeout_while(self.lock(), timeout, is_empty);
         let (mut queues, _) = waited.unwrap_or_else(PoisonError::into_inner);
+
         if let Some((at, notes)) = queues.notes.pop_front() {
             queues.note_count -= notes.len() + 1;
             return (at, Some(Command::Notes(notes)));
         }
+
         queues.is_turn_of_reads ^= true;
         let reads_first = queues.is_turn_of_reads;
         let Queues { reads, others, .. } = &mut *queues;

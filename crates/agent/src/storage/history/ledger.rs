@@ -82,6 +82,7 @@ pub fn at_rest(directory: &Path) -> impl Iterator<Item = io::Result<Vec<u8>>> + 
 pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> {
     let files = Files::in_directory(directory);
     let mut archive = Archive::open(Box::new(files.clone()));
+
     let mut added = 0;
     let read = backup::read(backup, |(key, chunks)| {
         if key == LEDGER {
@@ -91,6 +92,7 @@ pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> 
     });
     read.map_err(io::Error::other)?;
     let is_written = archive.flush();
+
     // A restore often runs as root while the node does not.
     let owner = fs::metadata(directory)?;
     for path in files.paths() {
@@ -98,6 +100,7 @@ pub(crate) fn restore(directory: &Path, backup: impl Read) -> io::Result<usize> 
             chown(path, Some(owner.uid()), Some(owner.gid()))?;
         }
     }
+
     if is_written {
         files.sync().map(|()| added)
     } else {

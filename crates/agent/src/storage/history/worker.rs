@@ -63,11 +63,13 @@ impl Worker {
             tracing::error!(event = "history_lost", path = %path.display(), "the history file is missing, although this node has run before; earlier response times are lost unless other nodes have them or a backup is restored");
             history.lost_file();
         }
+
         let mut ledger = Ledger::new(me, Box::new(Files::in_directory(directory)));
         for month in ledger.archive().damaged() {
             tracing::error!(event = "ledger_damaged", %month, "records of this month are missing; reports mark the affected targets until a peer or a backup replaces them");
         }
         history.keep_ledger(ledger);
+
         Self {
             history,
             path,
@@ -97,18 +99,21 @@ impl Worker {
             let Some(context) = context.upgrade() else {
                 return;
             };
+
             // Notes arrive every second, and at once after a pause or another change of state.
             let has_notes = matches!(command, Some(Command::Notes(_)));
             match command {
                 Some(command) => self.execute(command),
                 None => self.feed(Input::Tick),
             }
+
             let is_current = self.lay_out(&*context);
             self.report_running(&*context);
             if has_notes && context.is_checking() {
                 self.feed(Input::Targets(context.view()));
             }
             self.maintain_file();
+
             let totals = self.history.totals();
             self.share(shared);
             let before = shared.progress.swap(Arc::new(Progress {
@@ -117,6 +122,7 @@ impl Worker {
                 is_leaving: self.is_leaving,
             }));
             self.report(before.totals, totals);
+
             wake_at = if is_current && totals.is_ready {
                 self.verify_at
             } else {
@@ -255,6 +261,7 @@ impl Worker {
         if after.damaged > before.damaged {
             tracing::error!(event = "history_damaged", %path, blocks = after.damaged - before.damaged, "the history file is damaged; all other blocks remain in use; check the disk");
         }
+
         match (before.has_gap, after.has_gap) {
             (false, true) => {
                 tracing::warn!(event = "history_missing", %path, "history is missing; earlier response times are lost until a peer or a backup replaces it")
@@ -264,9 +271,11 @@ impl Worker {
             }
             _ => {}
         }
+
         if before.unwritten > 0 && after.unwritten == 0 {
             tracing::info!(event = "history_recovered", %path, "the history file is writable again");
         }
+
         if after.is_ready && !before.is_ready && after.incoming > 0 {
             tracing::warn!(
                 event = "history_copy_timeout",
@@ -274,6 +283,7 @@ impl Worker {
                 "copying history from peers timed out; the node reports ready and keeps copying"
             );
         }
+
         match after.clock_offset_ms {
             offset if offset == before.clock_offset_ms => {}
             0 => tracing::info!(
