@@ -51,6 +51,7 @@ impl LocalFile {
         let windows = config.alerting.windows.iter().cloned().map(Box::new);
         let lists = config.discover.iter().flat_map(|lists| lists.iter());
         let pages = config.status_pages.iter().cloned();
+
         // A valid config has one item for each of them, in the same order.
         let ids = |section| config.shared.items(section).iter().map(Item::id);
         let resolved = ids(ALERTS)
@@ -59,6 +60,7 @@ impl LocalFile {
             .chain(ids(DISCOVER).zip(lists.cloned().map(Box::new).map(Resolved::List)))
             .chain(ids(STATUS_PAGE).zip(config.status_page.clone().map(Resolved::Page)))
             .chain(ids(STATUS_PAGES).zip(pages.map(Resolved::Page)));
+
         Self {
             file: Arc::new(LoadedFile {
                 outline: config.outline.clone(),
@@ -103,6 +105,38 @@ pub(super) struct Sections {
     pub(super) elsewhere: Vec<Arc<str>>,
 }
 
+/// An item of another node's file, which this node must resolve with its own secrets.
+struct ForeignItem {
+    section: Arc<str>,
+    item: Item,
+    /// Whether its references to secrets must first be checked against this node's file.
+    needs_check: bool,
+}
+
+impl ForeignItem {
+    fn resolve(&self, local: &LocalFile) -> Result<Resolved, String> {
+        let shared = &local.file.shared;
+        if self.needs_check {
+            shared.check_references(&self.section, &self.item)?;
+        }
+        let env = |name: &str| std::env::var(name).ok();
+        shared.resolve(&self.section, &self.item, local.exec, &env)
+    }
+}
+
+/// Resolves the items, and adds the secret files that each one reads to those `known` for it.
+fn resolve_all(foreign: Vec<ForeignItem>, local: &LocalFile, mut known: Files) -> (Results, Files) {
+    let mut results = Results::new();
+    let mut files_by_item = Files::new();
+    for foreign_item in foreign {
+        let id = foreign_item.item.id();
+        let mut files = known.remove(&id).unwrap_or_default();
+        results.insert(id, files.record(|| foreign_item.resolve(local)));
+        files_by_item.insert(id, files);
+    }
+    (results, files_by_item)
+}
+
 fn items(section: Option<&Arc<Section>>) -> &[Item] {
     section.map_or(&[], |section| &section.items)
 }
@@ -112,9 +146,12 @@ impl Sections {
         self.local = Arc::new(local);
         self.before_load.clone_from(&self.current);
         // A running resolver uses the previous file's secrets and permissions.
-        (self.resolver, self.resolve_at, self.is_changed) = (None, Time::ZERO, true);
+        self.resolver = None;
+        self.resolve_at = Time::ZERO;
+        self.is_changed = true;
     }
 
+    /// Replaces or removes a section. If its items differ, they are resolved again at once.
     pub(super) fn set(&mut self, name: Arc<str>, section: Option<Arc<Section>>) {
         let before = items(self.current.get(&name));
         let after = items(section.as_ref());
@@ -130,9 +167,13 @@ impl Sections {
             );
             self.resolve_at = Time::ZERO;
         }
-        if section.as_ref().map(|it| &it.pending) != self.current.get(&name).map(|it| &it.pending) {
+
+        let pending_before = self.current.get(&name).map(|old| &old.pending);
+        let pending_after = section.as_ref().map(|new| &new.pending);
+        if pending_before != pending_after {
             self.resolve_at = Time::ZERO;
         }
+
         match section {
             Some(section) => self.current.insert(name, section),
             None => self.current.remove(&name),
@@ -200,49 +241,26 @@ impl Sections {
         let finished = self.resolver.take_if(|thread| thread.is_finished());
         if let Some((results, files)) = finished.and_then(|thread| thread.join().ok()) {
             self.is_changed |= self.foreign != results;
-            (self.foreign, self.foreign_files) = (results, files);
+            self.foreign = results;
+            self.foreign_files = files;
         }
+
         if now < self.resolve_at || self.resolver.is_some() {
             return;
         }
         self.resolve_at = now + RESOLVE_EVERY;
-        let local = Arc::clone(&self.local);
-        let foreign = self
-            .all()
-            .chain(self.pending_pages())
-            .filter(|(.., item)| !local.resolved.contains_key(&item.id()));
-        let foreign: Vec<_> = foreign
-            .map(|(name, section, item)| {
-                (
-                    Arc::clone(name),
-                    item.clone(),
-                    section.unrelated.contains(&item.name) || section.pending.contains(item),
-                )
-            })
-            .collect();
+
+        let foreign = self.foreign_items();
         if foreign.is_empty() {
             self.foreign_files.clear();
-            return self.foreign.clear();
+            self.foreign.clear();
+            return;
         }
-        let resolve = move |(section, item, is_unrelated): (Arc<str>, Item, bool)| {
-            let env = |name: &str| std::env::var(name).ok();
-            if is_unrelated && let Err(error) = local.file.shared.check_references(&section, &item)
-            {
-                return (item.id(), Err(error));
-            }
-            (
-                item.id(),
-                local.file.shared.resolve(&section, &item, local.exec, &env),
-            )
-        };
-        let mut known = self.foreign_files.clone();
-        let resolve = move |foreign: (_, Item, _)| {
-            let mut files = known.remove(&foreign.1.id()).unwrap_or_default();
-            let (id, result) = files.record(|| resolve(foreign));
-            ((id, result), (id, files))
-        };
+
+        let local = Arc::clone(&self.local);
+        let known = self.foreign_files.clone();
         let thread = std::thread::Builder::new().name("sections".into());
-        match thread.spawn(|| foreign.into_iter().map(resolve).collect()) {
+        match thread.spawn(move || resolve_all(foreign, &local, known)) {
             Ok(thread) => self.resolver = Some(thread),
             Err(error) => {
                 tracing::error!(event = "config_section_failed", %error, "cannot start a thread to apply the cluster's config")
@@ -250,78 +268,61 @@ impl Sections {
         }
     }
 
+    /// The items in effect and the pending pages that this node's file does not have.
+    fn foreign_items(&self) -> Vec<ForeignItem> {
+        self.all()
+            .chain(self.pending_pages())
+            .filter(|(.., item)| !self.local.resolved.contains_key(&item.id()))
+            .map(|(name, section, item)| ForeignItem {
+                section: Arc::clone(name),
+                item: item.clone(),
+                needs_check: section.unrelated.contains(&item.name)
+                    || section.pending.contains(item),
+            })
+            .collect()
+    }
+
+    /// The result of resolving an item; `None` while the resolver has not returned it.
+    fn result_of(&self, item: &Item) -> Option<&Result<Resolved, String>> {
+        let id = item.id();
+        self.local
+            .resolved
+            .get(&id)
+            .or_else(|| self.foreign.get(&id))
+    }
+
     /// This node's action for each item; `None` until all are resolved.
     fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
-        let zone = &handle.identity.zone;
         let settings = handle.settings.load();
         let machine = Machine {
             node: Arc::clone(&handle.identity.name),
             is_member,
             daemons: settings.daemons.clone(),
         };
+
         let mut all = Assignment::default();
         let stored = handle.items.load();
         let in_effect = self
             .all()
             .filter(|(kind, _, item)| !self.yields(kind, item, &stored));
         for (kind, section, item) in in_effect {
-            let id = item.id();
-            let name = Arc::clone(&item.name);
-            let result = self
-                .local
-                .resolved
-                .get(&id)
-                .or_else(|| self.foreign.get(&id))?;
-            let nodes = section.nodes_for(item);
-            // This file's version of a sink is better than no alert.
-            let may_fall_back =
-                **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
-            let fallback = || self.local.item(ALERTS, &name).filter(|_| may_fall_back);
-            let mut error = result.as_ref().err().cloned();
-            let mut is_for_other_nodes = false;
-            match result.as_ref().ok().or_else(fallback).cloned() {
-                Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
-                Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
-                // `pages.rs` publishes them.
-                Some(Resolved::Page(_)) => {}
-                Some(Resolved::List(ref list))
-                    if let Some(zones) = list.zones().filter(|it| !it.contains(zone)) =>
-                {
-                    let zones = zones.join(" or ");
-                    error = Some(format!(
-                        "the source has 'from', so only nodes with 'node.zone' {zones} read it"
-                    ));
-                    is_for_other_nodes = true;
-                }
-                Some(Resolved::List(list)) => match list.on(&machine) {
-                    Ok(list) => {
-                        error = self.unreadable.get(&name).cloned();
-                        all.lists.usable.push(list);
-                    }
-                    Err(lacks_daemon) => {
-                        error = Some(lacks_daemon);
-                        is_for_other_nodes = true;
-                    }
-                },
-                None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
-                None => {}
-            }
-            all.unusable.extend(error.is_some().then_some(id));
-            all.items.insert(
-                (Arc::clone(kind), name),
-                Availability {
-                    nodes,
-                    error: error.map(Into::into),
-                    is_for_other_nodes,
-                },
-            );
+            self.assign_item(
+                &mut all,
+                kind,
+                section,
+                item,
+                &machine,
+                &handle.identity.zone,
+            )?;
         }
+
         all.add(&stored);
         all.lists.is_applied = true;
         if settings.discovers_containers {
             let defaults = settings.defaults.clone().unwrap_or_else(Defaults::built_in);
             all.add_daemons(&machine, &defaults);
         }
+
         let lists = self.current.get(DISCOVER).filter(|lists| lists.is_complete);
         all.lists.all = lists.map(|lists| {
             lists
@@ -332,8 +333,70 @@ impl Sections {
         });
         Some(all)
     }
+
+    /// Adds an item of the section named `kind` to `all`. Returns `None` if it is not resolved yet.
+    fn assign_item(
+        &self,
+        all: &mut Assignment,
+        kind: &Arc<str>,
+        section: &Section,
+        item: &Item,
+        machine: &Machine,
+        zone: &Arc<str>,
+    ) -> Option<()> {
+        let name = Arc::clone(&item.name);
+        let result = self.result_of(item)?;
+        let nodes = section.nodes_for(item);
+        // This file's version of a sink is better than no alert.
+        let may_fall_back = **kind == *ALERTS && (nodes.is_empty() || !section.is_file_replaced);
+        let fallback = || self.local.item(ALERTS, &name).filter(|_| may_fall_back);
+
+        let mut error = result.as_ref().err().cloned();
+        let mut is_for_other_nodes = false;
+        match result.as_ref().ok().or_else(fallback).cloned() {
+            Some(Resolved::Sink(sink)) => all.alerting.sinks.push(*sink),
+            Some(Resolved::Window(window)) => all.alerting.windows.push(*window),
+            // `pages.rs` publishes them.
+            Some(Resolved::Page(_)) => {}
+            Some(Resolved::List(ref list))
+                if let Some(zones) = list.zones().filter(|zones| !zones.contains(zone)) =>
+            {
+                let zones = zones.join(" or ");
+                error = Some(format!(
+                    "the source has 'from', so only nodes with 'node.zone' {zones} read it"
+                ));
+                is_for_other_nodes = true;
+            }
+            Some(Resolved::List(list)) => match list.on(machine) {
+                Ok(list) => {
+                    error = self.unreadable.get(&name).cloned();
+                    all.lists.usable.push(list);
+                }
+                Err(lacks_daemon) => {
+                    error = Some(lacks_daemon);
+                    is_for_other_nodes = true;
+                }
+            },
+            None if **kind == *ALERTS => all.elsewhere.push(Arc::clone(&name)),
+            None => {}
+        }
+
+        if error.is_some() {
+            all.unusable.insert(item.id());
+        }
+        all.items.insert(
+            (Arc::clone(kind), name),
+            Availability {
+                nodes,
+                error: error.map(Into::into),
+                is_for_other_nodes,
+            },
+        );
+        Some(())
+    }
 }
 
+/// What this node does with the items in effect.
 #[derive(Default)]
 struct Assignment {
     alerting: Alerting,
@@ -402,6 +465,7 @@ impl Driver {
         if self.sections.is_changed || published != self.node.targets_written() {
             self.publish_running();
         }
+
         let sections = &mut self.sections;
         let applied = &self.handle.applied;
         sections.resolve(self.handle.clock.now());
@@ -409,45 +473,51 @@ impl Driver {
             sections.unreadable.clone_from(&applied.unreadable());
             sections.is_changed = true;
         }
+
         let is_changed = std::mem::take(&mut sections.is_changed);
         if is_changed {
             sections.publish_pages(&self.handle);
         }
         self.withdraw_notices();
-        let sections = &self.sections;
+
+        if is_changed
+            && let Some(assignment) = self.sections.assign(&self.handle, self.cluster.is_some())
+        {
+            self.apply_assignment(assignment);
+        }
+    }
+
+    /// Publishes what this node does with each item, and informs alerting and the node.
+    fn apply_assignment(&mut self, assignment: Assignment) {
         let applied = &self.handle.applied;
-        let Some(assignment) = is_changed
-            .then(|| sections.assign(&self.handle, self.cluster.is_some()))
-            .flatten()
-        else {
-            return;
-        };
         for ((section, name), now) in &assignment.items {
             let before = applied.get(section, name);
             let source = &self.handle.config_source;
-            log_availability(source, (section, name), before, now);
+            log_availability(source, section, name, before, now);
         }
         applied.items.store(Arc::new(assignment.items));
         if **applied.lists.load() != assignment.lists {
             applied.lists.store(Arc::new(assignment.lists));
         }
+
         self.take_alerting(assignment.alerting, assignment.elsewhere);
         self.handle.note_subscriptions();
         self.feed(Input::Unusable(assignment.unusable));
     }
 }
 
+/// Logs when an item becomes unusable on all nodes, and when its error on this node changes.
 fn log_availability(
     source: &ConfigSource,
-    (section, name): (&str, &str),
+    section: &str,
+    name: &str,
     before: Option<Availability>,
     now: &Availability,
 ) {
-    if now.nodes.is_empty()
-        && before
-            .as_ref()
-            .is_none_or(|before| !before.nodes.is_empty())
-    {
+    let was_usable = before
+        .as_ref()
+        .is_none_or(|before| !before.nodes.is_empty());
+    if was_usable && now.nodes.is_empty() {
         tracing::error!(
             event = "config_item_unusable",
             section,
@@ -456,7 +526,9 @@ fn log_availability(
             "no live node can use this config item"
         );
     }
-    if !now.is_for_other_nodes && before.and_then(|before| before.error) != now.error {
+
+    let previous_error = before.and_then(|before| before.error);
+    if !now.is_for_other_nodes && previous_error != now.error {
         match now.error.as_ref().map(health::Private::for_log) {
             Some(error) => tracing::warn!(
                 event = "config_item_skipped",

@@ -30,17 +30,17 @@ struct Version {
 impl Sections {
     /// The pages in other nodes' files that are not in effect.
     pub(super) fn pending_pages(&self) -> impl Iterator<Item = (&Arc<str>, &Section, &Item)> {
-        let sections = (SECTIONS.into_iter()).filter_map(|it| self.current.get_key_value(it));
-        sections.flat_map(|(name, it)| it.pending.iter().map(move |item| (name, &**it, item)))
+        SECTIONS
+            .into_iter()
+            .filter_map(|name| self.current.get_key_value(name))
+            .flat_map(|(name, section)| {
+                let pending = section.pending.iter();
+                pending.map(move |item| (name, &**section, item))
+            })
     }
 
     fn version(&self, section: &str, item: &Item) -> Version {
-        let id = item.id();
-        let result = self
-            .local
-            .resolved
-            .get(&id)
-            .or_else(|| self.foreign.get(&id));
+        let result = self.result_of(item);
         let (page, has_password) = match result {
             Some(Ok(Resolved::Page(page))) => (Arc::clone(page), page.access != Access::Open),
             _ => {
@@ -59,14 +59,19 @@ impl Sections {
 
     /// The versions that are not in effect. This node's own come first, so that it uses its own password.
     fn other_versions(&self, stored: &ApiItems) -> Vec<Version> {
-        let is_replaced = |it: &str| self.current.get(it).is_some_and(|it| it.is_file_replaced);
+        let is_replaced = |name: &str| {
+            self.current
+                .get(name)
+                .is_some_and(|section| section.is_file_replaced)
+        };
         let mut all: Vec<(&str, &Item)> = Vec::new();
-        for section in SECTIONS.into_iter().filter(|it| !is_replaced(it)) {
+        for section in SECTIONS.into_iter().filter(|name| !is_replaced(name)) {
             for item in self.local.file.shared.items(section) {
                 all.push((section, item));
             }
         }
         all.extend(self.pending_pages().map(|(name, _, item)| (&**name, item)));
+
         all.retain(|(section, item)| !self.yields(section, item, stored));
         all.sort_by_cached_key(|(_, item)| !self.local.resolved.contains_key(&item.id()));
         let version = |(section, item)| self.version(section, item);
@@ -78,6 +83,7 @@ impl Sections {
         let before = handle.pages();
         let from_api = api_pages(handle);
         let stored = handle.items.load();
+
         let mut in_effect = Vec::new();
         for section in SECTIONS {
             let items = items(self.current.get(section)).iter();
@@ -86,31 +92,42 @@ impl Sections {
         }
         let others = self.other_versions(&stored);
         let versions = || in_effect.iter().chain(&others);
-        let all = versions().map(|it| &it.page).chain(&from_api);
-        let all = all.filter(|it| it.name.is_some() || it.host.is_some());
-        handle
-            .reserved_pages
-            .store(Arc::new(all.map(|it| stand_in(it)).collect()));
+
+        // The name and host of every version are reserved, whether or not it is in effect.
+        let reserved = versions()
+            .map(|version| &version.page)
+            .chain(&from_api)
+            .filter(|page| page.name.is_some() || page.host.is_some())
+            .map(|page| stand_in(page));
+        handle.reserved_pages.store(Arc::new(reserved.collect()));
 
         // A page stays as it was while its next version is resolved, so that an edit causes no errors.
         let from_files = in_effect.iter().map(|version| {
-            let mut previous = before.iter().filter(|_| version.is_resolving);
-            previous
-                .find(|it| it.name == version.page.name)
-                .unwrap_or(&version.page)
+            if version.is_resolving
+                && let Some(previous) = before.iter().find(|page| page.name == version.page.name)
+            {
+                previous
+            } else {
+                &version.page
+            }
         });
-        let is_overridden =
-            |page: &StatusPage| in_effect.iter().any(|it| it.page.name == page.name);
-        let pages = from_files.chain(from_api.iter().filter(|it| !is_overridden(it)));
-        let (named, mut default): (Vec<_>, Vec<_>) =
-            pages.cloned().partition(|it| it.name.is_some());
-        let default = default.pop().unwrap_or_default();
+        let is_overridden = |page: &StatusPage| {
+            in_effect
+                .iter()
+                .any(|version| version.page.name == page.name)
+        };
+        let pages = from_files.chain(from_api.iter().filter(|page| !is_overridden(page)));
+
+        let (named, mut unnamed): (Vec<_>, Vec<_>) =
+            pages.cloned().partition(|page| page.name.is_some());
+        let default = unnamed.pop().unwrap_or_default();
         handle.status_page.store(protect(default, versions()));
         let named = named.into_iter().map(|page| protect(page, versions()));
         handle.named_pages.store(Arc::new(named.collect()));
-        let names = handle.reserved_pages.load();
+
+        let reserved = handle.reserved_pages.load();
         self.seen_pages
-            .extend(names.iter().filter_map(|it| it.name.clone()));
+            .extend(reserved.iter().filter_map(|page| page.name.clone()));
         self.may_have_lost_page = true;
     }
 }
@@ -122,17 +139,18 @@ impl Driver {
             .sections
             .current
             .get(STATUS_PAGES)
-            .is_some_and(|it| !it.is_complete);
-        if is_partial
-            || !self.handle.ready.load(Relaxed)
-            || self.disk.state().is_failing.load(Relaxed)
-            || !std::mem::take(&mut self.sections.may_have_lost_page)
-        {
+            .is_some_and(|section| !section.is_complete);
+        let can_withdraw = !is_partial
+            && self.handle.ready.load(Relaxed)
+            && !self.disk.state().is_failing.load(Relaxed);
+        if !can_withdraw || !std::mem::take(&mut self.sections.may_have_lost_page) {
             return;
         }
+
         let pages = self.handle.reserved_pages.load_full();
-        let names = BTreeSet::from_iter(pages.iter().filter_map(|it| it.name.clone()));
+        let names = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
         let seen = std::mem::replace(&mut self.sections.seen_pages, names);
+
         // In a cluster, a notice may arrive before its page, so a member must have seen the page. A
         // standalone node does not see one that was removed from its file before a restart.
         let is_deleted = |name: &str| {
@@ -186,7 +204,8 @@ fn protect<'a>(
     mut versions: impl Iterator<Item = &'a Version>,
 ) -> Arc<StatusPage> {
     if page.access == Access::Open
-        && let Some(version) = versions.find(|it| it.has_password && it.page.name == page.name)
+        && let Some(version) =
+            versions.find(|version| version.has_password && version.page.name == page.name)
     {
         Arc::make_mut(&mut page).access = version.page.access.clone();
     }
