@@ -14,46 +14,60 @@ use super::{Driver, Message};
 /// How often upcoming maintenance windows are computed. Each plan reaches much further ahead.
 const LOOK_UP_EVERY: Duration = Duration::from_mins(10);
 
+/// Why the alerting plan is computed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PlanCause {
+    NewConfig,
+    Refresh,
+}
+
 impl Driver {
     /// Applies the sinks and windows in effect; `elsewhere` are the sinks left to other nodes.
     pub(super) fn take_alerting(&mut self, alerting: Alerting, elsewhere: Vec<Arc<str>>) {
         let is_new =
             *self.dispatcher.alerting() != alerting || self.sections.elsewhere != elsewhere;
         self.sections.elsewhere = elsewhere;
-        if is_new || self.plan_at == base::Time::ZERO {
-            self.handle
-                .meters
-                .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
-            // Earlier attempts say nothing about a sink that has a new destination.
-            let before = self.dispatcher.alerting();
-            self.handle.applied.deliveries.retain(|name| {
-                let [old, new] = [&*before, &alerting]
-                    .map(|all| all.sinks.iter().find(|way| *way.sink.name == *name));
-                old.zip(new)
-                    .is_some_and(|(old, new)| old.channel == new.channel)
-            });
-            self.handle
-                .applied
-                .windows
-                .store(alerting.windows.clone().into());
-            (self.handle.applied.sinks).store(alerting.sinks.clone().into());
-            self.dispatcher.configure(alerting);
-            self.plan(true);
+        let has_plan = self.plan_at != base::Time::ZERO;
+        if !is_new && has_plan {
+            return;
         }
+
+        self.handle
+            .meters
+            .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
+
+        // Earlier attempts say nothing about a sink that has a new destination.
+        let before = self.dispatcher.alerting();
+        let applied = &self.handle.applied;
+        applied.deliveries.retain(|name| {
+            let old = before.sinks.iter().find(|way| *way.sink.name == *name);
+            let new = alerting.sinks.iter().find(|way| *way.sink.name == *name);
+            old.zip(new)
+                .is_some_and(|(old, new)| old.channel == new.channel)
+        });
+
+        applied.windows.store(alerting.windows.clone().into());
+        applied.sinks.store(alerting.sinks.clone().into());
+        self.dispatcher.configure(alerting);
+        self.plan(PlanCause::NewConfig);
     }
 
-    fn plan(&mut self, is_new: bool) {
+    /// Computes the upcoming maintenance windows, and passes the alerting plan to the node.
+    fn plan(&mut self, cause: PlanCause) {
+        let is_new = cause == PlanCause::NewConfig;
         self.plan_at = self.handle.clock.now() + LOOK_UP_EVERY;
         let mut plan = self
             .dispatcher
             .alerting()
             .plan(self.handle.clock.wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.elsewhere);
+
         // The node publishes the windows with its next evaluation, which may come after the first checks.
         let mut board = Arc::unwrap_or_clone(self.handle.board.load_full());
         let windows = plan.windows.iter().cloned().map(Arc::new);
         Arc::make_mut(&mut board.quiet).windows = windows.collect();
         self.handle.board.store(Arc::new(board));
+
         self.find_next_window();
         self.feed(Input::Alerting(plan.into()));
     }
@@ -62,7 +76,7 @@ impl Driver {
     pub(super) fn look_up_windows(&mut self) {
         let has_windows = !self.dispatcher.alerting().windows.is_empty();
         if has_windows && self.handle.clock.now() >= self.plan_at {
-            self.plan(false);
+            self.plan(PlanCause::Refresh);
         }
     }
 
@@ -70,11 +84,13 @@ impl Driver {
     pub(super) fn test_sink(&mut self, sink: &str, reply: oneshot::Sender<Option<Answer>>) {
         // The sink may have been stored in this turn.
         self.apply_sections();
+
         let item = self.handle.applied.get(ALERTS, sink);
-        let item = item.filter(|_| self.sections.elsewhere.iter().any(|name| **name == *sink));
-        let Some(item) = item else {
+        let is_elsewhere = self.sections.elsewhere.iter().any(|name| **name == *sink);
+        let Some(item) = item.filter(|_| is_elsewhere) else {
             return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
         };
+
         let error = item.error.unwrap_or_default();
         let nodes = item.nodes.join(", ");
         // Only a caller with a token can test a sink.
@@ -84,19 +100,25 @@ impl Driver {
         let _ = reply.send(Some(Answer::Refused(error.into())));
     }
 
+    /// Tests whether a server responds. Addresses are restricted like those of a sink from the API,
+    /// unless the config names them.
     pub(super) fn test_connection(&self, dial: health::Dial) {
         let tested = Box::new(dial.clone());
         let queue = self.queue.clone();
         let done = move |result| drop(queue.send(Message::Connected(tested, result)));
+
         let alerting = self.dispatcher.alerting();
         let server = &dial.server;
         let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
         let is_from_file = from_files.any(|way| way.sink.servers.contains(server));
         let is_configured = self.handle.settings.load().uplink.contains(&server.address);
-        let is_proxy_trusted = server.proxy.as_ref().is_none_or(|it| it.is_trusted);
-        let guards = [is_configured, is_proxy_trusted]
-            .map(|is_trusted| (!is_from_file && !is_trusted).then(|| self.handle.sink_guard()));
-        self.dispatcher.test_connection(dial, guards, done);
+        let is_proxy_trusted = server.proxy.as_ref().is_none_or(|proxy| proxy.is_trusted);
+
+        let guard_unless = |is_trusted: bool| (!is_trusted).then(|| self.handle.sink_guard());
+        let server_guard = guard_unless(is_from_file || is_configured);
+        let proxy_guard = guard_unless(is_from_file || is_proxy_trusted);
+        self.dispatcher
+            .test_connection(dial, server_guard, proxy_guard, done);
     }
 
     pub(super) fn alert(&self, alert: Box<Alert>) {

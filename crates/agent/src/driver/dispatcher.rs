@@ -53,6 +53,7 @@ impl Dispatcher {
             config: Arc::clone(&config),
             client: Arc::clone(&client),
         };
+
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .thread_name("alerts")
@@ -65,6 +66,7 @@ impl Dispatcher {
             runtime: runtime.handle().clone(),
             is_stopping,
         };
+
         let thread = std::thread::Builder::new().name("alerts".into());
         thread.spawn(move || runtime.block_on(Arc::new(worker).work(inbox)))?;
         Ok(dispatcher)
@@ -94,12 +96,13 @@ impl Dispatcher {
     pub(crate) fn test_connection(
         &self,
         dial: health::Dial,
-        [guard, of_proxy]: [Option<Guard>; 2],
+        server_guard: Option<Guard>,
+        proxy_guard: Option<Guard>,
         done: impl FnOnce((Option<std::net::IpAddr>, Connection)) + Send + 'static,
     ) {
-        let client = self.client.for_delivery().restricted(guard);
+        let client = self.client.for_delivery().restricted(server_guard);
         self.runtime.spawn(async move {
-            let result = client.test(&dial, of_proxy).await;
+            let result = client.test(&dial, proxy_guard).await;
             tokio::task::spawn_blocking(move || done(result));
         });
     }
@@ -111,15 +114,16 @@ impl Dispatcher {
             let _ = reply.send(None);
             return;
         };
+
         let test = test_message(sink, now);
-        let over = way.channel.keeps_open().then(|| recovery_of(&test));
+        // Some receivers keep an incident open until its recovery arrives, so the test sends one.
+        let recovery = way.channel.keeps_open().then(|| recovery_of(&test));
         let deliveries = self.deliveries.clone();
         let done = move |answer| {
-            if let Some(over) =
-                over.filter(|_| matches!(answer, Answer::Delivered | Answer::Lost(_)))
-            {
-                let (message, done): Delivery = (Box::new(over), Box::new(|_| ()));
-                let _ = deliveries.send((message, done));
+            let may_have_arrived = matches!(answer, Answer::Delivered | Answer::Lost(_));
+            if may_have_arrived && let Some(recovery) = recovery {
+                let ignore_result: Done = Box::new(|_| ());
+                let _ = deliveries.send((Box::new(recovery), ignore_result));
             }
             let _ = reply.send(Some(answer));
         };
@@ -159,6 +163,7 @@ struct Call {
 }
 
 impl Call {
+    /// Whether the next call is due: after `every`, or earlier if this one has failed.
     fn is_due(&mut self, now: Instant, every: Duration) -> bool {
         match self.result.try_recv() {
             Ok(Answer::Delivered) | Err(_) => {}
@@ -188,6 +193,7 @@ impl Worker {
         }
     }
 
+    /// Starts to deliver a message. Its result is recorded, and then passed to `done`.
     fn deliver(self: &Arc<Self>, message: Message, is_test: bool, done: Done) {
         let config = self.config.load();
         let way = config
@@ -198,9 +204,11 @@ impl Worker {
         let timeout = way.as_ref().map_or(Duration::MAX, |way| way.sink.deadline);
         let fans_out = way.as_ref().is_some_and(|way| way.channel.fans_out());
         let is_restricted = way.as_ref().is_some_and(|way| way.is_restricted);
+
         let guard = is_restricted.then(|| self.handle.sink_guard());
         let client = Arc::new(self.client.for_delivery().restricted(guard));
         let origin = self.handle.origin();
+
         let worker = Arc::clone(self);
         let message = Arc::new(message);
         let sent = Arc::clone(&message);
@@ -210,18 +218,23 @@ impl Worker {
             let Some(way) = way else {
                 return Answer::Refused("the sink is no longer configured".into());
             };
-            let cancelled =
-                async { is_stopping.wait_for(|it| *it).await.is_ok() && !client.may_have_sent() };
+            // A shutdown cancels only a delivery that has not begun to send.
+            let cancelled = async {
+                is_stopping.wait_for(|&stopping| stopping).await.is_ok() && !client.may_have_sent()
+            };
             tokio::select! {
                 biased;
                 true = cancelled => Answer::Refused("the node is stopping".into()),
                 answer = way.deliver(&sent, &origin, &client) => answer,
             }
         };
+
         let started = std::time::Instant::now();
         dispatch(delivery, timeout, move |answer| {
             let answer = match answer {
+                // Nothing was sent, so the message has certainly not arrived.
                 Answer::Lost(why) if !progress.may_have_sent() => Answer::Refused(why),
+                // Some of the recipients may have been reached before the timeout.
                 Answer::Lost(why) if fans_out && started.elapsed() >= timeout => {
                     Answer::Doubtful(Vec::new(), why)
                 }
@@ -239,6 +252,7 @@ impl Worker {
         self.handle.meters.alerted(sink, result);
         let deliveries = &self.handle.applied.deliveries;
         deliveries.record(&message.sink, self.handle.clock.wall(), why);
+
         match why {
             None => {
                 tracing::info!(event = "notification_delivered", sink, count, act = ?message.act, "alert delivered")
@@ -277,31 +291,42 @@ impl Worker {
         let board = self.handle.board.load();
         let is_healthy = board.is_delivered() && self.handle.is_ready();
         calls.retain(|name, _| config.sinks.iter().any(|way| way.sink.name == *name));
+
         for way in &config.sinks {
             let Some(every) = way.every else {
                 continue;
             };
-            let status = board.sinks.iter().find(|s| s.name == way.sink.name);
+
+            let status = board.sinks.iter().find(|sink| sink.name == way.sink.name);
             let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
             let is_mine = status.is_some_and(|status| {
                 let sender = status.sender.as_deref();
                 self.handle.view.load().cluster_view().is_none()
                     || sender == Some(&*self.handle.identity.name)
             });
+
             let last = calls.get_mut(&way.sink.name);
             if is_mine && is_healthy && last.is_none_or(|last| last.is_due(now, every)) {
-                let (reply, result) = oneshot::channel();
-                calls.insert(
-                    Arc::clone(&way.sink.name),
-                    Call {
-                        at: now,
-                        result,
-                        retry_after: Duration::MAX,
-                    },
-                );
-                let message = test_message(&way.sink.name, self.handle.clock.wall());
-                self.deliver(message, false, Box::new(|answer| drop(reply.send(answer))));
+                let call = self.call_switch(&way.sink.name, now);
+                calls.insert(Arc::clone(&way.sink.name), call);
             }
+        }
+    }
+
+    fn call_switch(self: &Arc<Self>, sink: &str, now: Instant) -> Call {
+        let (reply, result) = oneshot::channel();
+        let message = test_message(sink, self.handle.clock.wall());
+        let is_test = false;
+        self.deliver(
+            message,
+            is_test,
+            Box::new(|answer| drop(reply.send(answer))),
+        );
+
+        Call {
+            at: now,
+            result,
+            retry_after: Duration::MAX,
         }
     }
 }
