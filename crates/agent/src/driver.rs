@@ -52,11 +52,12 @@ use by_slot::BySlot;
 use faults::Faults;
 use history::HistoryBuffer;
 use prepare::{Defined, Preparer};
-use reload::ReloadReply;
+use reload::{PendingLoad, ReloadReply};
 use requests::Reply;
 use sections::Sections;
 use self_check::SelfCheck;
 use shortage::Shortage;
+use writes::UnconfirmedBatch;
 
 pub use auto_reload::AutoReload;
 pub use dispatcher::Dispatcher;
@@ -102,10 +103,13 @@ pub struct Driver {
     held_checks: HashMap<Slot, Vec<health::Check>>,
     preparer: Preparer,
     is_leaving: bool,
+    /// Checks that have not been submitted to the workers yet.
     jobs: Vec<Job>,
     /// Outcomes of checks that need no worker or could not be started, fed back in the same turn.
     completed_locally: Vec<Finished>,
+    /// The result that the node is handling, whose timings are recorded when it is judged.
     current_result: Option<Finished>,
+    /// The clients that wait for the node's answer to a request.
     waiting: BTreeMap<Request, Reply>,
     last_request: Request,
     config_path: Option<PathBuf>,
@@ -123,7 +127,7 @@ pub struct Driver {
     /// The author of the latest of those requests.
     reloaded_by: String,
     /// The clients of each load that the node has not reported yet.
-    loads: VecDeque<(Vec<ReloadReply>, Option<changes::Load>)>,
+    loads: VecDeque<PendingLoad>,
     is_reading: bool,
     /// The latest reload was rejected.
     has_reload_failed: bool,
@@ -132,15 +136,18 @@ pub struct Driver {
     /// Another reload was requested during a read, which may have missed the change.
     read_again: bool,
     self_check: SelfCheck,
+    /// When the wall clock is read next.
     wall_at: Time,
     /// When a member that is too old may be logged again.
     too_new_at: Time,
+    /// The latest batch that was passed to the disk.
     last_batch: Batch,
     /// The last batch of the initial load. Startup is complete once it is on disk.
     loaded: Batch,
+    /// The latest batch that counts as being on disk.
     synced: Batch,
     /// The batches that the node does not know to be on disk, with their numbers of writes.
-    unconfirmed: VecDeque<(Batch, usize)>,
+    unconfirmed: VecDeque<UnconfirmedBatch>,
     /// When the oldest unconfirmed write was queued.
     unsynced_since: Option<Time>,
     disk_checked_at: Time,
@@ -182,54 +189,66 @@ impl Driver {
         let mut stopping = false;
         let mut turn_time = Duration::ZERO;
         while !stopping {
-            self.urgent.idle();
-            let first = messages.recv_timeout(self.until_wake());
-            // A node that is short of CPU time has long turns. Messages get as much time, or bulk work would
-            // crowd out the check results and votes.
-            let end = self.handle.clock.now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
-            stopping = match first {
-                Ok(message) => self.take(message),
-                Err(RecvTimeoutError::Timeout) => false,
-                Err(RecvTimeoutError::Disconnected) => true,
-            };
-            let mut taken = 1;
-            // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
-            while taken < BATCH && !stopping && self.handle.clock.now() < end {
-                if turn_time > BATCH_TIME {
-                    self.submit_probes();
-                }
-                let Ok(message) = messages.try_recv() else {
-                    break;
-                };
-                stopping = self.take(message);
-                taken += 1;
-            }
-            // The channel has no length, so report how many were drained: a lower bound.
-            self.handle.meters.queue_driver.set(taken as u64 - 1);
+            stopping = self.take_messages(messages, turn_time);
+
             let began = self.handle.clock.now();
             self.turn();
             turn_time = self.handle.clock.now().since(began);
+
             if let Some(by) = self.cluster.as_ref().and_then(Transport::rejected_by) {
                 self.exit_reason = Some(ExitReason::AddressTaken { by });
             }
             stopping |= self.exit_reason.is_some();
         }
+
         let exit_reason = self.exit_reason.take();
         self.shut_down(messages);
         exit_reason
     }
 
+    /// Sleeps until a message arrives or work is due, and then handles a batch of messages.
+    /// `turn_time` is the duration of the previous turn. Returns `true` if the driver must stop.
+    fn take_messages(&mut self, messages: &Receiver<Message>, turn_time: Duration) -> bool {
+        self.urgent.idle();
+        let first = messages.recv_timeout(self.until_wake());
+
+        // A node that is short of CPU time has long turns. Messages get as much time, or bulk work
+        // would crowd out the check results and votes.
+        let end = self.handle.clock.now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
+        let mut stopping = match first {
+            Ok(message) => self.take(message),
+            Err(RecvTimeoutError::Timeout) => false,
+            Err(RecvTimeoutError::Disconnected) => true,
+        };
+
+        let mut taken = 1;
+        // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
+        while taken < BATCH && !stopping && self.handle.clock.now() < end {
+            // After a long turn the batch may be long too, so probes do not wait for its end.
+            if turn_time > BATCH_TIME {
+                self.submit_probes();
+            }
+            let Ok(message) = messages.try_recv() else {
+                break;
+            };
+            stopping = self.take(message);
+            taken += 1;
+        }
+
+        // The channel has no length, so report how many were drained: a lower bound.
+        self.handle.meters.queue_driver.set(taken as u64 - 1);
+        stopping
+    }
+
+    /// How long the driver may sleep if no message arrives.
     fn until_wake(&self) -> Duration {
-        if self
-            .unconfirmed
-            .front()
-            .is_some_and(|it| it.0 <= self.synced)
-        {
+        if self.has_writes_to_confirm() {
             return Duration::ZERO;
         }
         if self.awaits_history() {
             return TICK;
         }
+
         let now = self.handle.clock.now();
         let wake = self
             .node
@@ -247,6 +266,7 @@ impl Driver {
         if self.synced >= self.loaded {
             self.handle.liveness.turn(self.handle.clock.now());
         }
+
         self.take_heartbeats();
         if self.handle.clock.now() >= self.wall_at {
             self.report_refusals();
@@ -255,16 +275,19 @@ impl Driver {
             self.report_faults();
             self.update_wall_clock();
         }
+
         self.retire_self_check();
         self.feed(Input::Tick);
         self.expedite_load();
         self.apply_sections();
+
         // A loop, because each outcome frees capacity and may start another such check.
         while !self.completed_locally.is_empty() {
             let finished = std::mem::take(&mut self.completed_locally);
             self.finished(finished);
         }
         self.submit_probes();
+
         self.check_disk();
         self.measure();
         self.hand_over();
@@ -287,7 +310,9 @@ impl Driver {
             Message::Found(addresses) => self.feed(Input::Join(addresses)),
             Message::Listed(addresses) => self.feed(Input::Listed(addresses)),
             Message::Moved(address) => {
-                self.cluster.iter().for_each(|it| it.advertise(address));
+                if let Some(transport) = &self.cluster {
+                    transport.advertise(address);
+                }
                 self.feed(Input::Moved(address));
             }
             Message::Leave => self.drain_and_leave(),
@@ -307,22 +332,27 @@ impl Driver {
         let Some(transport) = &self.cluster else {
             return;
         };
+
         let responder = self.node.responder();
-        if std::mem::replace(&mut self.responder, responder) != responder {
-            let responder = responder.map(|it| (it, transport.sender()));
+        let previous = std::mem::replace(&mut self.responder, responder);
+        if previous != responder {
+            let responder = responder.map(|responder| (responder, transport.sender()));
             self.urgent.set_responder(responder);
         }
+
         for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock.now()) {
             self.feed(Input::Received(from, way, bytes));
         }
     }
 
+    /// Passes an input to the node, and executes all outputs that result from it.
     fn feed(&mut self, input: Input) {
         self.node.handle(self.handle.clock.now(), input);
         self.execute_outputs();
     }
 }
 
+/// Builds the guard for targets from the API, with the current `api.allow_targets`.
 fn guard(handle: &NodeHandle) -> Arc<Guard> {
     Arc::new(Guard::opening(handle.settings.load().allow_targets.clone()))
 }

@@ -27,47 +27,71 @@ pub(super) type SectionsByName = BTreeMap<Arc<str>, Arc<Section>>;
 pub(super) enum Load {
     /// The node has started.
     Start,
-    /// The author, and the config before the load.
-    Reload(String, Arc<Running>, Option<Arc<View>>),
+    /// The file was reloaded.
+    Reload {
+        /// The author.
+        by: String,
+        /// The config before the load.
+        before: Arc<Running>,
+        /// The targets before the load, unless there are more than [`KEPT_MAX`].
+        view_before: Option<Arc<View>>,
+    },
 }
 
 impl Load {
     pub(super) fn reload(handle: &NodeHandle, by: String) -> Self {
-        let view = Some(handle.view.load_full()).filter(|it| it.len() <= KEPT_MAX);
-        Self::Reload(by, handle.applied.running.load_full(), view)
+        let view_before = Some(handle.view.load_full()).filter(|view| view.len() <= KEPT_MAX);
+        Self::Reload {
+            by,
+            before: handle.applied.running.load_full(),
+            view_before,
+        }
     }
 
-    /// Logs the load, unless it has changed nothing.
-    pub(super) fn log(self, handle: &NodeHandle, diff: &Diff, after: (&View, &SectionsByName)) {
+    /// Logs the load, unless it has changed nothing. `view` and `sections` are the state after it.
+    pub(super) fn log(
+        self,
+        handle: &NodeHandle,
+        diff: &Diff,
+        view: &View,
+        sections: &SectionsByName,
+    ) {
         let running = handle.applied.running.load();
+        if !running.has_file {
+            return;
+        }
+
         let subject = Subject::new("file", &handle.identity.name);
         let fingerprint = Value::from(fingerprint(&running.file));
         let mut entry = LoggedChange::default();
         match self {
-            _ if !running.has_file => return,
             Self::Start => {
                 let items = handle.items.load();
-                let latest = items.latest_change(subject);
-                if latest.and_then(|it| items.version(it.id)) == Some(&fingerprint.to_string()) {
+                let logged_version = items
+                    .latest_change(subject)
+                    .and_then(|latest| items.version(latest.id));
+                if logged_version == Some(&fingerprint.to_string()) {
                     return;
                 }
                 entry.source = "start".into();
             }
-            Self::Reload(by, before, view) => {
-                let own = before
-                    .file
-                    .outline
-                    .changes(&running.file.outline)
-                    .into_iter();
-                let own = own.map(|(section, keys)| change(section, None, "changed", keys));
-                entry.changes.extend(own);
-                add_items(&mut entry, diff, [&before.sections, after.1]);
-                add_targets(&mut entry, diff, view.as_deref(), after.0);
+            Self::Reload {
+                by,
+                before,
+                view_before,
+            } => {
+                for (section, keys) in before.file.outline.changes(&running.file.outline) {
+                    entry.changes.push(change(section, None, "changed", keys));
+                }
+                add_items(&mut entry, diff, &before.sections, sections);
+                add_targets(&mut entry, diff, view_before.as_deref(), view);
+
                 if entry.changes.is_empty() {
                     // The next start must not report this file, which another node may have applied first.
                     return handle.queue_version(subject, &fingerprint);
                 }
-                (entry.source, entry.by) = ("reload".into(), by);
+                entry.source = "reload".into();
+                entry.by = by;
             }
         }
         handle.queue_change(subject, entry, &fingerprint);
@@ -77,7 +101,9 @@ impl Load {
 /// Identifies the content of a file, so that a start can tell whether it has changed.
 fn fingerprint(file: &LoadedFile) -> u64 {
     let sections = [ALERTS, MAINTENANCE, DISCOVER, STATUS_PAGE, STATUS_PAGES];
-    let items = sections.into_iter().flat_map(|it| file.shared.items(it));
+    let items = sections
+        .into_iter()
+        .flat_map(|section| file.shared.items(section));
     let items = Vec::from_iter(items.map(Item::id));
     let own = Outline::default().changes(&file.outline);
     hash64(&serde_json::to_vec(&(file.targets_written, items, own)).unwrap_or_default())
@@ -105,28 +131,39 @@ fn add(
     for (kind, names) in [("removed", removed), ("changed", changed), ("added", added)] {
         let room = LISTED_MAX.saturating_sub(entry.changes.len());
         entry.omitted += names.len().saturating_sub(room);
-        let listed = names.iter().take(room);
-        entry.changes.extend(
-            listed.map(|name| change(section, Some(name), kind, keys(name).unwrap_or_default())),
-        );
+        for name in names.iter().take(room) {
+            let changed_keys = keys(name).unwrap_or_default();
+            entry
+                .changes
+                .push(change(section, Some(name), kind, changed_keys));
+        }
     }
 }
 
-fn add_items(entry: &mut LoggedChange, diff: &Diff, versions: [&SectionsByName; 2]) {
-    // The changes of the default page are among those of the file's own sections.
-    for (section, it) in diff.sections.iter().filter(|it| &**it.0 != STATUS_PAGE) {
-        add(
-            entry,
-            section,
-            [&it.added, &it.changed, &it.removed],
-            |name| {
-                let [old, new] = versions.map(|all| {
-                    let mut items = all.get(section)?.items.iter();
-                    items.find(|it| *it.name == *name).map(diff::without_image)
-                });
-                Some(diff::item(&old?, &new?))
-            },
-        );
+fn add_items(
+    entry: &mut LoggedChange,
+    diff: &Diff,
+    before: &SectionsByName,
+    after: &SectionsByName,
+) {
+    for (section, changes) in &diff.sections {
+        // The changes of the default page are among those of the file's own sections.
+        if &**section == STATUS_PAGE {
+            continue;
+        }
+
+        let find = |sections: &SectionsByName, name: &str| {
+            let mut items = sections.get(section)?.items.iter();
+            items
+                .find(|item| *item.name == *name)
+                .map(diff::without_image)
+        };
+        let names = [&*changes.added, &*changes.changed, &*changes.removed];
+        add(entry, section, names, |name| {
+            let old = find(before, name)?;
+            let new = find(after, name)?;
+            Some(diff::item(&old, &new))
+        });
     }
 }
 

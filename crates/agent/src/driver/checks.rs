@@ -12,43 +12,55 @@ impl Driver {
         }
     }
 
+    /// Passes the results of checks to the node.
     pub(super) fn finished(&mut self, batch: Vec<Finished>) {
         for mut finished in batch {
             self.handle
                 .meters
                 .lag
                 .observe(finished.started.since(finished.check.due));
-            if matches!(finished.outcome.result, CheckResult::Failed(_))
-                && finished.outcome.http_status.is_some()
+
+            let has_failed_with_response =
+                matches!(finished.outcome.result, CheckResult::Failed(_))
+                    && finished.outcome.http_status.is_some();
+            if has_failed_with_response
                 && let Some(defined) = self.defined.get_mut(finished.check.slot)
             {
                 defined.may_be_down = true;
             }
-            let input = Input::Probed(Probed {
-                slot: finished.check.slot,
-                ticket: finished.check.ticket,
-                result: finished.outcome.result,
-                late: finished.late,
-                timeout: finished.timeout,
-                local: finished.local,
-                address: finished.outcome.address,
-                transit: finished.transit.clone(),
-                latency: Some(finished.outcome.phases.total()).filter(|took| !took.is_zero()),
-                expiry: finished.outcome.expiry(),
-                cert_lifetime: finished.outcome.cert_lifetime,
-                asset_name: finished.outcome.asset_name(),
-                excerpt: finished.outcome.excerpt.clone(),
-                container: finished.container.take(),
-                // A status that is up keeps no detail, unless its job has yet to report.
-                detail: finished.outcome.detail.clone().filter(|it| {
-                    finished.outcome.result != CheckResult::Passed
-                        || **it == *health::FIRST_HEARTBEAT
-                }),
-            });
+
+            let input = Input::Probed(finding(&mut finished));
             // The node gets only the finding; `judged` needs the timings too.
             self.current_result = Some(finished);
             self.feed(input);
         }
         self.current_result = None;
+    }
+}
+
+/// Extracts what the node needs to judge a check. The container's state is moved out of `finished`.
+fn finding(finished: &mut Finished) -> Probed {
+    let outcome = &finished.outcome;
+    // A status that is up keeps no detail, unless its job has yet to report.
+    let detail = outcome.detail.clone().filter(|detail| {
+        outcome.result != CheckResult::Passed || **detail == *health::FIRST_HEARTBEAT
+    });
+
+    Probed {
+        slot: finished.check.slot,
+        ticket: finished.check.ticket,
+        result: outcome.result,
+        late: finished.late,
+        timeout: finished.timeout,
+        local: finished.local,
+        address: outcome.address,
+        transit: finished.transit.clone(),
+        latency: Some(outcome.phases.total()).filter(|took| !took.is_zero()),
+        expiry: outcome.expiry(),
+        cert_lifetime: outcome.cert_lifetime,
+        asset_name: outcome.asset_name(),
+        excerpt: outcome.excerpt.clone(),
+        container: finished.container.take(),
+        detail,
     }
 }

@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot};
-use health::{Cause, CheckResult, Input, Output};
+use health::{ApiItem, Batch, Cause, CheckResult, Event, Input, ItemId, Output, Write};
 
+use super::writes::UnconfirmedBatch;
 use super::{Driver, ExitReason, Reply};
 use crate::handle::{latency, links};
 use crate::telemetry::notices;
@@ -27,18 +28,11 @@ impl Driver {
         match output {
             Output::Probe(check) => self.probe(check),
             Output::Judged(slot, result) => self.judged(slot, result),
-            Output::Persist { batch, writes } => {
-                self.last_batch = batch;
-                self.unconfirmed.push_back((batch, writes.len()));
-                self.unsynced_since
-                    .get_or_insert_with(|| self.handle.clock.now());
-                self.disk.write(batch, writes);
-                if !self.waiting.is_empty() {
-                    self.disk.expedite();
-                }
-            }
+            Output::Persist { batch, writes } => self.persist(batch, writes),
             Output::View(view) => {
-                if let Some(cluster_view) = view.cluster_view().filter(|_| !self.is_leaving) {
+                if !self.is_leaving
+                    && let Some(cluster_view) = view.cluster_view()
+                {
                     self.handle.ready.store(cluster_view.is_ready, Relaxed);
                 }
                 self.handle.view.store(view);
@@ -65,15 +59,7 @@ impl Driver {
             Output::Left => {
                 self.exit_reason.get_or_insert(ExitReason::Left);
             }
-            Output::Event(event) => {
-                self.handle
-                    .meters
-                    .transitions_to(event.transition.to)
-                    .add(1);
-                notices::transition(&event);
-                self.history.recorder.transition(&event);
-                self.handle.events.push(event);
-            }
+            Output::Event(event) => self.publish_event(event),
             Output::ZoneEvent(event) => {
                 notices::transition(&event);
                 self.history.recorder.transition(&event);
@@ -110,6 +96,7 @@ impl Driver {
                     let _ = reply.send(result);
                 }
             }
+            // Each `receive` handles the message and returns `true` if it is of its own kind.
             Output::Posted(from, bytes) if latency::receive(&self.handle, &from, &bytes) => {}
             Output::Posted(from, bytes) if links::receive(&self.handle, &from, &bytes) => {}
             Output::Posted(from, bytes) => self.handle.history.receive(from, bytes),
@@ -122,24 +109,59 @@ impl Driver {
             }
             Output::ReadFile => self.reload(Cause::Wanted),
             Output::Section(name, section) => self.sections.set(name, section),
-            Output::Item(id, item) => {
-                let is_record = *id.section == *crate::handle::bulletins::SECTION;
-                if !is_record && !crate::handle::changes::is_log(&id.section) {
-                    self.sections.invalidate();
-                }
-                let items = self.handle.items.load().with(id, item.as_deref());
-                self.handle.items.store(items.into());
-            }
+            Output::Item(id, item) => self.publish_item(id, item.as_deref()),
             Output::Journal(id, record) => self.handle.set_journal(id, record),
         }
     }
 
+    /// Passes a batch to the disk thread.
+    fn persist(&mut self, batch: Batch, writes: Vec<Write>) {
+        self.last_batch = batch;
+        self.unconfirmed.push_back(UnconfirmedBatch {
+            batch,
+            writes: writes.len(),
+        });
+        self.unsynced_since
+            .get_or_insert_with(|| self.handle.clock.now());
+
+        self.disk.write(batch, writes);
+        // A client may be waiting for this write.
+        if !self.waiting.is_empty() {
+            self.disk.expedite();
+        }
+    }
+
+    /// Counts, logs, records and publishes a target's change of state.
+    fn publish_event(&mut self, event: Event) {
+        self.handle
+            .meters
+            .transitions_to(event.transition.to)
+            .add(1);
+        notices::transition(&event);
+        self.history.recorder.transition(&event);
+        self.handle.events.push(event);
+    }
+
+    /// Publishes a change to an item from the API. `None` means that it was deleted.
+    fn publish_item(&mut self, id: ItemId, item: Option<&ApiItem>) {
+        // Records of bulletins and the change log are stored as items, but are not configuration.
+        let is_record = *id.section == *crate::handle::bulletins::SECTION;
+        if !is_record && !crate::handle::changes::is_log(&id.section) {
+            self.sections.invalidate();
+        }
+
+        let items = self.handle.items.load().with(id, item);
+        self.handle.items.store(items.into());
+    }
+
+    /// Records the current result, as the node has judged it, in the statistics and the history.
     fn judged(&mut self, slot: Slot, result: CheckResult) {
         self.handle.meters.judged(result);
         let finished = self
             .current_result
             .as_ref()
             .expect("the node judges a check only after its result");
+
         let at = finished.finished;
         let outcome = &finished.outcome;
         let wall = self.handle.clock.wall_at(at);
@@ -148,6 +170,7 @@ impl Driver {
         self.handle
             .statistics
             .record(slot, checked, wall, result, outcome);
+
         let took = outcome.phases.total();
         self.record_check(slot, wall, result, took);
     }

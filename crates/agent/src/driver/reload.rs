@@ -5,7 +5,7 @@
 //! nothing.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use config::Config;
@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 use transport::Keyring;
 
 use super::changes::Load;
-use super::{Driver, LocalFile, Message, guard, renames};
+use super::{AutoReload, Driver, LocalFile, Message, guard, renames};
 use crate::compat;
-use crate::handle::Settings;
+use crate::handle::{NodeHandle, Settings};
 
 /// Loads and validates the config at a path, with the command-line options applied.
 pub type Loader = Arc<dyn Fn(&Path) -> Result<Config, Vec<ConfigError>> + Send + Sync>;
@@ -30,6 +30,84 @@ pub(super) type ReloadReply = oneshot::Sender<Result<Diff, Vec<ConfigError>>>;
 
 /// The result of a load with more targets than this is reported from a separate thread.
 const REPORT_INLINE_MAX: usize = 10_000;
+
+/// A load that the node has not reported yet.
+#[derive(Default)]
+pub(super) struct PendingLoad {
+    /// The clients that wait for its diff.
+    clients: Vec<ReloadReply>,
+    /// What the change log needs to describe it, if it is logged.
+    logged: Option<Load>,
+}
+
+/// One read of the config file, which runs on its own thread.
+struct FileRead {
+    path: PathBuf,
+    loader: Loader,
+    handle: Arc<NodeHandle>,
+    auto_reload: Option<AutoReload>,
+    /// A change to the files has caused the read.
+    is_automatic: bool,
+    /// The read is a reload. Otherwise the node only wants content that it has read before.
+    is_applied: bool,
+    is_forced: bool,
+}
+
+impl FileRead {
+    /// Reads, checks and encodes the file, and returns the message for the driver.
+    fn run(&self) -> Message {
+        let mut secret_files = SecretFiles::default();
+        let loaded = secret_files.record(|| match &self.auto_reload {
+            Some(files) => files.load(self.is_automatic, || self.load()),
+            None => Some(self.load()),
+        });
+        net::tls::trust::reload();
+
+        let outcome = loaded.map(|loaded| loaded.and_then(|config| self.accept(config)));
+        Message::Reloaded(outcome, secret_files)
+    }
+
+    fn load(&self) -> Result<Config, Vec<ConfigError>> {
+        let read = || {
+            let config = (self.loader)(&self.path)?;
+            if self.is_applied {
+                self.handle.report_config_warnings(&config);
+            }
+            Ok(config)
+        };
+
+        // The driver must get a result even after a panic.
+        catch_unwind(AssertUnwindSafe(read))
+            .unwrap_or_else(|_| Err(vec![file_error(&self.path, READER_PANICKED)]))
+    }
+
+    fn accept(&self, config: Config) -> ReadResult {
+        match self.obstacle(&config) {
+            Some(error) if self.is_applied => Err(vec![file_error(&self.path, &error)]),
+            Some(_) | None => Ok(encode(config)),
+        }
+    }
+
+    /// Why a valid config cannot take effect: a member is too old for it, or its names conflict
+    /// with those in effect. A forced reload overrides only the latter.
+    fn obstacle(&self, config: &Config) -> Option<String> {
+        let view = self.handle.view.load_full();
+        if let Err(error) = compat::require_config(&view, config) {
+            return Some(error);
+        }
+        renames::conflict(&view, &config.targets).filter(|_| !self.is_forced)
+    }
+}
+
+/// Merges the causes of two requests that share one read. The stronger one wins.
+const fn strongest(pending: Option<Cause>, new: Cause) -> Cause {
+    match (pending, new) {
+        (Some(Cause::Forced), _) | (_, Cause::Forced) => Cause::Forced,
+        (Some(Cause::Requested), _) | (_, Cause::Requested) => Cause::Requested,
+        (Some(Cause::Changed), _) | (_, Cause::Changed) => Cause::Changed,
+        (_, Cause::Wanted) => Cause::Wanted,
+    }
+}
 
 /// Encodes the targets, and frees their parsed form.
 fn encode(mut config: Config) -> Box<(Config, File)> {
@@ -43,83 +121,71 @@ impl Driver {
         if cause != Cause::Wanted {
             self.handle.supervisor.reloads();
         }
-        self.cause = match (self.cause, cause) {
-            (Some(Cause::Forced), _) | (_, Cause::Forced) => Some(Cause::Forced),
-            (Some(Cause::Requested), _) | (_, Cause::Requested) => Some(Cause::Requested),
-            (Some(Cause::Changed), _) | (_, Cause::Changed) => Some(Cause::Changed),
-            (_, Cause::Wanted) => Some(Cause::Wanted),
-        };
-        if std::mem::replace(&mut self.is_reading, true) {
+        self.cause = Some(strongest(self.cause, cause));
+
+        if self.is_reading {
             self.read_again = true;
             return;
         }
-        let Some(path) = self.config_path.clone() else {
-            let instructions = self.handle.config_source.instructions(true);
-            if let Some(instructions) = instructions.filter(|_| cause != Cause::Wanted) {
-                tracing::warn!(event = "reload_without_config", "{instructions}");
-            }
-            let config = self.self_check.config();
-            self.reloaded(Some(Ok(encode(config))), SecretFiles::default());
-            return;
-        };
-        let queue = self.queue.clone();
-        let loader = Arc::clone(&self.loader);
-        let handle = Arc::clone(&self.handle);
-        let is_automatic = self.cause == Some(Cause::Changed);
-        // A read that applies nothing must not hide a change.
-        let is_applied = self.cause != Some(Cause::Wanted);
-        let is_forced = self.cause == Some(Cause::Forced);
-        let auto_reload = self.auto_reload.clone().filter(|_| is_applied);
+        self.is_reading = true;
+
+        match self.config_path.clone() {
+            Some(path) => self.start_reading(path),
+            None => self.reload_without_file(cause),
+        }
+    }
+
+    /// Completes a reload at once, with the built-in config in place of a file.
+    fn reload_without_file(&mut self, cause: Cause) {
+        let is_admin = true;
+        if let Some(instructions) = self.handle.config_source.instructions(is_admin)
+            && cause != Cause::Wanted
+        {
+            tracing::warn!(event = "reload_without_config", "{instructions}");
+        }
+
+        let config = self.self_check.config();
+        self.reloaded(Some(Ok(encode(config))), SecretFiles::default());
+    }
+
+    /// Starts the thread that reads the file and responds with [`Message::Reloaded`].
+    fn start_reading(&mut self, path: PathBuf) {
         let unread = file_error(&path, "cannot start a thread");
-        let reader = std::thread::Builder::new().name("reload".into());
-        let read = move || {
-            let read = || {
-                let config = loader(&path)?;
-                if is_applied {
-                    handle.report_config_warnings(&config);
-                }
-                Ok(config)
-            };
-            // The driver must get a result even after a panic.
-            let load = || {
-                let loaded = catch_unwind(AssertUnwindSafe(read));
-                loaded.unwrap_or_else(|_| Err(vec![file_error(&path, READER_PANICKED)]))
-            };
-            let mut secret_files = SecretFiles::default();
-            let loaded = secret_files.record(|| match auto_reload {
-                Some(files) => files.load(is_automatic, load),
-                None => Some(load()),
-            });
-            net::tls::trust::reload();
-            let obstacle = |config: &Config| {
-                let view = handle.view.load_full();
-                let conflict = || renames::conflict(&view, &config.targets).filter(|_| !is_forced);
-                compat::require_config(&view, config)
-                    .err()
-                    .or_else(conflict)
-            };
-            let accept = |config: Config| match obstacle(&config) {
-                Some(error) if is_applied => Err(vec![file_error(&path, &error)]),
-                Some(_) | None => Ok(encode(config)),
-            };
-            let loaded = loaded.map(|loaded| loaded.and_then(accept));
-            drop(queue.send(Message::Reloaded(loaded, secret_files)));
+        let is_applied = self.cause != Some(Cause::Wanted);
+        let file_read = FileRead {
+            path,
+            loader: Arc::clone(&self.loader),
+            handle: Arc::clone(&self.handle),
+            // A read that applies nothing must not hide a change.
+            auto_reload: self.auto_reload.clone().filter(|_| is_applied),
+            is_automatic: self.cause == Some(Cause::Changed),
+            is_applied,
+            is_forced: self.cause == Some(Cause::Forced),
         };
+
+        let queue = self.queue.clone();
+        let read = move || drop(queue.send(file_read.run()));
+        let reader = std::thread::Builder::new().name("reload".into());
         if let Err(error) = reader.spawn(read) {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
-            (self.is_reading, self.has_reload_failed) = (false, true);
+            self.is_reading = false;
+            self.has_reload_failed = true;
             self.handle.meters.reload_ok.set(0);
             self.handle.supervisor.has_reloaded();
             self.report_load(&[unread]);
         }
     }
 
+    /// Handles the result of a read. `None` means that the file was still being written.
     pub(super) fn reloaded(&mut self, outcome: Option<ReadResult>, secret_files: SecretFiles) {
         self.is_reading = false;
         if std::mem::take(&mut self.read_again) {
+            // This read may have missed a change. `Wanted` is the weakest cause, so the next read
+            // keeps the pending one.
             self.reload(Cause::Wanted);
             return;
         }
+
         let cause = self.cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
             return self.handle.supervisor.has_reloaded();
@@ -128,49 +194,63 @@ impl Driver {
             if let Ok(read) = outcome {
                 // No reload was requested, so the node applies only content that it has read
                 // before.
-                self.load(File { cause, ..read.1 }, Vec::new(), None);
+                let (_config, file) = *read;
+                self.load(File { cause, ..file }, Vec::new(), None);
             }
             return;
         }
+
         self.has_reload_failed = outcome.is_err();
         let by = std::mem::take(&mut self.reloaded_by);
         match outcome {
             Ok(read) => {
                 let (config, file) = *read;
-                let logged = Load::reload(&self.handle, by);
-                self.faults.secret_files = secret_files;
-                self.report_load(&[]);
-                self.warn_about_restart_settings(&config);
-                let settings = Settings::of(&config);
-                self.load_sections(LocalFile::of(&config));
-                self.rekey(config.cluster.keyring);
-                if self.config_path.is_some() {
-                    self.handle.settings.store(Arc::new(settings));
-                    self.guard = guard(&self.handle);
-                    self.apply_node_settings();
-                }
-                self.refresh_outside();
-                let clients = std::mem::take(&mut self.reloading);
-                self.load(File { cause, ..file }, clients, Some(logged));
-                self.apply_sections();
+                self.apply_config(config, File { cause, ..file }, secret_files, by);
             }
-            Err(errors) => {
-                // Log first, so that the cause is available when the metric shows the failure.
-                for error in &errors {
-                    tracing::error!(event = "config_error", "{error}");
-                }
-                tracing::error!(
-                    event = "config_reload_failed",
-                    faults = errors.len(),
-                    "the config was not reloaded; the previous config stays in effect"
-                );
-                self.handle.meters.reload_ok.set(0);
-                self.handle.supervisor.has_reloaded();
-                self.report_load(&errors);
-                for reply in self.reloading.drain(..) {
-                    let _ = reply.send(Err(errors.clone()));
-                }
-            }
+            Err(errors) => self.reject_config(&errors),
+        }
+    }
+
+    /// Puts a valid config into effect. `by` is the author of the reload.
+    fn apply_config(&mut self, config: Config, file: File, secret_files: SecretFiles, by: String) {
+        // The change log compares with the config in effect, so this must precede any change.
+        let logged = Load::reload(&self.handle, by);
+        self.faults.secret_files = secret_files;
+        self.report_load(&[]);
+        self.warn_about_restart_settings(&config);
+
+        let settings = Settings::of(&config);
+        self.load_sections(LocalFile::of(&config));
+        self.rekey(config.cluster.keyring);
+        if self.config_path.is_some() {
+            self.handle.settings.store(Arc::new(settings));
+            self.guard = guard(&self.handle);
+            self.apply_node_settings();
+        }
+        self.refresh_outside();
+
+        let clients = std::mem::take(&mut self.reloading);
+        self.load(file, clients, Some(logged));
+        self.apply_sections();
+    }
+
+    /// Reports why the file was not reloaded.
+    fn reject_config(&mut self, errors: &[ConfigError]) {
+        // Log first, so that the cause is available when the metric shows the failure.
+        for error in errors {
+            tracing::error!(event = "config_error", "{error}");
+        }
+        tracing::error!(
+            event = "config_reload_failed",
+            faults = errors.len(),
+            "the config was not reloaded; the previous config stays in effect"
+        );
+
+        self.handle.meters.reload_ok.set(0);
+        self.handle.supervisor.has_reloaded();
+        self.report_load(errors);
+        for reply in self.reloading.drain(..) {
+            let _ = reply.send(Err(errors.to_vec()));
         }
     }
 
@@ -180,7 +260,7 @@ impl Driver {
         self.handle
             .liveness
             .extend_deadline(self.handle.clock.now(), count);
-        self.loads.push_back((clients, logged));
+        self.loads.push_back(PendingLoad { clients, logged });
         self.feed(Input::Load(file));
     }
 
@@ -217,9 +297,12 @@ impl Driver {
         }
     }
 
+    /// Reports the oldest pending load, which the node has now applied.
     pub(super) fn loaded(&mut self, mut diff: Diff) {
-        let (clients, logged) = self.loads.pop_front().unwrap_or_default();
-        if let count @ 1.. = self.node.targets_missing() {
+        let PendingLoad { clients, logged } = self.loads.pop_front().unwrap_or_default();
+
+        let count = self.node.targets_missing();
+        if count > 0 {
             tracing::warn!(
                 event = "targets_missing",
                 count,
@@ -230,6 +313,7 @@ impl Driver {
         // The response to a reload has the warnings.
         self.report_missing_secrets();
         diff.sections = self.sections.changes();
+
         let meters = &self.handle.meters;
         meters.reload_ok.set(u64::from(!self.has_reload_failed));
         if self.loads.is_empty() {
@@ -238,23 +322,8 @@ impl Driver {
         meters
             .reloaded_at
             .set(u64::try_from(self.handle.clock.wall().0 / 1_000).unwrap_or(0));
-        for (what, names) in [
-            ("added", &diff.added),
-            ("changed", &diff.changed),
-            ("removed", &diff.removed),
-        ] {
-            for name in names.iter().take(100) {
-                tracing::debug!(event = "config_target_changed", %name, "target {what}");
-            }
-        }
-        tracing::info!(
-            event = "config_loaded",
-            added = diff.added.len(),
-            changed = diff.changed.len(),
-            removed = diff.removed.len(),
-            unchanged = diff.unchanged,
-            "config loaded"
-        );
+
+        log_diff(&diff);
         self.respond(diff, clients, logged);
     }
 
@@ -264,21 +333,23 @@ impl Driver {
         let sections = self.sections.current();
         let view = Arc::clone(self.node.view());
         let is_large = view.len() + diff.removed.len() > REPORT_INLINE_MAX;
-        let zone = self
+        let standalone_zone = self
             .cluster
             .is_none()
             .then(|| Arc::clone(&self.handle.identity.zone));
+
         let respond = move || {
-            if let Some(zone) = zone {
+            if let Some(zone) = standalone_zone {
                 warn_about_other_zones(&view, &zone);
             }
             if let Some(load) = logged {
-                load.log(&handle, &diff, (&view, &sections));
+                load.log(&handle, &diff, &view, &sections);
             }
             for client in clients {
                 let _ = client.send(Ok(diff.clone()));
             }
         };
+
         if !is_large {
             return respond();
         }
@@ -289,6 +360,27 @@ impl Driver {
                 .spawn(respond),
         );
     }
+}
+
+fn log_diff(diff: &Diff) {
+    for (what, names) in [
+        ("added", &diff.added),
+        ("changed", &diff.changed),
+        ("removed", &diff.removed),
+    ] {
+        for name in names.iter().take(100) {
+            tracing::debug!(event = "config_target_changed", %name, "target {what}");
+        }
+    }
+
+    tracing::info!(
+        event = "config_loaded",
+        added = diff.added.len(),
+        changed = diff.changed.len(),
+        removed = diff.removed.len(),
+        unchanged = diff.unchanged,
+        "config loaded"
+    );
 }
 
 /// A standalone node cannot leave the targets of other zones to other nodes.

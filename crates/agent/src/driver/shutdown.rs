@@ -7,6 +7,7 @@ use health::Input;
 
 use super::{Driver, Message};
 
+/// The longest wait for pending writes and notifications.
 const FLUSH: Duration = Duration::from_secs(2);
 
 impl Driver {
@@ -17,13 +18,16 @@ impl Driver {
         self.take_heartbeats();
         self.feed(Input::Stop);
         self.dispatcher.cancel_unsent();
+
         self.history.is_due = true;
         self.hand_over();
         self.handle.history.stop();
+
         if let Some(transport) = self.cluster.take() {
             // Give the leave message time to go out.
             transport.close(Duration::from_millis(300));
         }
+
         let end = self.handle.clock.now() + FLUSH;
         while self.synced < self.last_batch || self.node.is_notifying() {
             self.disk.expedite();

@@ -121,11 +121,26 @@ impl Driver {
             subnets_at: Time::ZERO,
         };
         driver.faults.secret_files = parts.secret_files;
+
         driver.apply_node_settings();
         driver.update_wall_clock();
         driver.feed(Input::Restored(records));
-        let unreadable = driver.node.totals().unreadable;
-        driver.handle.meters.store_unreadable.set(unreadable);
+        driver.report_unreadable_records();
+
+        driver.take_urgent();
+        driver.load_sections(parts.local);
+        // The restored records may already include a target that supersedes the built-in one.
+        let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
+        driver.load(file, Vec::new(), Some(changes::Load::Start));
+        driver.loaded = driver.last_batch;
+        driver.apply_sections();
+        driver.report_load(&[]);
+        driver
+    }
+
+    fn report_unreadable_records(&self) {
+        let unreadable = self.node.totals().unreadable;
+        self.handle.meters.store_unreadable.set(unreadable);
         if unreadable > 0 {
             tracing::warn!(
                 target: LOG_TARGET,
@@ -134,13 +149,5 @@ impl Driver {
                 "skipping records in the store file that this version cannot read"
             );
         }
-        driver.take_urgent();
-        driver.load_sections(parts.local);
-        let file = driver.self_check.retire(&driver.handle).unwrap_or(file);
-        driver.load(file, Vec::new(), Some(changes::Load::Start));
-        driver.loaded = driver.last_batch;
-        driver.apply_sections();
-        driver.report_load(&[]);
-        driver
     }
 }

@@ -12,21 +12,42 @@ const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// A joining node commits the whole store at once, which takes longer on a healthy disk.
 const DISK_TIMEOUT_PER_WRITE: Duration = Duration::from_micros(50);
 
+/// A batch that was passed to the disk, and that the node does not know to be on disk.
+pub(super) struct UnconfirmedBatch {
+    pub(super) batch: Batch,
+    /// The number of writes in the batch.
+    pub(super) writes: usize,
+}
+
 impl Driver {
+    /// Notes that the disk has `batch` and all before it. The node is informed in the next turn.
     pub(super) fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
-        let waits = self.synced < self.last_batch;
-        self.unsynced_since = waits.then(|| self.handle.clock.now());
+        let has_unsynced = self.synced < self.last_batch;
+        self.unsynced_since = has_unsynced.then(|| self.handle.clock.now());
     }
 
+    /// Whether the disk has a batch that the node has not been informed of.
+    pub(super) fn has_writes_to_confirm(&self) -> bool {
+        self.unconfirmed
+            .front()
+            .is_some_and(|oldest| oldest.batch <= self.synced)
+    }
+
+    /// Informs the node of the batches that are on disk, up to about [`CONFIRMED_MAX`] writes.
     pub(super) fn confirm_writes(&mut self) {
         let mut last = None;
         let mut count = 0;
         while count < CONFIRMED_MAX
-            && let Some((batch, writes)) = self.unconfirmed.pop_front_if(|it| it.0 <= self.synced)
+            && let Some(confirmed) = self
+                .unconfirmed
+                .pop_front_if(|oldest| oldest.batch <= self.synced)
         {
-            (last, count) = (Some(batch), count + writes);
+            last = Some(confirmed.batch);
+            count += confirmed.writes;
         }
+
+        // Confirming a batch also confirms all before it.
         if let Some(batch) = last {
             self.feed(Input::Persisted(batch));
         }
@@ -35,19 +56,27 @@ impl Driver {
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     pub(super) fn check_disk(&mut self) {
         let now = self.handle.clock.now();
-        if now.since(std::mem::replace(&mut self.disk_checked_at, now)) > DISK_TIMEOUT {
+        let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
+        if now.since(previous_check) > DISK_TIMEOUT {
             // This thread was busy, so the disk's confirmation may be waiting in its queue.
             self.unsynced_since = self.unsynced_since.and(Some(now));
         }
+
         let Some(waited) = self.unsynced_since.map(|since| now.since(since)) else {
             return;
         };
         if waited <= DISK_TIMEOUT {
             return;
         }
+
         // The disk thread commits all waiting batches together.
-        let unsynced = self.unconfirmed.iter().filter(|it| it.0 > self.synced);
-        let writes = u32::try_from(unsynced.map(|it| it.1).sum::<usize>()).unwrap_or(u32::MAX);
+        let unsynced_writes: usize = self
+            .unconfirmed
+            .iter()
+            .filter(|queued| queued.batch > self.synced)
+            .map(|queued| queued.writes)
+            .sum();
+        let writes = u32::try_from(unsynced_writes).unwrap_or(u32::MAX);
         if waited > DISK_TIMEOUT + DISK_TIMEOUT_PER_WRITE * writes {
             self.disk.mark_hung();
             self.persisted(self.last_batch);
