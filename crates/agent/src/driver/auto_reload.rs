@@ -31,6 +31,7 @@ impl AutoReload {
                 }
             }
         };
+
         let thread = std::thread::Builder::new().name("auto-reload".into());
         thread.spawn(poll)?;
         Ok(files)
@@ -45,10 +46,12 @@ impl AutoReload {
     ) -> Option<Result<Config, Vec<ConfigError>>> {
         let mut inputs = Inputs::default();
         let loaded = inputs.record(load);
+
         let mut watch = self.watch();
         if !watch.follow(&inputs, is_automatic) && is_automatic {
             return None;
         }
+
         if loaded.is_ok() {
             let errors = watch.truncated(&inputs);
             if is_automatic && !errors.is_empty() {

@@ -39,11 +39,13 @@ impl Driver {
     pub(super) fn report_faults(&mut self) {
         let disk = self.disk.state().error().or_else(|| self.history_error());
         self.report(Fault::Disk, disk.as_slice());
+
         // Until the node is ready, the lists and files that it needs are unknown, and the absence
         // of an error would end the warnings of the previous process.
         if !self.handle.is_ready() {
             return;
         }
+
         let shortage = origins::fault(self.node.origin_usage());
         self.report(Fault::Origins, shortage.as_slice());
         if let Some(errors) = self.discovery_errors() {
@@ -94,20 +96,24 @@ impl Driver {
         let items = applied.items.load();
         let lists = applied.lists.load();
         let outcomes = applied.list_errors();
-        let unserved = items.iter().filter_map(|((section, name), item)| {
+
+        let mut all = BTreeMap::new();
+        for ((section, name), item) in items.iter() {
             let is_unserved = **section == *DISCOVER && item.nodes.is_empty();
-            Some((
-                name,
-                item.error.as_ref().filter(|_| is_unserved)?.for_node(),
-            ))
-        });
-        let failing = outcomes.iter();
-        let failing = failing.filter_map(|(name, error)| Some((name, error.as_deref()?)));
-        let all: BTreeMap<_, _> = unserved.chain(failing).collect();
+            if is_unserved && let Some(error) = &item.error {
+                all.insert(name, error.for_node());
+            }
+        }
+        for (name, outcome) in outcomes.iter() {
+            if let Some(error) = outcome.as_deref() {
+                all.insert(name, error);
+            }
+        }
+
         let is_known = lists
             .usable
             .iter()
-            .all(|it| outcomes.contains_key(&it.name));
+            .all(|list| outcomes.contains_key(&list.name));
         let errors = all
             .iter()
             .map(|(name, error)| format!("list '{name}': {error}"));
@@ -125,17 +131,19 @@ impl Driver {
             return None;
         }
         faults.secret_test_at = now + TEST_SECRETS_EVERY;
+
         let mut files = faults.secret_files.clone();
         let of_targets = self
             .defined
             .values()
-            .filter_map(|it| it.secret_files.as_deref());
+            .filter_map(|target| target.secret_files.as_deref());
         for more in self.sections.secret_files().chain(of_targets) {
             files.add(more);
         }
         if files.is_empty() {
             return Some(Vec::new());
         }
+
         // More errors would not be listed, and each may take a timeout.
         let test = move || {
             let errors = files.errors().take(LISTED_MAX + 1);
@@ -152,6 +160,7 @@ fn describe(errors: &[String]) -> Option<Arc<str>> {
     let more = (errors.len() > LISTED_MAX).then_some("and more");
     let listed = errors.iter().take(LISTED_MAX).map(String::as_str);
     let text = Vec::from_iter(listed.chain(more)).join("; ");
+
     let words = text.split_whitespace().map(|word| {
         if word.contains("://") {
             health::redact::url(word)

@@ -46,26 +46,33 @@ impl Driver {
         self.history.leaving_since.is_some()
     }
 
+    /// Whether the drain can move no more targets away from this node.
+    fn is_drain_final(&self) -> bool {
+        let Some(cluster_view) = self.node.view().cluster_view() else {
+            return true;
+        };
+        let mut live = cluster_view
+            .members
+            .iter()
+            .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
+
+        // A draining node keeps only targets that no other node can take, as in a one-node zone.
+        let is_drained =
+            |member: &MemberView| member.name == self.handle.identity.name && member.is_draining;
+        live.clone().any(is_drained) || live.all(|member| member.is_draining)
+    }
+
+    /// During a shutdown, leaves the cluster once peers have the history or [`DRAIN`] has passed.
     fn leave_once_handed_over(&mut self) {
         let Some(since) = self.history.leaving_since else {
             return;
         };
-        let cluster_view = self.node.view().cluster_view();
-        let members = cluster_view
-            .into_iter()
-            .flat_map(|cluster_view| cluster_view.members.iter());
-        let live = members.filter(|member_view| {
-            matches!(member_view.state, MemberState::Alive | MemberState::Suspect)
-        });
-        // A draining node keeps only targets that no other node can take, as in a one-node zone.
-        let is_drained = |member_view: &MemberView| {
-            member_view.name == self.handle.identity.name && member_view.is_draining
-        };
-        let is_final =
-            live.clone().any(is_drained) || live.clone().all(|member_view| member_view.is_draining);
-        if is_final && !std::mem::replace(&mut self.history.has_left, true) {
+
+        if self.is_drain_final() && !self.history.has_left {
+            self.history.has_left = true;
             self.handle.history.leave();
         }
+
         let remaining = DRAIN.saturating_sub(self.handle.clock.now().since(since));
         if !self.handle.history.is_handed_over() {
             if !remaining.is_zero() {
@@ -77,6 +84,7 @@ impl Driver {
                 "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
             );
         }
+
         self.history.leaving_since = None;
         self.feed(Input::Leave(remaining));
         self.dispatcher.cancel_unsent();
@@ -109,8 +117,12 @@ impl Driver {
     pub(super) fn find_next_window(&mut self) {
         let wall = self.handle.clock.wall();
         let board = self.handle.board.load();
-        let windows = board.quiet.windows.iter().filter(|it| wall < it.until);
-        self.history.next_window = windows.map(|it| it.from).min();
+        let windows = board
+            .quiet
+            .windows
+            .iter()
+            .filter(|window| wall < window.until);
+        self.history.next_window = windows.map(|window| window.from).min();
     }
 
     fn send_notes(&mut self) {
@@ -119,15 +131,20 @@ impl Driver {
         if !is_due && !self.history.recorder.is_due(NOTES) {
             return;
         }
-        (self.history.at, self.history.is_due) = (now, false);
+
+        self.history.at = now;
+        self.history.is_due = false;
         self.find_next_window();
+
         // Incidents expire with the ledger's months, which a wrong clock cannot erase.
         let expired = self.handle.history.totals().incidents_expired_before;
-        if std::mem::replace(&mut self.history.expired_before, expired) != expired {
-            expired
-                .into_iter()
-                .for_each(|it| self.feed(Input::Expire(it)));
+        let previous = std::mem::replace(&mut self.history.expired_before, expired);
+        if previous != expired
+            && let Some(before) = expired
+        {
+            self.feed(Input::Expire(before));
         }
+
         if let Err(refused) = self.handle.history.note(self.history.recorder.take()) {
             self.handle.meters.history_dropped.add(1);
             self.history.recorder.put_back(refused);

@@ -12,6 +12,7 @@ impl Driver {
     pub(super) fn measure(&mut self) {
         self.count_dropped();
         self.measure_origins();
+
         let totals = self.node.totals();
         self.shortage.observe(self.handle.clock.now(), &totals);
         let meters = &self.handle.meters;
@@ -24,10 +25,12 @@ impl Driver {
             meters.queue_streams_in.set(backlog.incoming as u64);
             meters.queue_streams_out.set(backlog.outgoing as u64);
         }
+
         self.count_ignored();
         if let Some(log) = &self.handle.log {
             meters.log_dropped.set(log.dropped());
         }
+
         let disk = self.disk.state();
         meters.store_records.set(disk.records.get());
         meters
@@ -68,6 +71,7 @@ impl Driver {
             dropped.all_stats,
             dropped.origins,
         ];
+
         let reasons = IGNORED.into_iter().zip(&self.handle.meters.ignored);
         for ((reason, meter), count) in reasons.zip(counts) {
             if meter.get() == 0 && count > 0 {

@@ -4,7 +4,7 @@
 //! Their checks are held until the result arrives.
 
 use std::sync::Arc;
-use std::sync::mpsc::{Sender, channel};
+use std::sync::mpsc::{SendError, Sender, channel};
 
 use base::{Duration, Slot};
 use config_reader::secret::SecretFiles;
@@ -46,25 +46,30 @@ pub(super) struct Defined {
 
 /// The thread that reads files.
 #[derive(Debug, Default)]
-pub(super) struct Preparer(Option<Sender<(Slot, Encoded)>>);
+pub(super) struct Preparer {
+    /// `None` until the thread is first needed.
+    jobs: Option<Sender<(Slot, Encoded)>>,
+}
 
 impl Driver {
+    /// Adds or replaces the target in `slot`, and compiles it.
     pub(super) fn define(&mut self, slot: Slot, definition: &Definition, source: Source) {
         // A discovered target's probe comes from the config file, so it is trusted like one. API
         // clients cannot set this label. A probe from an annotation or a label is not trusted.
         let is_trusted = crate::handle::found_by(definition).is_some()
             && !discovery::config::is_restricted(definition);
         let source = if is_trusted { Source::File } else { source };
+
         let known = self.defined.remove(slot);
-        let is_same =
-            |old: &Definition| old.name == definition.name && old.probe == definition.probe;
-        if !known
-            .as_ref()
-            .is_some_and(|known| is_same(&known.definition()))
-        {
+        let is_same_probe = known.as_ref().is_some_and(|known| {
+            let old = known.definition();
+            old.name == definition.name && old.probe == definition.probe
+        });
+        if !is_same_probe {
             self.handle.statistics.clear(slot);
         }
         self.workers.forget(slot);
+
         let mut defined = Defined {
             encoded: health::encode_definition(definition).into(),
             timeout: u64::try_from(definition.timeout.as_micros()).unwrap_or(u64::MAX),
@@ -81,6 +86,7 @@ impl Driver {
         };
         self.prepare(slot, &mut defined, definition);
         self.defined.insert(slot, defined);
+
         // The node recognizes results that belong to the previous definition.
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.probe(check);
@@ -99,11 +105,14 @@ impl Driver {
         }
     }
 
+    /// Queues a check for the workers. It is held while its target is not compiled yet, and ends
+    /// as inconclusive if the target cannot be compiled.
     pub(super) fn probe(&mut self, check: Check) {
         let defined = self
             .defined
             .get_mut(check.slot)
             .expect("the node defines a slot before it checks it");
+
         let mut down_with = Reason::None;
         if defined.may_be_down {
             let row = self.node.view().find(&defined.definition().name);
@@ -112,6 +121,7 @@ impl Driver {
                 _ => defined.may_be_down = false,
             }
         }
+
         let timeout = Duration::from_micros(defined.timeout);
         match &defined.compiled {
             None => self.held_checks.entry(check.slot).or_default().push(check),
@@ -174,21 +184,25 @@ impl Driver {
         if definition.is_overall() {
             return;
         }
+
         // Such a target remains from the time before the node joined a cluster. Any node could own it.
         if self.cluster.is_some()
             && probes::needs_node(&definition.probe)
             && definition.node().is_none()
         {
-            return defined.take(Err(probes::target::NEEDS_NODE.into()));
+            return defined.set_compiled(Err(probes::target::NEEDS_NODE.into()));
         }
+
         if defined.reads_files && self.prepare_later(slot, &defined.encoded) {
             defined.is_reading = true;
             return;
         }
-        defined.take(match defined.source {
+
+        let compiled = match defined.source {
             Source::Api => self.compile(definition),
             Source::File => compile(definition, Trust::File, &self.shared),
-        });
+        };
+        defined.set_compiled(compiled);
     }
 
     /// Compiles the target again, because a missing file may exist by now.
@@ -206,12 +220,14 @@ impl Driver {
     /// Passes a target to the thread that reads files. Returns `false` if the thread cannot start.
     fn prepare_later(&mut self, slot: Slot, encoded: &Encoded) -> bool {
         let mut job = (slot, Arc::clone(encoded));
-        if let Some(preparer) = &self.preparer.0 {
+        if let Some(preparer) = &self.preparer.jobs {
             match preparer.send(job) {
                 Ok(()) => return true,
-                Err(unsent) => job = unsent.0,
+                // The thread has ended, so another one is started below.
+                Err(SendError(unsent)) => job = unsent,
             }
         }
+
         let (preparer, jobs) = channel::<(Slot, Encoded)>();
         let shared = Arc::clone(&self.shared);
         let queue = self.queue.clone();
@@ -228,15 +244,17 @@ impl Driver {
                 }
             }
         };
+
         let thread = std::thread::Builder::new().name("prepare".into());
         if thread.spawn(work).is_err() {
             return false;
         }
         preparer.send(job).expect("the thread has just started");
-        self.preparer.0 = Some(preparer);
+        self.preparer.jobs = Some(preparer);
         true
     }
 
+    /// Takes the result of the thread that reads files, and starts the checks that waited for it.
     pub(super) fn prepared(
         &mut self,
         slot: Slot,
@@ -252,10 +270,11 @@ impl Driver {
         else {
             return;
         };
+
         if !files.is_empty() {
             defined.secret_files.get_or_insert_default().add(files);
         }
-        defined.take(compiled);
+        defined.set_compiled(compiled);
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.probe(check);
         }
@@ -279,14 +298,16 @@ impl Defined {
         decode(&self.encoded)
     }
 
-    fn take(&mut self, compiled: Compiled) {
+    /// Stores the result of compiling, and logs an error unless it repeats the previous one.
+    fn set_compiled(&mut self, compiled: Compiled) {
         self.is_reading = false;
-        let known = self
+
+        let previous_error = self
             .compiled
             .as_ref()
             .and_then(|known| known.as_ref().err());
         if let Err(error) = &compiled
-            && Some(error) != known
+            && Some(error) != previous_error
         {
             let definition = self.definition();
             let (name, zone) = health::split_zone(&definition.name);

@@ -9,7 +9,9 @@ use health::{Definition, Source, View};
 
 /// Why `targets` would take the name or title of an API target, or detach a renamed target from its history.
 pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<String> {
-    let in_file = LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|it| &*it.name)));
+    let in_file =
+        LazyCell::new(|| HashSet::<&str>::from_iter(targets.iter().map(|target| &*target.name)));
+
     let has_titles = view.titled_rows().len() > 0;
     let names = targets.iter().flat_map(|target| {
         let name = has_titles.then_some(&target.name);
@@ -17,12 +19,14 @@ pub(super) fn conflict(view: &View, targets: &[Arc<Definition>]) -> Option<Strin
             .chain(&target.title)
             .map(move |text| (target, text))
     });
+
     for (target, text) in names {
         // The parser has compared the file's own targets.
-        let other = view.resolve(text).filter(|it| *it.name() != *target.name);
-        let Some(other) = other.filter(|it| !in_file.contains(it.name())) else {
+        let other = view.resolve(text).filter(|row| *row.name() != *target.name);
+        let Some(other) = other.filter(|row| !in_file.contains(row.name())) else {
             continue;
         };
+
         let shown = quote(text);
         let name = quote(other.name());
         match other.source {

@@ -33,6 +33,7 @@ impl Driver {
         if self.disk.state().is_failing.load(Relaxed) && self.needs_disk(&request) {
             return;
         }
+
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
             NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
@@ -51,16 +52,7 @@ impl Driver {
             }
             NodeRequest::Drain(reply) => self.submit(reply, Input::Drain),
             NodeRequest::Forget(name, reply) => self.submit(reply, |id| Input::Forget(id, name)),
-            NodeRequest::Leave(reply) => {
-                let answer = match self.cluster {
-                    Some(_) => Answer::Accepted,
-                    None => Answer::NoCluster,
-                };
-                let _ = reply.send(answer);
-                if self.cluster.is_some() {
-                    self.drain_and_leave();
-                }
-            }
+            NodeRequest::Leave(reply) => self.leave_on_request(reply),
             NodeRequest::OwnerStats(name, reply) => {
                 let request = self.wait_for(Reply::OwnerStats(reply));
                 self.feed(Input::StatsRequest(request, name));
@@ -104,6 +96,16 @@ impl Driver {
         }
     }
 
+    fn leave_on_request(&mut self, reply: Sender<Answer>) {
+        if self.cluster.is_some() {
+            let _ = reply.send(Answer::Accepted);
+            self.drain_and_leave();
+        } else {
+            let _ = reply.send(Answer::NoCluster);
+        }
+    }
+
+    /// Stores a target, unless a member cannot decode it or it comes from the API and does not compile.
     fn put(&mut self, definition: Arc<Definition>, reply: Sender<Result<Answer, Vec<String>>>) {
         if let Some(error) = self.too_new([&definition]) {
             self.log_too_new(&error);
@@ -115,6 +117,7 @@ impl Driver {
             let _ = reply.send(Err(vec![why.to_string()]));
             return;
         }
+
         let request = self.wait_for(Reply::Put(reply));
         self.feed(Input::Put(request, definition));
     }
@@ -125,6 +128,7 @@ impl Driver {
         self.feed(input(request));
     }
 
+    /// Keeps `reply` until the node answers the returned request.
     fn wait_for(&mut self, reply: Reply) -> Request {
         self.last_request.0 += 1;
         self.waiting.insert(self.last_request, reply);
@@ -139,6 +143,7 @@ impl Driver {
             self.waiting.remove(&request);
             return;
         }
+
         match self.waiting.remove(&request) {
             Some(Reply::Put(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),

@@ -43,7 +43,10 @@ impl SelfCheck {
         };
         // Without a config file, all pages come from the API.
         let pages = api_pages(handle);
-        if pages.iter().any(|it| it.targets.contains_key(&target.name)) {
+        if pages
+            .iter()
+            .any(|page| page.targets.contains_key(&target.name))
+        {
             return None;
         }
         *self = Self::Retired;

@@ -47,6 +47,7 @@ impl Urgent {
         {
             sender.send(arrival.from, arrival.way, response);
         }
+
         let mut waiting = self.lock();
         if waiting.len() == WAITING_MAX {
             waiting.pop_front();

@@ -37,6 +37,7 @@ impl Driver {
         if self.handle.clock.now() < self.too_new_at || older().is_none() {
             return;
         }
+
         // No node checks a target whose zones have only older members.
         let restricted = self
             .node
@@ -44,12 +45,15 @@ impl Driver {
             .rows(None)
             .find(|row| row.locations().is_some());
         let restricted = restricted.map(health::Row::definition);
-        let newest = self.defined.values().max_by_key(|it| it.wire);
-        let checked = newest.map(|it| Arc::new(it.definition()));
+        let newest = self.defined.values().max_by_key(|target| target.wire);
+        let checked = newest.map(|target| Arc::new(target.definition()));
         let pause = self.node.view().pauses().iter().next();
-        let error = self.too_new(restricted.iter().chain(&checked));
-        let error = error.or_else(|| self.sinks_too_new());
-        if let Some(error) = error.or_else(|| pause.and(self.pauses_too_new())) {
+
+        let error = self
+            .too_new(restricted.iter().chain(&checked))
+            .or_else(|| self.sinks_too_new())
+            .or_else(|| pause.and(self.pauses_too_new()));
+        if let Some(error) = error {
             self.log_too_new(&format!(
                 "{error}; until then, alerts may be missing or false"
             ));
