@@ -122,9 +122,12 @@ fn main() -> Result<()> {
             }
             scheduled = scheduled.min(scheduled_us(&arguments, kind, folder)?);
         }
-        let cell = |us: f64| match us.is_finite() {
-            true => format!("{us:.1} µs, {:.2}×", us / theirs),
-            false => String::new(),
+        let cell = |us: f64| {
+            if us.is_finite() {
+                format!("{us:.1} µs, {:.2}×", us / theirs)
+            } else {
+                String::new()
+            }
         };
         let (requested, scheduled) = (cell(requested), cell(scheduled));
         println!("| {kind:?} | {theirs:.1} µs | {requested} | {scheduled} |");

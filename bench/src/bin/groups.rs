@@ -118,9 +118,10 @@ fn main() -> Result<ExitCode> {
     );
     let mut code = ExitCode::SUCCESS;
     for (index, row) in arguments.rows.iter().enumerate() {
-        let measured = match row.round_trip.is_zero() {
-            true => measure(row, &arguments),
-            false => measure_in_namespace(index),
+        let measured = if row.round_trip.is_zero() {
+            measure(row, &arguments)
+        } else {
+            measure_in_namespace(index)
         };
         if let Err(error) = measured {
             eprintln!("{}: {error:#}", row.label);

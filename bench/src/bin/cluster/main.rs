@@ -62,9 +62,10 @@ struct Arguments {
 
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
-    let is_complete = match arguments.here {
-        true => measure(&arguments)?,
-        false => run_in_namespaces()?,
+    let is_complete = if arguments.here {
+        measure(&arguments)?
+    } else {
+        run_in_namespaces()?
     };
     Ok(ExitCode::from(u8::from(!is_complete)))
 }

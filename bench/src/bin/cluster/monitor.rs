@@ -65,9 +65,10 @@ impl Monitor {
                 }
             },
         );
-        let cores = match is_busy {
-            true => thread::available_parallelism()?.get(),
-            false => 0,
+        let cores = if is_busy {
+            thread::available_parallelism()?.get()
+        } else {
+            0
         };
         let spin = |_| Background::repeat(Duration::ZERO, |_| hint::black_box(()));
         Ok(Self {

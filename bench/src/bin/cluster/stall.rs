@@ -54,13 +54,15 @@ impl Detector {
     pub(crate) fn add(&mut self, sample: Sample) {
         let has_probed = sample.probes_ns.abs_diff(self.progress.probes_ns) >= PROGRESS_NS;
         // A late sample may cover many turns of the loop, with probes between them.
-        let end_ns = match has_probed {
-            true => sample.loop_ns.min(self.previous_loop_ns + PERIOD_NS),
-            false => sample.loop_ns,
+        let end_ns = if has_probed {
+            sample.loop_ns.min(self.previous_loop_ns + PERIOD_NS)
+        } else {
+            sample.loop_ns
         };
-        let longest = match self.progress.probes_ns < STARTED_NS {
-            true => &mut self.longest.starting_ms,
-            false => &mut self.longest.checking_ms,
+        let longest = if self.progress.probes_ns < STARTED_NS {
+            &mut self.longest.starting_ms
+        } else {
+            &mut self.longest.checking_ms
         };
         *longest = (*longest).max(end_ns.saturating_sub(self.progress.loop_ns) / 1_000_000);
         self.previous_loop_ns = sample.loop_ns;

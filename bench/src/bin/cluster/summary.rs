@@ -139,9 +139,10 @@ fn false_deaths(run: &Run, _: &[Run]) -> Option<String> {
     let deaths = phases.clone().map(|phase| phase.false_deaths);
     let deaths = deaths.reduce(|sum, deaths| sum + deaths)?;
     let mut warnings = phases.flat_map(|phase| phase.warnings.keys());
-    Some(match warnings.any(|event| event == "log_lines_dropped") {
-        true => format!("{deaths}, but log lines were dropped"),
-        false => deaths.to_string(),
+    Some(if warnings.any(|event| event == "log_lines_dropped") {
+        format!("{deaths}, but log lines were dropped")
+    } else {
+        deaths.to_string()
     })
 }
 
@@ -162,9 +163,10 @@ fn alerts_and_gap(run: &Run, _: &[Run]) -> Option<String> {
 
 fn written(run: &Run, _: &[Run]) -> Option<String> {
     let kb = run.get(Phase::Outage)?.written_kb_per_node();
-    Some(match kb > 0.0 {
-        true => per_change(run, kb),
-        false => "no writes counted; set TMPDIR to a directory on a disk".to_owned(),
+    Some(if kb > 0.0 {
+        per_change(run, kb)
+    } else {
+        "no writes counted; set TMPDIR to a directory on a disk".to_owned()
     })
 }
 

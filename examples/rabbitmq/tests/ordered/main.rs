@@ -68,7 +68,7 @@ fn with_broker(scenario: fn(&mut Test<'_>) -> Result<()>) {
         return;
     }
 
-    let mut folder = tempfile::tempdir().unwrap();
+    let mut folder = tempfile::tempdir().expect("cannot create a temporary directory");
     folder.disable_cleanup(true);
     let run = || {
         let port = testkit::free_address().port();

@@ -30,9 +30,10 @@ fn assert_verdict(imported: &Imported, is_up: bool) {
         let prepared = prepare(target, net::Trust::File, &shared).unwrap();
         probe_once(&prepared, &shared, target.timeout).await.result
     });
-    let is_same = match is_up {
-        UP => result == CheckResult::Passed,
-        DOWN => matches!(result, CheckResult::Failed(_)),
+    let is_same = if is_up {
+        result == CheckResult::Passed
+    } else {
+        matches!(result, CheckResult::Failed(_))
     };
     assert!(is_same, "{result:?}\n{}", imported.config);
 }
