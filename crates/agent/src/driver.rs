@@ -136,7 +136,7 @@ pub struct Driver {
     /// Another reload was requested during a read, which may have missed the change.
     read_again: bool,
     self_check: SelfCheck,
-    /// When the wall clock is read next.
+    /// When the node is next given the wall clock, and the periodic reports run.
     wall_at: Time,
     /// When a member that is too old may be logged again.
     too_new_at: Time,

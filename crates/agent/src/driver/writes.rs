@@ -20,7 +20,7 @@ pub(super) struct UnconfirmedBatch {
 }
 
 impl Driver {
-    /// Notes that the disk has `batch` and all before it. The node is informed in the next turn.
+    /// Notes that the disk has `batch` and all before it. [`Self::confirm_writes`] informs the node.
     pub(super) fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
         let has_unsynced = self.synced < self.last_batch;
