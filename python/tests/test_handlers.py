@@ -213,6 +213,20 @@ def test_a_lasting_task_that_only_keeps_the_work_does_not_hold_the_resource(
     assert worker.receive() == stopped()
 
 
+def test_a_handler_is_awaited_although_it_also_refers_to_a_stored_work(trial: Trial, start: Start) -> None:
+    source = """
+    application = types.SimpleNamespace()
+
+    async def begin(work):
+        if work.resource == "b":
+            application.first = work
+        else:
+            inbox.append(lambda: Handler([work]).run(application))
+    """
+    serve(trial, start, WRAPPERS + source, "b", "a")
+    expect_release_after_the_handler(trial)
+
+
 @pytest.mark.parametrize("callback", ["Handler([work]).run", "functools.partial(handle, work)"])
 def test_a_callback_that_a_shared_task_was_given_is_awaited(trial: Trial, start: Start, callback: str) -> None:
     source = f"""

@@ -78,9 +78,10 @@ def _held_jobs(task: asyncio.Task[Any], chain: list[list[object]]) -> set[Job]:
     # These references may last as long as the process, so waiting for their end could only get it killed. A shared task
     # may pass its work to an endless helper, and a task of one resource may use an object that stores another's work.
     doubtful = shared_tasks.get(task, set()) & _jobs_in(counted, [])
-    if len(referred) > 1:
-        arguments = [value for inputs in counted for value in with_bound_inputs(inputs)]
-        doubtful |= referred - referred_jobs(filter(is_work, arguments))
+    arguments = [value for inputs in counted for value in with_bound_inputs(inputs)]
+    given = referred_jobs(filter(is_work, arguments))
+    if given:
+        doubtful |= referred - given
 
     return (referred - doubtful) | {job for job in doubtful if job.is_in_grace}
 
