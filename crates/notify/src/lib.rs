@@ -6,6 +6,7 @@
 
 mod bulletin;
 mod cause;
+mod common_cause;
 pub mod config;
 mod content;
 mod description;
@@ -23,7 +24,6 @@ mod preview;
 mod redact;
 mod samples;
 mod service;
-mod shared;
 mod sinks;
 mod style;
 mod template;

@@ -12,11 +12,11 @@ use model::{ByZone, Detail, State};
 use serde_json::{Value, json};
 
 use crate::cause::cause;
+use crate::common_cause::{common, shared};
 use crate::description::{Description, Scope};
 use crate::layout::{by_reason, shortened};
 use crate::length;
 use crate::samples::is_test;
-use crate::shared::{common, shared};
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::alerting::Item;
 
 use super::{links, output, shortened};
-use crate::shared::common;
+use crate::common_cause::common;
 use crate::wording::{by_zone, first_detail, names, predicate};
 
 /// Up to this many targets with one reason each show their own detail.
