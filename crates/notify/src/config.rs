@@ -2,6 +2,10 @@
 //!
 //! Each node resolves secrets when it reads the config.
 
+mod hours;
+pub(crate) mod maintenance;
+pub(crate) mod preview;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,10 +16,11 @@ use config_reader::yaml::{Kind, Node};
 use model::alerting::{Hours, Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
-use crate::kind::Parser;
-pub use crate::maintenance::windows;
-use crate::sinks::KINDS;
-use crate::style::StyleKeys;
+use crate::message::style::StyleKeys;
+use crate::sinks::kind::Parser;
+use crate::sinks::{KINDS, lint};
+
+pub use maintenance::windows;
 
 const SINKS_MAX: usize = 100;
 /// The value of `match` for a sink that receives only the alerts of the targets that name it.
@@ -125,7 +130,7 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
             node.at,
             "'hours' has no effect with 'alerts: false'; remove one of them",
         ),
-        _ => crate::hours::read(decoder, node, style.zone.clone()),
+        _ => hours::read(decoder, node, style.zone.clone()),
     });
 
     let mut parser = Parser {
@@ -141,8 +146,8 @@ pub fn sink(decoder: &mut Decoder<'_>, node: Node<'_>, source: Source) -> Option
         template_warnings: BTreeSet::new(),
     };
     let settings = fields.take(kind.name)?;
-    crate::lint::placeholders(&mut parser, &settings, false);
-    crate::lint::message(&mut parser);
+    lint::placeholders(&mut parser, &settings, false);
+    lint::message(&mut parser);
     let channel = (kind.parse)(&mut parser, settings);
 
     let wants = parser.sink.subscriptions;
@@ -218,7 +223,7 @@ pub fn filter(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, name: &str) ->
 pub fn hours(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>) -> Option<Hours> {
     let node = fields.take("hours")?;
     let zone = fields.read(decoder, "zone", config_reader::values::zone);
-    crate::hours::read(decoder, node, zone.unwrap_or(jiff::tz::TimeZone::UTC))
+    hours::read(decoder, node, zone.unwrap_or(jiff::tz::TimeZone::UTC))
 }
 
 /// Reads the name of a sink or maintenance window.

@@ -4,32 +4,15 @@
 //! reads the keys that all sinks share, and [`Channel::deliver`] sends one notification. The caller
 //! decides when to notify and when to retry.
 
-mod bulletin;
-mod cause;
-mod common_cause;
 pub mod config;
-mod content;
-mod description;
-mod endpoint;
-mod hours;
-mod kind;
-mod layout;
 pub mod length;
-mod lint;
-mod maintenance;
-mod markdown;
-mod markup;
+mod message;
 pub mod patterns;
-mod preview;
 mod redact;
-mod samples;
-mod service;
 mod sinks;
-mod style;
 mod template;
 #[cfg(test)]
 mod tests;
-mod wording;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,13 +21,13 @@ use base::{Duration, Wall};
 use model::alerting::{Answer, Message, Plan, Sink};
 use net::http_client::HttpClient;
 
-pub use bulletin::{Bulletin, carries_bulletins};
-pub use maintenance::MaintenanceWindow;
+pub use config::maintenance::MaintenanceWindow;
+pub use config::preview::{Preview, has_message, preview};
+pub use message::bulletin::{Bulletin, carries_bulletins};
+pub use message::samples::{is_test, recovery_of, test_message};
+pub use message::wording::{Origin, format_duration};
 pub use patterns::pattern_matches;
-pub use preview::{Preview, has_message, preview};
-pub use samples::{is_test, recovery_of, test_message};
 pub use sinks::Channel;
-pub use wording::{Origin, format_duration};
 
 /// The keys of `alerts` and `maintenance` for `roundsman schema`.
 pub const SCHEMA: &str = include_str!("schema.yaml");

@@ -1,6 +1,11 @@
 //! The kinds of sink. A chat, push or paging service implements `Service`; any other kind
 //! implements `SinkKind`.
 
+mod endpoint;
+pub(crate) mod kind;
+pub(crate) mod lint;
+mod service;
+
 mod alertmanager;
 mod alive;
 mod apprise;
@@ -16,8 +21,8 @@ mod teams;
 mod telegram;
 mod webhook;
 
-use crate::kind::{Entry, SinkKind, sink_kinds};
-use crate::service::ServiceSink;
+use kind::{Entry, SinkKind, sink_kinds};
+use service::ServiceSink;
 
 sink_kinds! {
     Webhook(webhook::Webhook),

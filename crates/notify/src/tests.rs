@@ -30,11 +30,11 @@ use testkit::fixtures::{
 };
 use testkit::http::Server;
 
-use crate::cause::cause;
-use crate::layout::text;
-use crate::samples::{of_every_state, test_message};
+use crate::message::cause::cause;
+use crate::message::layout::text;
+use crate::message::samples::{of_every_state, test_message};
+use crate::message::wording::{format_duration, state, title};
 use crate::template::Template;
-use crate::wording::{format_duration, state, title};
 use crate::*;
 
 fn origin() -> Origin {

@@ -7,8 +7,8 @@ use hyper::Method;
 use model::alerting::Answer;
 
 use crate::config::NO_STATES;
-use crate::endpoint::{self, BAD_SINK, Endpoint, Response, THROTTLED};
-use crate::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Response, THROTTLED};
+use crate::sinks::kind::{Delivery, Parser, SinkKind};
 
 const METHODS: [(&str, &Method); 2] = [("GET", &Method::GET), ("POST", &Method::POST)];
 const DEFAULT_INTERVAL: Duration = Duration::from_mins(1);

@@ -14,13 +14,13 @@ use regex::Regex;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::content::{Content, Format, Layout, Urgency};
-use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response};
-use crate::kind::{Delivery, Parser, SinkKind};
-use crate::layout::shortened;
-use crate::markup::Markup;
+use crate::message::content::{Content, Format, Layout, Urgency};
+use crate::message::layout::shortened;
+use crate::message::markup::Markup;
 use crate::redact::Redactor;
-use crate::service::{classify, utf16_len};
+use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Keys, Response};
+use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::service::{classify, utf16_len};
 
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
 const TEXT_MAX: usize = 1_500;

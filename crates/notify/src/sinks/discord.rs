@@ -3,11 +3,11 @@
 use net::http_client::HttpRequest;
 use serde_json::json;
 
-use crate::content::{Content, Format, Layout};
-use crate::description::Scope;
-use crate::endpoint::{Endpoint, Keys};
-use crate::markup::Markup;
-use crate::service::{Service, utf16_len};
+use crate::message::content::{Content, Format, Layout};
+use crate::message::description::Scope;
+use crate::message::markup::Markup;
+use crate::sinks::endpoint::{Endpoint, Keys};
+use crate::sinks::service::{Service, utf16_len};
 
 const CONTENT_MAX: usize = 2_000;
 const SUPPRESS_EMBEDS: u32 = 1 << 2;

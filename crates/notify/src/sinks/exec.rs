@@ -11,9 +11,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::kind::{Delivery, Parser, SinkKind};
+use crate::message::wording::context;
 use crate::redact::Redactor;
-use crate::wording::context;
+use crate::sinks::kind::{Delivery, Parser, SinkKind};
 
 /// How many bytes of standard error are kept.
 const STDERR_MAX: u64 = 4 << 10;

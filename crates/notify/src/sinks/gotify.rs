@@ -3,9 +3,9 @@
 use net::http_client::HttpRequest;
 use serde_json::json;
 
-use crate::content::{Content, Urgency};
-use crate::endpoint::{Endpoint, Keys};
-use crate::service::Service;
+use crate::message::content::{Content, Urgency};
+use crate::sinks::endpoint::{Endpoint, Keys};
+use crate::sinks::service::Service;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Gotify;

@@ -24,10 +24,10 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use crate::config::Source;
-use crate::content::{Content, Format, Layout};
-use crate::kind::{Delivery, Parser, SinkKind, UNUSED_TLS};
-use crate::layout::shortened;
+use crate::message::content::{Content, Format, Layout};
+use crate::message::layout::shortened;
 use crate::redact::Redactor;
+use crate::sinks::kind::{Delivery, Parser, SinkKind, UNUSED_TLS};
 use transport::Transport;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -479,7 +479,7 @@ mod tests {
     use testkit::fixtures::{self, Identity, TempFile, closed_port};
 
     use super::*;
-    use crate::samples::test_message;
+    use crate::message::samples::test_message;
     use crate::tests::{deliver, send};
 
     /// An SMTP session that refuses `bad@`, defers `full@` and rejects the body for `spam@`. Returns the lines

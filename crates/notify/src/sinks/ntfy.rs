@@ -4,9 +4,9 @@ use config_reader::secret::Secret;
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
-use crate::content::{Content, Format, Urgency};
-use crate::endpoint::{Endpoint, Keys};
-use crate::service::Service;
+use crate::message::content::{Content, Format, Urgency};
+use crate::sinks::endpoint::{Endpoint, Keys};
+use crate::sinks::service::Service;
 
 /// ntfy turns a message of 4,096 bytes into an attachment, and Android's push service limits the
 /// whole notification to 4,000 bytes. The rest is left for the fields that the server adds.

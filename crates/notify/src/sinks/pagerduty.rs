@@ -7,12 +7,12 @@ use config_reader::text::rfc3339;
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
-use crate::content::{Content, Format, Urgency};
-use crate::description::Scope;
-use crate::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED};
-use crate::layout::{links, shortened};
-use crate::service::Service;
-use crate::wording::since;
+use crate::message::content::{Content, Format, Urgency};
+use crate::message::description::Scope;
+use crate::message::layout::{links, shortened};
+use crate::message::wording::since;
+use crate::sinks::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED};
+use crate::sinks::service::Service;
 
 const SUMMARY_MAX: usize = 1_024;
 const SOURCE_MAX: usize = 255;

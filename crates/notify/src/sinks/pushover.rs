@@ -5,10 +5,10 @@ use config_reader::secret::Secret;
 use net::http_client::HttpRequest;
 use serde_json::json;
 
-use crate::content::{Content, Format, Urgency};
-use crate::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
-use crate::layout::shortened;
-use crate::service::Service;
+use crate::message::content::{Content, Format, Urgency};
+use crate::message::layout::shortened;
+use crate::sinks::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::sinks::service::Service;
 
 /// Limits in characters.
 const TITLE_MAX: usize = 250;

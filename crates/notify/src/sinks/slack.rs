@@ -3,10 +3,10 @@
 use net::http_client::HttpRequest;
 use serde_json::json;
 
-use crate::content::{Content, Format, Layout};
-use crate::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED, UNKNOWN};
-use crate::markup::Markup;
-use crate::service::Service;
+use crate::message::content::{Content, Format, Layout};
+use crate::message::markup::Markup;
+use crate::sinks::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED, UNKNOWN};
+use crate::sinks::service::Service;
 
 /// Slack may split or truncate a text of more bytes.
 const TEXT_MAX: usize = 4_000;

@@ -3,10 +3,10 @@
 use net::http_client::HttpRequest;
 use serde_json::{Value, json};
 
-use crate::content::{Content, Format, Layout};
-use crate::endpoint::{Endpoint, Keys, Response, UNKNOWN};
-use crate::markup::Markup;
-use crate::service::Service;
+use crate::message::content::{Content, Format, Layout};
+use crate::message::markup::Markup;
+use crate::sinks::endpoint::{Endpoint, Keys, Response, UNKNOWN};
+use crate::sinks::service::Service;
 
 /// Teams allows about 28 KB after its own conversion. This many bytes fit even as UTF-16.
 const PAYLOAD_MAX: usize = 13_000;

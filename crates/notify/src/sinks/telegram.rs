@@ -3,10 +3,10 @@
 use net::http_client::HttpRequest;
 use serde_json::json;
 
-use crate::content::{Content, Format, Layout};
-use crate::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
-use crate::markup::Markup;
-use crate::service::{Service, utf16_len};
+use crate::message::content::{Content, Format, Layout};
+use crate::message::markup::Markup;
+use crate::sinks::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::sinks::service::{Service, utf16_len};
 
 const TEXT_MAX: usize = 4_096;
 const TOPIC_MAX: u64 = i32::MAX as u64;

@@ -9,11 +9,11 @@ use serde_json::Value;
 
 use crate::Bulletin;
 use crate::config::{NO_STATES, Source};
-use crate::endpoint::{self, Endpoint};
-use crate::kind::{Delivery, Parser, SinkKind};
-use crate::samples::{of_every_state, origin};
+use crate::message::samples::{of_every_state, origin};
+use crate::message::wording::context;
+use crate::sinks::endpoint::{self, Endpoint};
+use crate::sinks::kind::{Delivery, Parser, SinkKind};
 use crate::template::{Escape, Template};
-use crate::wording::context;
 
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Webhook(Endpoint, Template);
@@ -58,7 +58,7 @@ impl SinkKind for Webhook {
         for caveat in caveats {
             parser.warn_about_template(caveat);
         }
-        crate::lint::template(parser, &body);
+        crate::sinks::lint::template(parser, &body);
 
         if !has_body && endpoint.url.host_str() == Some("discord.com") {
             parser.warn("Discord rejects the default body; replace 'webhook' with 'discord' in");

@@ -4,7 +4,7 @@ use model::alerting::Item;
 
 use super::services::sent;
 use super::*;
-use crate::samples::{item, message, overall, zone};
+use crate::message::samples::{item, message, overall, zone};
 
 const DETAIL: &str = "down from ap (timeout in connect), up from eu, us";
 const NOW: Wall = Wall(120_000);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::alerting::Item;
 
 use super::{links, output, shortened};
-use crate::common_cause::common;
-use crate::wording::{by_zone, first_detail, names, predicate};
+use crate::message::common_cause::common;
+use crate::message::wording::{by_zone, first_detail, names, predicate};
 
 /// Up to this many targets with one reason each show their own detail.
 pub(super) const FEW: usize = 3;

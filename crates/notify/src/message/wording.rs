@@ -11,12 +11,12 @@ use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Mess
 use model::{ByZone, Detail, State};
 use serde_json::{Value, json};
 
-use crate::cause::cause;
-use crate::common_cause::{common, shared};
-use crate::description::{Description, Scope};
-use crate::layout::{by_reason, shortened};
 use crate::length;
-use crate::samples::is_test;
+use crate::message::cause::cause;
+use crate::message::common_cause::{common, shared};
+use crate::message::description::{Description, Scope};
+use crate::message::layout::{by_reason, shortened};
+use crate::message::samples::is_test;
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;

@@ -8,8 +8,8 @@ use jiff::tz::TimeZone;
 use model::State;
 use model::alerting::{Act, Item, Kind, Message};
 
-use crate::layout::{TEXT_MAX, by_reason, fitted};
-use crate::wording::{distinct, names, title};
+use crate::message::layout::{TEXT_MAX, by_reason, fitted};
+use crate::message::wording::{distinct, names, title};
 
 /// The bytes that a title or a note spends on the names of further targets.
 const NAMES: usize = 100;

@@ -6,9 +6,9 @@ use config_reader::yaml::Node;
 use jiff::tz::TimeZone;
 
 use crate::config::Source;
-use crate::content::{Content, Format};
-use crate::kind::Entry;
+use crate::message::content::{Content, Format};
 use crate::samples;
+use crate::sinks::kind::Entry;
 use crate::template::Template;
 
 /// The time zone and the templates of a sink.

@@ -11,9 +11,9 @@ use model::alerting::{Answer, Message, Sink};
 use net::http_client::{HttpClient, Route};
 
 use crate::config::Source;
-use crate::content::Format;
-use crate::endpoint::Endpoint;
-use crate::style::Style;
+use crate::message::content::Format;
+use crate::message::style::Style;
+use crate::sinks::endpoint::Endpoint;
 use crate::{Bulletin, Channel, Origin};
 
 pub(crate) const UNUSED_TLS: &str =
@@ -116,7 +116,7 @@ macro_rules! sink_kinds {
     ($($variant:ident($kind:ty),)*) => {
         /// The destination of one sink's notifications.
         #[derive(Clone, PartialEq, Eq)]
-        pub struct Channel(AnyKind, crate::style::Style);
+        pub struct Channel(AnyKind, crate::message::style::Style);
 
         #[derive(Clone, PartialEq, Eq)]
         enum AnyKind {
@@ -143,13 +143,13 @@ macro_rules! sink_kinds {
                 origin: &crate::Origin,
                 client: &std::sync::Arc<net::http_client::HttpClient>,
             ) -> model::alerting::Answer {
-                let delivery = crate::kind::Delivery { message, origin, client, style: &self.1, bulletin: None };
+                let delivery = crate::sinks::kind::Delivery { message, origin, client, style: &self.1, bulletin: None };
                 match self.send(delivery).await {
                     // The cause may be invalid markup in a template.
                     model::alerting::Answer::Rejected(why) if self.1.has_templates() => {
-                        crate::content::log_fallback(&message.sink, &why);
+                        crate::message::content::log_fallback(&message.sink, &why);
                         let style = &self.1.without_templates();
-                        self.send(crate::kind::Delivery { style, ..delivery }).await
+                        self.send(crate::sinks::kind::Delivery { style, ..delivery }).await
                     }
                     answer => answer,
                 }
@@ -173,7 +173,7 @@ macro_rules! sink_kinds {
                 let message = &model::alerting::Message { reached, ..model::alerting::Message::new(bulletin.id, sink, act, Vec::new()) };
                 let style = &self.1;
                 let bulletin = Some(bulletin);
-                self.send(crate::kind::Delivery { message, origin, client, style, bulletin }).await
+                self.send(crate::sinks::kind::Delivery { message, origin, client, style, bulletin }).await
             }
 
             /// The key that selects the sink's kind.
@@ -181,7 +181,7 @@ macro_rules! sink_kinds {
                 match self.0 { $(AnyKind::$variant(_) => <$kind>::NAME,)* }
             }
 
-            async fn send(&self, delivery: crate::kind::Delivery<'_>) -> model::alerting::Answer {
+            async fn send(&self, delivery: crate::sinks::kind::Delivery<'_>) -> model::alerting::Answer {
                 match &self.0 { $(AnyKind::$variant(it) => it.send(delivery).await,)* }
             }
 

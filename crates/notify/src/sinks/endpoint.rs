@@ -12,8 +12,8 @@ use net::http_client::{HttpClient, HttpRequest, Proxy, Route};
 use serde_json::Value;
 use url::Url;
 
-use crate::kind::Parser;
 use crate::redact::Redactor;
+use crate::sinks::kind::Parser;
 
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 

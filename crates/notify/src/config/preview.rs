@@ -6,10 +6,10 @@ use config_reader::yaml::Node;
 
 use crate::Origin;
 use crate::config::Source;
-use crate::content::Content;
-use crate::samples::outage_and_recovery;
+use crate::message::content::Content;
+use crate::message::samples::outage_and_recovery;
+use crate::message::style::StyleKeys;
 use crate::sinks::KINDS;
-use crate::style::StyleKeys;
 
 /// A sample notification, in the markup of a service.
 #[derive(Clone, Debug)]

@@ -5,12 +5,12 @@ mod custom;
 use base::Wall;
 use model::alerting::{Act, Item, Kind, Message};
 
-use crate::description::{Description, Scope};
-use crate::kind::Delivery;
-use crate::layout::TEXT_MAX;
-use crate::markup::Markup;
-use crate::style::Style;
-use crate::wording::{Origin, link, scoped_context};
+use crate::message::description::{Description, Scope};
+use crate::message::layout::TEXT_MAX;
+use crate::message::markup::Markup;
+use crate::message::style::Style;
+use crate::message::wording::{Origin, link, scoped_context};
+use crate::sinks::kind::Delivery;
 pub(crate) use custom::Failure;
 
 /// The longest link to a target's page, in bytes. It is Pushover's limit, and leaves space for
@@ -200,6 +200,7 @@ impl Layout {
 
 pub(crate) fn log_fallback(sink: &str, why: &str) {
     tracing::error!(
+        target: "roundsman_notify::content",
         event = "template_failed",
         sink,
         why,

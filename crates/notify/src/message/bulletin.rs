@@ -4,8 +4,8 @@ use base::Wall;
 use config_reader::text::rfc3339;
 use serde_json::{Value, json};
 
-use crate::content::{Content, Format, Layout, Urgency};
-use crate::layout::shortened;
+use crate::message::content::{Content, Format, Layout, Urgency};
+use crate::message::layout::shortened;
 use crate::sinks::KINDS;
 
 /// Leaves space for the text within the smallest limit of a service.
@@ -137,8 +137,8 @@ mod tests {
     fn a_webhook_has_the_same_variables_as_for_an_alert() {
         let names = |it: Value| Vec::from_iter(it.as_object().unwrap().keys().cloned());
         let alert = crate::test_message("s", Wall(0));
-        let origin = crate::samples::origin();
-        let of_alert = crate::wording::context(&alert, &origin, &jiff::tz::TimeZone::UTC);
+        let origin = crate::message::samples::origin();
+        let of_alert = crate::message::wording::context(&alert, &origin, &jiff::tz::TimeZone::UTC);
         let own = Bulletin::test(Wall(0)).context(Wall(0));
         assert_eq!(names(own), names(of_alert));
     }

@@ -6,10 +6,10 @@ use config_reader::yaml::{self, Node};
 use model::alerting::{Act, Answer};
 use net::http_client::HttpRequest;
 
-use crate::content::{Content, Format};
-use crate::description::{Scope, whole_incident};
-use crate::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
-use crate::kind::{Delivery, Parser, SinkKind};
+use crate::message::content::{Content, Format};
+use crate::message::description::{Scope, whole_incident};
+use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
+use crate::sinks::kind::{Delivery, Parser, SinkKind};
 
 /// A service, implemented by the type that holds the settings for its payload.
 pub(crate) trait Service: Sized {

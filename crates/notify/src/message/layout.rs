@@ -9,7 +9,9 @@ use base::Wall;
 use jiff::tz::TimeZone;
 use model::alerting::{Item, Kind, Subject};
 
-use crate::wording::{are_open_outages, distinct, format_time, has_reason, line, names, summary};
+use crate::message::wording::{
+    are_open_outages, distinct, format_time, has_reason, line, names, summary,
+};
 use notes::notes;
 use reasons::FEW;
 pub(crate) use reasons::by_reason;

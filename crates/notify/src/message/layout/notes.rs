@@ -4,7 +4,7 @@ use jiff::tz::TimeZone;
 use model::alerting::{FLAPS_FOR, Item};
 
 use super::shortened;
-use crate::wording::{first_failure, format_duration, format_time, is_flapping, names};
+use crate::message::wording::{first_failure, format_duration, format_time, is_flapping, names};
 
 /// The bytes that a note spends on names.
 const NAMES: usize = 60;

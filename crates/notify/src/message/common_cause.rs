@@ -8,8 +8,8 @@ use model::alerting::{Item, Kind, Subject};
 use model::split_advice;
 use model::{Network, Reason, Scope};
 
-use crate::layout::is_link;
-use crate::wording::{first_detail, has_reason};
+use crate::message::layout::is_link;
+use crate::message::wording::{first_detail, has_reason};
 
 const REJECTIONS: [Reason; 2] = [Reason::Refused, Reason::Reset];
 const NAME_FAILURES: [Reason; 2] = [Reason::NameNotFound, Reason::NameServer];

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use model::alerting::Hours;
 
-use crate::maintenance::zone_name;
+use crate::config::maintenance::zone_name;
 
 const DAYS: [&str; 7] = [
     "monday",
