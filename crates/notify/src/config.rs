@@ -2,9 +2,11 @@
 //!
 //! Each node resolves secrets when it reads the config.
 
+pub(crate) mod alerting;
 mod hours;
 pub(crate) mod maintenance;
 pub(crate) mod preview;
+mod style;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,34 +18,16 @@ use config_reader::yaml::{Kind, Node};
 use model::alerting::{Hours, Matcher, Sink, Subscriptions};
 
 use crate::SinkConfig;
-use crate::message::style::StyleKeys;
-use crate::sinks::kind::Parser;
+use crate::sinks::parser::{NO_STATES, Parser};
 use crate::sinks::{KINDS, lint};
+use style::StyleKeys;
 
+pub use crate::sinks::parser::Source;
 pub use maintenance::windows;
 
 const SINKS_MAX: usize = 100;
 /// The value of `match` for a sink that receives only the alerts of the targets that name it.
 pub const MATCH_NONE: &str = "none";
-
-pub(crate) const NO_STATES: Subscriptions = Subscriptions {
-    down: false,
-    unchecked: false,
-    unknown: false,
-    up: false,
-    warning: false,
-};
-
-/// Where the settings of a sink come from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
-    /// A config file.
-    File,
-    /// A request to the API.
-    Request,
-    /// An earlier request, which was validated then. Templates are not rendered again, because that is slow.
-    Store,
-}
 
 /// The keys that select a kind of sink.
 pub fn kinds() -> impl Iterator<Item = &'static str> {

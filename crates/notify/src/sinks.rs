@@ -1,11 +1,14 @@
 //! The kinds of sink. A chat, push or paging service implements `Service`; any other kind
 //! implements `SinkKind`.
 
-mod endpoint;
+// What the kinds share.
+pub(crate) mod endpoint;
 pub(crate) mod kind;
 pub(crate) mod lint;
+pub(crate) mod parser;
 mod service;
 
+// One module for each kind.
 mod alertmanager;
 mod alive;
 mod apprise;
@@ -39,4 +42,11 @@ sink_kinds! {
     PagerDuty(ServiceSink<pagerduty::PagerDuty>),
     Apprise(apprise::Apprise),
     Alive(alive::Alive),
+}
+
+/// Whether a sink of this kind takes a title and a text for people, and opens no incident for them.
+#[must_use]
+pub fn carries_bulletins(kind: &str) -> bool {
+    let mut for_people = (KINDS.iter()).filter(|it| it.format.is_some() && !it.keeps_open);
+    kind == "webhook" || for_people.any(|it| it.name == kind)
 }

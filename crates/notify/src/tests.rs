@@ -3,6 +3,7 @@
 mod apprise;
 mod authored;
 mod bodies;
+mod bulletins;
 mod groups;
 mod hours;
 mod incidents;
@@ -15,7 +16,7 @@ use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, mpsc};
 
-use base::Wall;
+use base::{Duration, Wall};
 use config_reader::decode::Decoder;
 use config_reader::error::ConfigError;
 use config_reader::yaml::Reader;
@@ -32,8 +33,9 @@ use testkit::http::Server;
 
 use crate::message::cause::cause;
 use crate::message::layout::text;
-use crate::message::samples::{of_every_state, test_message};
+use crate::message::samples::{self, of_every_state, test_message};
 use crate::message::wording::{format_duration, state, title};
+use crate::sinks::endpoint;
 use crate::template::Template;
 use crate::*;
 

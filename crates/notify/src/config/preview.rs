@@ -5,11 +5,11 @@ use config_reader::error::ConfigError;
 use config_reader::yaml::Node;
 
 use crate::Origin;
-use crate::config::Source;
+use crate::config::style::StyleKeys;
 use crate::message::content::Content;
 use crate::message::samples::outage_and_recovery;
-use crate::message::style::StyleKeys;
 use crate::sinks::KINDS;
+use crate::sinks::parser::Source;
 
 /// A sample notification, in the markup of a service.
 #[derive(Clone, Debug)]

@@ -8,7 +8,7 @@ use model::alerting::{Item, Kind, Subject};
 use model::split_advice;
 use model::{Network, Reason, Scope};
 
-use crate::message::layout::is_link;
+use crate::message::text::is_link;
 use crate::message::wording::{first_detail, has_reason};
 
 const REJECTIONS: [Reason; 2] = [Reason::Refused, Reason::Reset];

@@ -5,12 +5,13 @@ mod custom;
 use base::Wall;
 use model::alerting::{Act, Item, Kind, Message};
 
+use crate::Origin;
 use crate::message::description::{Description, Scope};
 use crate::message::layout::TEXT_MAX;
 use crate::message::markup::Markup;
 use crate::message::style::Style;
-use crate::message::wording::{Origin, link, scoped_context};
-use crate::sinks::kind::Delivery;
+use crate::message::variables::scoped_context;
+use crate::message::wording::link;
 pub(crate) use custom::Failure;
 
 /// The longest link to a target's page, in bytes. It is Pushover's limit, and leaves space for
@@ -79,21 +80,6 @@ pub(crate) struct Content<'m> {
 }
 
 impl<'m> Content<'m> {
-    /// The content of a delivery. If a template fails, this logs the error and uses the default.
-    pub(crate) fn of(delivery: &Delivery<'m>, format: Format) -> Self {
-        if let Some(bulletin) = delivery.bulletin {
-            return bulletin.content(format);
-        }
-        let message = delivery.message;
-        let origin = delivery.origin;
-        let style = delivery.style;
-        let (content, failure) = Self::or_default(message, origin, style, format);
-        if let Some(failure) = failure {
-            log_fallback(&message.sink, &failure.to_string());
-        }
-        content
-    }
-
     /// The content from the sink's templates, or the default content and the reason for it.
     pub(crate) fn or_default(
         message: &'m Message,

@@ -9,6 +9,7 @@ use base::Wall;
 use jiff::tz::TimeZone;
 use model::alerting::{Item, Kind, Subject};
 
+use crate::message::text::{is_link, shortened, tail};
 use crate::message::wording::{
     are_open_outages, distinct, format_time, has_reason, line, names, summary,
 };
@@ -144,24 +145,4 @@ fn output(item: &Item, width: usize) -> Vec<String> {
 pub(crate) fn links(subject: &Subject) -> impl Iterator<Item = (&str, &str)> {
     let labels = subject.labels.iter().map(|(key, value)| (&**key, &**value));
     labels.filter(|(_, value)| is_link(value) && url::Url::parse(value).is_ok())
-}
-
-pub(crate) fn is_link(text: &str) -> bool {
-    (text.starts_with("https://") || text.starts_with("http://"))
-        && !text.contains(char::is_whitespace)
-}
-
-/// `text` in at most `limit` bytes. The middle is dropped, because the end of a title holds the
-/// state and the end of a detail holds the exit status.
-pub(crate) fn shortened(text: &str, limit: usize) -> String {
-    if text.len() <= limit {
-        return text.to_owned();
-    }
-    let end = tail(text, limit / 3);
-    let start = text.floor_char_boundary(limit.saturating_sub(end.len() + '…'.len_utf8()));
-    format!("{}…{end}", &text[..start])
-}
-
-fn tail(text: &str, limit: usize) -> &str {
-    &text[text.ceil_char_boundary(text.len().saturating_sub(limit))..]
 }

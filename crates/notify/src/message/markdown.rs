@@ -1,6 +1,6 @@
 //! Escapes text for the Markdown of Discord and Teams.
 
-use crate::message::layout::is_link;
+use crate::message::text::is_link;
 
 /// Markdown that renders as `text`. Plain links stay usable.
 pub(crate) fn escape(text: &str) -> String {

@@ -1,7 +1,7 @@
 //! Escapes text for each service, so that it causes no formatting, no mention and no labelled link.
 
-use crate::message::layout::is_link;
 use crate::message::markdown;
+use crate::message::text::is_link;
 
 /// A zero-width space, which separates characters that have a meaning together and no escape.
 const GAP: char = '\u{200b}';

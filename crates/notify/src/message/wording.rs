@@ -1,22 +1,21 @@
-//! The text of notifications, and the variables of templates.
+//! The text of notifications.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use config_reader::text::{encode_target, rfc3339};
+use config_reader::text::encode_target;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use model::alerting::{Act, Condition, End, Fault, IncidentKind, Item, Kind, Message, Subject};
+use model::alerting::{Condition, End, Fault, Item, Kind, Subject};
 use model::{ByZone, Detail, State};
-use serde_json::{Value, json};
 
+use crate::Origin;
 use crate::length;
-use crate::message::cause::cause;
 use crate::message::common_cause::{common, shared};
-use crate::message::description::{Description, Scope};
-use crate::message::layout::{by_reason, shortened};
+use crate::message::layout::by_reason;
 use crate::message::samples::is_test;
+use crate::message::text::shortened;
 
 /// The bytes that a title spends on names, unless the first name alone is longer.
 const TITLE_NAMES: usize = 180;
@@ -25,100 +24,6 @@ const TITLE_SHARED: usize = 120;
 const TITLE_NAMES_AFTER_SHARED: usize = 60;
 /// The bytes that a title spends on the states from each zone.
 const TITLE_ZONES: usize = 150;
-
-/// The node and time at which a notification is sent.
-#[derive(Clone, Debug)]
-pub struct Origin {
-    /// The name of the sending node.
-    pub node: Arc<str>,
-    /// The base URL of the web UI, without a trailing slash.
-    pub page: Arc<str>,
-    /// The time of sending.
-    pub now: Wall,
-}
-
-/// The variables of a template, which are also the default body of a webhook.
-pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Value {
-    scoped_context(message, Scope::Change, origin, zone)
-}
-
-/// The same for a sink whose `title` and `text` have this scope.
-pub(crate) fn scoped_context(
-    message: &Message,
-    scope: Scope,
-    origin: &Origin,
-    zone: &TimeZone,
-) -> Value {
-    let description = Description::new(message, scope, origin.now);
-    let items = message
-        .items
-        .iter()
-        .map(|item| context_of(item, origin, zone));
-
-    let first = &message.items[0];
-    let event = match message.act {
-        Act::Begins | Act::Repeats | Act::Acknowledges => "problem",
-        Act::Ends => "recovery",
-    };
-    let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
-
-    let mut context = json!({
-        "event": event,
-        "incident": if is_uniform { incident(first) } else { "mixed" },
-        "state": state(first),
-        "title": description.title(),
-        "text": description.text(zone),
-        "count": message.items.len(),
-        "cause": cause(&message.items),
-        "key": format!("{:016x}", first.group),
-        "closes_key": message.items.iter().any(|item| item.closes_group),
-        "url": link(&message.items, origin),
-        "node": &*origin.node,
-        "sink": &*message.sink,
-        "time": rfc3339(origin.now),
-        "local_time": format_time(origin.now, zone),
-    });
-    // The macro would copy the items, which take tens of megabytes in a mass outage.
-    context["items"] = items.collect();
-    context
-}
-
-fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
-    let subject = &item.subject;
-    let labels: BTreeMap<&str, &str> = subject.labels.iter().map(|(k, v)| (&**k, &**v)).collect();
-    json!({
-        "key": item.key(),
-        "name": &*subject.name,
-        "title": subject.title(),
-        "address": &*subject.address,
-        "kind": if subject.is_node && !item.kind.is_fault() { noun(subject) } else { item.kind.name() },
-        "incident": incident(item),
-        "state": state(item),
-        "since": rfc3339(since(item, origin.now)),
-        "until": item.ended.map(|(at, _)| rfc3339(at)),
-        "local_since": format_time(since(item, origin.now), zone),
-        "local_until": item.ended.map(|(at, _)| format_time(at, zone)),
-        "first_failure": first_failure(item).map(rfc3339),
-        "local_first_failure": first_failure(item).map(|at| format_time(at, zone)),
-        "joins_key": item.joins_group,
-        "flapping": is_flapping(item) || has_repeated_outages(item),
-        "seconds": lasted(item, origin.now).as_secs(),
-        "duration": lasted_text(item, origin.now),
-        "reason": &*subject.reason,
-        "detail": subject.detail.as_deref(),
-        "group": subject.group.as_deref(),
-        "labels": labels,
-        "reminder": item.times,
-        "held_by": item.held_by.as_deref(),
-        "url": subject_link(item, origin),
-        "text": line(item, origin.now, zone, usize::MAX),
-    })
-}
-
-/// The kind of incident as the API lists it, or `warning`.
-fn incident(item: &Item) -> &'static str {
-    item.incident_kind().map_or("warning", IncidentKind::name)
-}
 
 /// The type of a subject, which is also its label in Alertmanager.
 pub(crate) const fn noun(subject: &Subject) -> &'static str {
@@ -150,7 +55,7 @@ pub(crate) fn link(items: &[Item], origin: &Origin) -> String {
 }
 
 /// The page of a target, or the overview.
-fn subject_link(item: &Item, origin: &Origin) -> String {
+pub(super) fn subject_link(item: &Item, origin: &Origin) -> String {
     let page = &origin.page;
     if is_test(item) {
         format!("{page}/notifications")
@@ -182,7 +87,7 @@ fn is_between_outages(item: &Item) -> bool {
 }
 
 /// Whether a recovery covers several outages, so that its duration is not all downtime.
-fn has_repeated_outages(item: &Item) -> bool {
+pub(super) fn has_repeated_outages(item: &Item) -> bool {
     let Some((until, _)) = item.ended.filter(|_| item.kind == Kind::Outage) else {
         return false;
     };
@@ -237,7 +142,7 @@ pub(crate) fn since(item: &Item, now: Wall) -> Wall {
 }
 
 /// The length of an alert that has ended, or the age of an open one.
-fn lasted(item: &Item, now: Wall) -> Duration {
+pub(super) fn lasted(item: &Item, now: Wall) -> Duration {
     let millis_until = |until: Wall| u64::try_from(until.0 - item.since.0).unwrap_or(0);
 
     match item.ended {
@@ -246,7 +151,7 @@ fn lasted(item: &Item, now: Wall) -> Duration {
     }
 }
 
-fn lasted_text(item: &Item, now: Wall) -> String {
+pub(super) fn lasted_text(item: &Item, now: Wall) -> String {
     let lasted = lasted(item, now);
 
     match item.ended {

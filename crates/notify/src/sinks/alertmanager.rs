@@ -11,10 +11,12 @@ use model::alerting::{Act, Answer, Item, alert_name, label_name};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
+use crate::Origin;
 use crate::message::layout::{links, text};
-use crate::message::wording::{Origin, link, noun, since, title};
+use crate::message::wording::{link, noun, since, title};
 use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Response};
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::Parser;
 
 const PATH: &str = "/api/v2/alerts";
 /// How often active alerts are sent again.

@@ -6,9 +6,9 @@ use config_reader::yaml::Node;
 use hyper::Method;
 use model::alerting::Answer;
 
-use crate::config::NO_STATES;
 use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Response, THROTTLED};
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::{NO_STATES, Parser};
 
 const METHODS: [(&str, &Method); 2] = [("GET", &Method::GET), ("POST", &Method::POST)];
 const DEFAULT_INTERVAL: Duration = Duration::from_mins(1);

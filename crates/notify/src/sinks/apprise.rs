@@ -15,11 +15,12 @@ use serde_json::json;
 use tokio::task::JoinSet;
 
 use crate::message::content::{Content, Format, Layout, Urgency};
-use crate::message::layout::shortened;
 use crate::message::markup::Markup;
+use crate::message::text::shortened;
 use crate::redact::Redactor;
 use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Keys, Response};
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::Parser;
 use crate::sinks::service::{classify, utf16_len};
 
 /// Apprise does not shorten a message unless a URL asks for it, and SMS gateways accept little more.
@@ -64,7 +65,7 @@ impl SinkKind for Apprise {
     /// Each URL gets its own request. In a shared one, the server would silently skip an invalid URL,
     /// and the retries for a broken service would repeat the message on all others.
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
-        let content = Content::of(&delivery, FORMAT);
+        let content = delivery.content(FORMAT);
         let mut reached = delivery.message.reached.clone();
         let mut requests = JoinSet::new();
         for number in (1..=self.urls.len().max(1) as u64).filter(|it| !reached.contains(it)) {

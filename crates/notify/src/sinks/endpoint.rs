@@ -13,7 +13,7 @@ use serde_json::Value;
 use url::Url;
 
 use crate::redact::Redactor;
-use crate::sinks::kind::Parser;
+use crate::sinks::parser::{Parser, UNUSED_TLS};
 
 const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 
@@ -30,6 +30,26 @@ pub(crate) struct Endpoint {
     /// Values besides the URL and headers to redact from errors.
     pub(crate) redacted: Vec<Secret>,
     route: Route,
+}
+
+impl Parser<'_, '_> {
+    /// Notes that the sink is reached through `endpoint`.
+    pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
+        self.sink.servers.extend(endpoint.server());
+        self.hosts.extend(endpoint.hosts());
+        if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
+        {
+            self.warn(UNUSED_TLS);
+        }
+        let mut names = endpoint.headers.iter().map(|(name, _)| name);
+        if !endpoint.url.username().is_empty()
+            && names.any(|it| it.eq_ignore_ascii_case("authorization"))
+        {
+            self.warn(
+                "the credentials in the URL are not sent beside others; remove one of them from",
+            );
+        }
+    }
 }
 
 pub(crate) fn url(decoder: &mut Decoder<'_>, key: &str, node: &Node<'_>) -> Option<Url> {

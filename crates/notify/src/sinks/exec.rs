@@ -11,9 +11,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use crate::message::wording::context;
+use crate::message::variables::context;
 use crate::redact::Redactor;
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::Parser;
 
 /// How many bytes of standard error are kept.
 const STDERR_MAX: u64 = 4 << 10;

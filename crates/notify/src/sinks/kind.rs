@@ -1,23 +1,16 @@
 //! The interface of a kind of sink, and the macro that registers the kinds.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::Duration;
-use config_reader::decode::Decoder;
-use config_reader::error::Position;
 use config_reader::yaml::Node;
-use model::alerting::{Answer, Message, Sink};
-use net::http_client::{HttpClient, Route};
+use model::alerting::{Answer, Message};
+use net::http_client::HttpClient;
 
-use crate::config::Source;
-use crate::message::content::Format;
+use crate::message::content::{Content, Format, log_fallback};
 use crate::message::style::Style;
-use crate::sinks::endpoint::Endpoint;
+use crate::sinks::parser::Parser;
 use crate::{Bulletin, Channel, Origin};
-
-pub(crate) const UNUSED_TLS: &str =
-    "'tls' has no effect on an unencrypted connection; remove it from";
 
 /// A kind of sink, implemented by the type that holds its settings.
 pub(crate) trait SinkKind: Sized {
@@ -54,51 +47,18 @@ pub(crate) struct Delivery<'a> {
     pub(crate) bulletin: Option<&'a Bulletin>,
 }
 
-/// The entry of `alerts` that is being read, with the shared settings, which a kind may adjust.
-pub(crate) struct Parser<'a, 'e> {
-    pub(crate) decoder: &'a mut Decoder<'e>,
-    pub(crate) kind: &'static str,
-    pub(crate) at: Position,
-    pub(crate) sink: Sink,
-    /// The keys `proxy` and `tls`, if either is set. A kind must use or reject them.
-    pub(crate) route: Option<Route>,
-    pub(crate) every: Option<Duration>,
-    pub(crate) hosts: Vec<String>,
-    pub(crate) source: Source,
-    pub(crate) style: Style,
-    pub(crate) template_warnings: BTreeSet<&'static str>,
-}
-
-impl Parser<'_, '_> {
-    /// Notes that the sink is reached through `endpoint`.
-    pub(crate) fn connects_to(&mut self, endpoint: &Endpoint) {
-        self.sink.servers.extend(endpoint.server());
-        self.hosts.extend(endpoint.hosts());
-        if endpoint.url.scheme() == "http" && self.route.as_ref().is_some_and(|it| it.tls.is_some())
-        {
-            self.warn(UNUSED_TLS);
+impl<'a> Delivery<'a> {
+    /// The title and body to send. If a template fails, this logs the error and uses the default.
+    pub(crate) fn content(&self, format: Format) -> Content<'a> {
+        if let Some(bulletin) = self.bulletin {
+            return bulletin.content(format);
         }
-        let mut names = endpoint.headers.iter().map(|(name, _)| name);
-        if !endpoint.url.username().is_empty()
-            && names.any(|it| it.eq_ignore_ascii_case("authorization"))
-        {
-            self.warn(
-                "the credentials in the URL are not sent beside others; remove one of them from",
-            );
-        }
-    }
 
-    /// Reports a setting of the sink that has no effect.
-    pub(crate) fn warn(&mut self, message: &'static str) {
-        self.decoder.warnings.add(message, &self.sink.name);
-    }
-
-    /// Reports a template that may not send what its author intends. It may well work, so the API accepts it.
-    pub(crate) fn warn_about_template(&mut self, message: &'static str) {
-        self.template_warnings.insert(message);
-        if self.source == Source::File {
-            self.warn(message);
+        let (content, failure) = Content::or_default(self.message, self.origin, self.style, format);
+        if let Some(failure) = failure {
+            log_fallback(&self.message.sink, &failure.to_string());
         }
+        content
     }
 }
 

@@ -3,7 +3,7 @@
 use config_reader::warning::{BARE_VARIABLE, TEMPLATE, foreign_placeholder};
 use config_reader::yaml::{Kind, Node};
 
-use crate::sinks::kind::Parser;
+use crate::sinks::parser::Parser;
 use crate::template::Template;
 
 /// Checks the templates of `message`.

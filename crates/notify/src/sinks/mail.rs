@@ -23,11 +23,11 @@ use net::http_client::{HttpClient, Proxy, Stream, start_tls};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 
-use crate::config::Source;
 use crate::message::content::{Content, Format, Layout};
-use crate::message::layout::shortened;
+use crate::message::text::shortened;
 use crate::redact::Redactor;
-use crate::sinks::kind::{Delivery, Parser, SinkKind, UNUSED_TLS};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::{Parser, Source, UNUSED_TLS};
 use transport::Transport;
 
 #[derive(Clone, PartialEq, Eq)]
@@ -155,7 +155,7 @@ impl SinkKind for Mail {
     async fn send(&self, delivery: Delivery<'_>) -> Answer {
         let message = delivery.message;
         let client = delivery.client;
-        let content = Content::of(&delivery, FORMAT);
+        let content = delivery.content(FORMAT);
 
         // Subscribers must not learn of each other, and Mailman holds a mail that does not name its list.
         let together = if delivery.bulletin.is_some() {

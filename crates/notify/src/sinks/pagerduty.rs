@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 
 use crate::message::content::{Content, Format, Urgency};
 use crate::message::description::Scope;
-use crate::message::layout::{links, shortened};
+use crate::message::layout::links;
+use crate::message::text::shortened;
 use crate::message::wording::since;
 use crate::sinks::endpoint::{BAD_MESSAGE, BAD_SINK, Endpoint, Keys, Response, THROTTLED};
 use crate::sinks::service::Service;

@@ -6,7 +6,7 @@ use net::http_client::HttpRequest;
 use serde_json::json;
 
 use crate::message::content::{Content, Format, Urgency};
-use crate::message::layout::shortened;
+use crate::message::text::shortened;
 use crate::sinks::endpoint::{BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
 use crate::sinks::service::Service;
 

@@ -9,7 +9,8 @@ use net::http_client::HttpRequest;
 use crate::message::content::{Content, Format};
 use crate::message::description::{Scope, whole_incident};
 use crate::sinks::endpoint::{self, BAD_SINK, Endpoint, Keys, Response, UNKNOWN};
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::Parser;
 
 /// A service, implemented by the type that holds the settings for its payload.
 pub(crate) trait Service: Sized {
@@ -61,13 +62,11 @@ impl<S: Service> ServiceSink<S> {
             Scope::Change => None,
         };
         let message = whole.as_ref().unwrap_or(message);
-        let content = Content::of(
-            &Delivery {
-                message,
-                ..delivery
-            },
-            S::FORMAT,
-        );
+        let delivery = Delivery {
+            message,
+            ..delivery
+        };
+        let content = delivery.content(S::FORMAT);
         service.request(endpoint, &content)
     }
 }

@@ -8,11 +8,11 @@ use model::alerting::Answer;
 use serde_json::Value;
 
 use crate::Bulletin;
-use crate::config::{NO_STATES, Source};
 use crate::message::samples::{of_every_state, origin};
-use crate::message::wording::context;
+use crate::message::variables::context;
 use crate::sinks::endpoint::{self, Endpoint};
-use crate::sinks::kind::{Delivery, Parser, SinkKind};
+use crate::sinks::kind::{Delivery, SinkKind};
+use crate::sinks::parser::{NO_STATES, Parser, Source};
 use crate::template::{Escape, Template};
 
 #[derive(Clone, PartialEq, Eq)]

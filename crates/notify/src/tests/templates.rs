@@ -2,7 +2,7 @@
 
 use super::services::{jobs, sent};
 use super::*;
-use crate::message::wording::context;
+use crate::message::variables::context;
 
 fn rendered(source: &str, items: usize) -> Result<String, String> {
     let context = context(&jobs(items, "job", "line"), &origin(), &TimeZone::UTC);

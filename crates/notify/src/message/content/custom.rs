@@ -8,8 +8,9 @@ use std::fmt;
 use serde_json::Value;
 
 use super::LINK_MAX;
-use crate::message::layout::{TEXT_MAX, is_link, shortened};
+use crate::message::layout::TEXT_MAX;
 use crate::message::markup::Markup;
+use crate::message::text::{is_link, shortened};
 use crate::template::{Piece, pieces};
 
 /// The longest title, in bytes. It is Pushover's limit, and leaves space for the body in a chat.

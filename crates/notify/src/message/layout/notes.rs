@@ -3,7 +3,7 @@
 use jiff::tz::TimeZone;
 use model::alerting::{FLAPS_FOR, Item};
 
-use super::shortened;
+use crate::message::text::shortened;
 use crate::message::wording::{first_failure, format_duration, format_time, is_flapping, names};
 
 /// The bytes that a note spends on names.

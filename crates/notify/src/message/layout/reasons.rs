@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::alerting::Item;
 
-use super::{links, output, shortened};
+use super::{links, output};
 use crate::message::common_cause::common;
+use crate::message::text::shortened;
 use crate::message::wording::{by_zone, first_detail, names, predicate};
 
 /// Up to this many targets with one reason each show their own detail.

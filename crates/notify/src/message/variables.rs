@@ -1,0 +1,99 @@
+//! The variables of templates.
+
+use std::collections::BTreeMap;
+
+use config_reader::text::rfc3339;
+use jiff::tz::TimeZone;
+use model::alerting::{Act, IncidentKind, Item, Message};
+use serde_json::{Value, json};
+
+use crate::Origin;
+use crate::message::cause::cause;
+use crate::message::description::{Description, Scope};
+use crate::message::wording::{
+    first_failure, format_time, has_repeated_outages, is_flapping, lasted, lasted_text, line, link,
+    noun, since, state, subject_link,
+};
+
+/// The variables of a template, which are also the default body of a webhook.
+pub(crate) fn context(message: &Message, origin: &Origin, zone: &TimeZone) -> Value {
+    scoped_context(message, Scope::Change, origin, zone)
+}
+
+/// The same for a sink whose `title` and `text` have this scope.
+pub(crate) fn scoped_context(
+    message: &Message,
+    scope: Scope,
+    origin: &Origin,
+    zone: &TimeZone,
+) -> Value {
+    let description = Description::new(message, scope, origin.now);
+    let items = message
+        .items
+        .iter()
+        .map(|item| context_of(item, origin, zone));
+
+    let first = &message.items[0];
+    let event = match message.act {
+        Act::Begins | Act::Repeats | Act::Acknowledges => "problem",
+        Act::Ends => "recovery",
+    };
+    let is_uniform = (message.items.iter()).all(|item| incident(item) == incident(first));
+
+    let mut context = json!({
+        "event": event,
+        "incident": if is_uniform { incident(first) } else { "mixed" },
+        "state": state(first),
+        "title": description.title(),
+        "text": description.text(zone),
+        "count": message.items.len(),
+        "cause": cause(&message.items),
+        "key": format!("{:016x}", first.group),
+        "closes_key": message.items.iter().any(|item| item.closes_group),
+        "url": link(&message.items, origin),
+        "node": &*origin.node,
+        "sink": &*message.sink,
+        "time": rfc3339(origin.now),
+        "local_time": format_time(origin.now, zone),
+    });
+    // The macro would copy the items, which take tens of megabytes in a mass outage.
+    context["items"] = items.collect();
+    context
+}
+
+fn context_of(item: &Item, origin: &Origin, zone: &TimeZone) -> Value {
+    let subject = &item.subject;
+    let labels: BTreeMap<&str, &str> = subject.labels.iter().map(|(k, v)| (&**k, &**v)).collect();
+    json!({
+        "key": item.key(),
+        "name": &*subject.name,
+        "title": subject.title(),
+        "address": &*subject.address,
+        "kind": if subject.is_node && !item.kind.is_fault() { noun(subject) } else { item.kind.name() },
+        "incident": incident(item),
+        "state": state(item),
+        "since": rfc3339(since(item, origin.now)),
+        "until": item.ended.map(|(at, _)| rfc3339(at)),
+        "local_since": format_time(since(item, origin.now), zone),
+        "local_until": item.ended.map(|(at, _)| format_time(at, zone)),
+        "first_failure": first_failure(item).map(rfc3339),
+        "local_first_failure": first_failure(item).map(|at| format_time(at, zone)),
+        "joins_key": item.joins_group,
+        "flapping": is_flapping(item) || has_repeated_outages(item),
+        "seconds": lasted(item, origin.now).as_secs(),
+        "duration": lasted_text(item, origin.now),
+        "reason": &*subject.reason,
+        "detail": subject.detail.as_deref(),
+        "group": subject.group.as_deref(),
+        "labels": labels,
+        "reminder": item.times,
+        "held_by": item.held_by.as_deref(),
+        "url": subject_link(item, origin),
+        "text": line(item, origin.now, zone, usize::MAX),
+    })
+}
+
+/// The kind of incident as the API lists it, or `warning`.
+fn incident(item: &Item) -> &'static str {
+    item.incident_kind().map_or("warning", IncidentKind::name)
+}
