@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use config::Config;
 use config::items::settings_of;
-use config::shared::{ALERTS, DISCOVER};
+use config::replicated::{ALERTS, DISCOVER};
 use config::status_page::StatusPage;
 use health::MemberState;
 use health::section::{Item, MAINTENANCE};

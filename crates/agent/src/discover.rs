@@ -13,7 +13,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
-use config::shared::DISCOVER;
+use config::replicated::DISCOVER;
 use config_reader::expand::process_env;
 use discovery::config::Discovery;
 use discovery::{Defined, Departures, Fetcher, Listing, Update};

@@ -11,8 +11,8 @@ use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Value, json};
 
 use crate::items::{node_of, settings_of};
+use crate::replicated::{DISCOVER, STATUS_PAGE, Tree};
 use crate::secrets::{Mark, Place, walk};
-use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::{StatusPage, replication};
 use crate::{Config, Outline};
 

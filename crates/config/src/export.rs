@@ -10,8 +10,8 @@ use model::section::Item;
 use serde_json::Value;
 
 use crate::items::settings_of;
+use crate::replicated::{DISCOVER, STATUS_PAGE, Tree};
 use crate::secrets::{Mark, Place, walk};
-use crate::shared::{DISCOVER, STATUS_PAGE, Tree};
 use crate::status_page::replication;
 use crate::{Outline, SharedSections};
 

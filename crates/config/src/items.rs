@@ -11,8 +11,8 @@ use model::section::{Item, MAINTENANCE};
 use notify::config::Source;
 use serde_json::Value;
 
+use crate::replicated::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES, Tree};
 use crate::secrets::Place;
-use crate::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES, Tree};
 use crate::status_page::{self, StatusPage, replication};
 
 /// Parses the settings of one item. `node` may repeat the item's name, but must not contradict it.

@@ -5,7 +5,7 @@ use std::fmt;
 
 use config_reader::{Kind, Node};
 
-use crate::shared::{ALERTS, DISCOVER, Tree};
+use crate::replicated::{ALERTS, DISCOVER, Tree};
 
 /// The unexpanded sections that are not lists, and the variables that are not secret.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -5,7 +5,7 @@
 //!
 //! | Reader | File |
 //! |---|---|
-//! | Replication of a file's items | `shared/literals.rs` |
+//! | Replication of a file's items | `replicated/literals.rs` |
 //! | The API's view of its own sinks | `items/sink/secrets.rs` |
 //! | `diff` and the change log | `diff.rs` |
 //! | The export of a discovery source's probes | `export.rs` |
@@ -16,8 +16,8 @@ use config_reader::secret::is_public_header;
 use model::redact::HIDDEN;
 use serde_json::Value;
 
+use crate::replicated::{STATUS_PAGE, STATUS_PAGES, Tree};
 use crate::schema;
-use crate::shared::{STATUS_PAGE, STATUS_PAGES, Tree};
 
 /// What a key holds. In a schema, it is the variant's name in lower case.
 ///

@@ -21,7 +21,7 @@ use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
 use crate::Config;
-use crate::shared::{STATUS_PAGE, STATUS_PAGES};
+use crate::replicated::{STATUS_PAGE, STATUS_PAGES};
 
 pub use address::check_name;
 pub use labels::{GROUP_LABEL, LABEL, labelled_name, public_group};

@@ -7,7 +7,7 @@ use api::{Change, KeyChange, LoggedChange};
 use base::Wall;
 use config::diff;
 use config::items::without_secrets;
-use config::shared::{STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{STATUS_PAGE, STATUS_PAGES};
 use health::{Definition, Selector};
 use probes::target::{target_to_json, target_with_secrets};
 use serde::{Deserialize, Serialize};

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use agent::handle::{NodeHandle, NodeRequest};
 use config::items::{settings_of, without_secrets};
-use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
 use health::{Answer, ApiItem, Audience, ItemId, Private};
 use serde_json::Value;

@@ -9,7 +9,7 @@ use agent::handle::NodeHandle;
 use agent::handle::deleted_pages::is_withdrawn;
 use agent::handle::items::ApiItems;
 use base::Wall;
-use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{self, DEFAULT, GROUP_LABEL, LABEL, StatusPage};
 use health::Row;
 use health::alerting::{FLAPS, Warning, flaps};

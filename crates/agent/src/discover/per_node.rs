@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use config::shared::DISCOVER;
+use config::replicated::DISCOVER;
 use discovery::StoredTarget;
 use discovery::config::Discovery;
 use health::{CheckResult, Definition, InconclusiveReason, Locations, Row, Source, View};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use api::{Change, LoggedChange};
 use base::hash64;
-use config::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use config::{Outline, diff};
 use health::section::{Item, MAINTENANCE, Section};
 use health::{Diff, View};

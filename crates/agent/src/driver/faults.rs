@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use base::{Duration, Time};
-use config::shared::DISCOVER;
+use config::replicated::DISCOVER;
 use config_reader::error::ConfigError;
 use config_reader::secret::{ENVIRONMENT, SecretFiles};
 use health::Input;

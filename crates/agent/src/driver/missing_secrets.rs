@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use config_reader::Warnings;
 use health::Private;
 use health::section::MAINTENANCE;

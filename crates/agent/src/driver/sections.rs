@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 
 use base::{Duration, Time};
 use config::Config;
-use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::secret::SecretFiles;
 use discovery::Machine;
 use discovery::config::Discovery;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::Duration;
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use health::Definition;
 
 use super::Driver;

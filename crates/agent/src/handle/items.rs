@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::Wall;
-use config::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
 use health::{ApiItem, ItemId};
 use serde_json::Value;

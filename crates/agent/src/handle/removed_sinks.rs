@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use config::Config;
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use health::Source;
 
 use super::NodeHandle;

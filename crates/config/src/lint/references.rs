@@ -10,7 +10,7 @@ use notify::config::listed_values;
 use super::covers;
 use crate::Config;
 use crate::items::settings_of;
-use crate::shared::ALERTS;
+use crate::replicated::ALERTS;
 use crate::status_page::{Access, GROUP_LABEL, LABEL, StatusPage, check_sink, labelled_name};
 
 /// The alerts that are no warnings.

@@ -17,7 +17,7 @@ use serde_json::Value;
 use super::{Logo, StatusPage, address};
 use crate::SharedSections;
 use crate::items::node_of;
-use crate::shared::{STATUS_PAGE, Tree};
+use crate::replicated::{STATUS_PAGE, Tree};
 
 /// The name of the only item of `status_page`.
 const DEFAULT_ITEM: &str = "page";

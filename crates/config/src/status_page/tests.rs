@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::StatusPage;
 use crate::SharedSections;
-use crate::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
+use crate::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
 
 fn parse(section: &str, logo: &[u8]) -> Result<crate::Config, String> {
     let file = tempfile::NamedTempFile::new().expect("a file");

@@ -7,8 +7,8 @@ use model::section::{Item, MAINTENANCE};
 use serde_json::{Value, json};
 
 use crate::items::{node_of, without_secrets};
+use crate::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES, Tree, literals};
 use crate::secrets::{Mark, Place};
-use crate::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES, Tree, literals};
 use crate::{Outline, diff, export, schema};
 
 const SECRET: &str = "hunter2";

@@ -1,6 +1,6 @@
 //! Counts what the input has, and sorts the warnings for the summary.
 
-use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
 use model::section::MAINTENANCE;
 
 use super::warnings::{self, Topic};

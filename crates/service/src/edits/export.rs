@@ -11,7 +11,7 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, SELF_CHECK, found_by};
 use api::{EXPORT_OMITTED, EXPORT_WARNING};
 use config::items::without_secrets;
-use config::shared::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, DISCOVER, Resolved, STATUS_PAGE, STATUS_PAGES};
 use config_reader::escape;
 use config_reader::yaml;
 use health::section::MAINTENANCE;

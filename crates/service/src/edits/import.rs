@@ -24,7 +24,7 @@ use agent::handle::NodeHandle;
 use api::{ImportItem, ImportRequest};
 use base::Duration;
 use config::items::node_of;
-use config::shared::{Resolved, STATUS_PAGE};
+use config::replicated::{Resolved, STATUS_PAGE};
 use config_reader::Diagnostic;
 use health::ApiItem;
 use serde_json::Value;

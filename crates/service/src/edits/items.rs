@@ -1,7 +1,7 @@
 //! Validates, stores and deletes sinks, maintenance windows, status pages and settings.
 
 use config::items::{node_of, parse};
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use health::Answer;
 use serde_json::Value;
 

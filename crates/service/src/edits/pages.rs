@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::{StatusPage, check_sink};
 use health::redact::HIDDEN;
 use serde_json::{Value, json};

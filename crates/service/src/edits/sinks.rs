@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use base::Duration;
 use config::items::node_of;
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use config_reader::{ConfigError, Node};
 use health::alerting::{Answer, Message};
 use net::Guard;

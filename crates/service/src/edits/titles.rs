@@ -1,6 +1,6 @@
 //! Keeps titles unique, and stores references to them as permanent names, which survive the next rename.
 
-use config::shared::{STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{STATUS_PAGE, STATUS_PAGES};
 use config::status_page::StatusPage;
 use config_reader::escape;
 use health::{Definition, Row, View};

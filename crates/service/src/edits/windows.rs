@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::handle::items::StoredItem;
 use base::{Duration, Wall};
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config_reader::text::rfc3339;
 use health::section::MAINTENANCE;
 use notify::MaintenanceWindow;

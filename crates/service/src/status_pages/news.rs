@@ -287,7 +287,7 @@ fn reads_all_windows(handle: &NodeHandle) -> bool {
 #[cfg(test)]
 mod tests {
     use config::items::{node_of, parse};
-    use config::shared::Resolved;
+    use config::replicated::Resolved;
     use serde_json::json;
 
     use super::*;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use agent::handle::bulletins::{SECTION, Subscriber, Subscriptions};
 use base::{Duration, Time};
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use config::status_page::Access;
 use health::MemberState;
 use health::alerting::Answer;

@@ -6,7 +6,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use health::Audience;
 use health::redact::HIDDEN;
 use service::items::{PAGE, PAGES, Section};

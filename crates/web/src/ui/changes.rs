@@ -4,7 +4,7 @@ use agent::handle::changes::action_of;
 use api::{Change, KeyChange, LoggedChange};
 use axum::http::StatusCode;
 use axum::response::Response;
-use config::shared::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, STATUS_PAGE, STATUS_PAGES};
 use config_reader::text::{encode_segment, parse_rfc3339};
 use health::section::MAINTENANCE;
 use maud::{Markup, html};

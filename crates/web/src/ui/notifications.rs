@@ -11,7 +11,7 @@ use axum::response::Response;
 use base::Wall;
 use config::Role;
 use config::items::sink::{filter_of, kind_of};
-use config::shared::ALERTS;
+use config::replicated::ALERTS;
 use config_reader::text::encode_target;
 use config_reader::{Diagnostic, Remedy};
 use health::alerting::{Matcher, Sink};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use axum::Router;
 use base::Wall;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config_reader::text::rfc3339;
 use health::alerting::AlertStatus;
 use health::{ApiItem, ItemId, State};

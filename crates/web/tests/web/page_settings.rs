@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::StatusPage;
 use health::State;
 use roundsman_web as web;

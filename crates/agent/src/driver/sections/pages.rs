@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use config::items::settings_of;
-use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
 use health::section::{Item, Section};
 use serde_json::Value;

@@ -11,9 +11,9 @@ use url::Url;
 
 use super::{kind_of, long_form, main_key};
 use crate::items::node_of;
+use crate::replicated::ALERTS;
+use crate::replicated::literals::is_harmless;
 use crate::secrets::{Mark, Place, walk};
-use crate::shared::ALERTS;
-use crate::shared::literals::is_harmless;
 
 /// The settings with `***` in place of each secret.
 pub(crate) fn hidden(settings: &Value) -> Value {

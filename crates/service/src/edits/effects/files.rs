@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use api::Change;
 use config::Config;
-use config::shared::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES};
 use health::section::MAINTENANCE;
 use health::{Definition, View};
 

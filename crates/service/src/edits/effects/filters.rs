@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use base::Wall;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::{LABEL, StatusPage};
 use health::alerting::{self, Matcher, Patterns, Quieting, Silence, Sink};
 use health::{Definition, Pause, Selector};

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use config::export::{UNSET, is_free_text};
-use config::shared::{ALERTS, STATUS_PAGE};
+use config::replicated::{ALERTS, STATUS_PAGE};
 use config_reader::escape;
 use config_reader::placeholder::VARIABLE_PREFIX;
 use config_reader::yaml;

@@ -112,7 +112,7 @@ fn description(item: &ImportItem) -> String {
     let is_given = |kind: &&str| item.settings.0.contains_key(*kind);
     let (kind, noun) = match &*item.section {
         TARGETS => (probes::Probe::kinds().find(is_given), "target"),
-        config::shared::ALERTS => (notify::config::kinds().find(is_given), "sink"),
+        config::replicated::ALERTS => (notify::config::kinds().find(is_given), "sink"),
         other => (None, Section::named(other).map_or("item", |it| it.noun)),
     };
     kind.map_or_else(|| noun.to_owned(), |kind| format!("{kind} {noun}"))

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::{GROUP_LABEL, LABEL, StatusPage};
 use config_reader::Diagnostic;
 use health::Definition;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use config::items::sink::{filter_of, kind_of};
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config_reader::Diagnostic;
 use health::Definition;
 use health::alerting::Sink;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config_reader::{Diagnostic, escape};
 use health::Definition;
 use health::alerting::{Kind, Matcher, Patterns};

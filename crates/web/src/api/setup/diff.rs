@@ -18,7 +18,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base::Duration;
 use config::diff::{self, KeyChange};
-use config::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::Logo;
 use config::{Config, Outline, PartialConfig};
 use config_reader::secret::{SecretError, read_bounded};

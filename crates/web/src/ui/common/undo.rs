@@ -2,7 +2,7 @@
 
 use agent::handle::changes::Subject;
 use config::Role;
-use config::shared::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};

@@ -8,7 +8,7 @@ use agent::handle::NodeHandle;
 use agent::handle::items::StoredItem;
 use axum::http::StatusCode;
 use axum::response::Response;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config_reader::Remedy;
 use config_reader::text::encode_segment;
 use config_reader::yaml;

@@ -12,7 +12,7 @@ use agent::handle::NodeHandle;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use config::Role;
-use config::shared::{Resolved, STATUS_PAGE, STATUS_PAGES};
+use config::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
 use config::status_page::{Access, DEFAULT, StatusPage};
 use config_reader::Remedy;
 use config_reader::text::encode_segment;

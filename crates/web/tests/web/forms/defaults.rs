@@ -78,7 +78,7 @@ async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
     assert_eq!((labels("t"), labels("t-2")), (4, 2));
 
     let keys = config::items::node_of(&json!({ "match": { "customer": "acme", "group": "g" } }));
-    let Ok(config::shared::Resolved::Page(page)) =
+    let Ok(config::replicated::Resolved::Page(page)) =
         config::items::parse("status_pages", "acme", keys)
     else {
         panic!("an invalid page");

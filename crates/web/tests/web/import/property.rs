@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use agent::handle::NodeHandle;
 use axum::Router;
 use base::Rng;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::StatusPage;
 use health::alerting::{Kind, Patterns};
 use serde_json::{Value, json};

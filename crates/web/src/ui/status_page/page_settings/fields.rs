@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use agent::handle::NodeHandle;
 use config::items::without_secrets;
-use config::shared::Resolved;
+use config::replicated::Resolved;
 use config::status_page::StatusPage;
 use config_reader::expand::expand;
 use config_reader::yaml;
