@@ -1,5 +1,7 @@
 //! Infers a target's kind and name from an address that a user typed or listed.
 
+pub mod expiry;
+
 use std::net::{IpAddr, Ipv6Addr};
 
 use model::{check_name, redact};

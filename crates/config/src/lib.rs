@@ -6,39 +6,25 @@
 //! directory.
 
 pub mod address;
-mod api_access;
-mod builder;
 pub mod diff;
-mod directory;
-pub mod expiry;
 pub mod export;
-#[doc(hidden)]
-pub mod fuzz;
 pub mod items;
 mod lint;
 pub mod list;
-mod names;
-mod oidc;
-mod outline;
-pub mod public_paths;
+mod load;
 pub mod replicated;
 mod schema;
 mod secrets;
 mod sections;
-mod startup;
 pub mod status_page;
 #[cfg(test)]
 mod tests;
-pub mod tls;
-mod tokens;
-mod without_secrets;
 mod writers;
 
 use std::net::SocketAddr;
-use std::path::Path;
 use std::sync::Arc;
 
-use config_reader::{ConfigError, Secret, process_env};
+use config_reader::Secret;
 use discovery::config::Discovery;
 use ipnet::IpNet;
 use model::{Cause, Definition, Targets};
@@ -47,22 +33,25 @@ use probes::blackbox::modules::Modules;
 use probes::docker::Daemons;
 use transport::{Address, Keyring};
 
-use builder::parse_all;
-use tls::ServerTls;
+use sections::tls::ServerTls;
 
-pub use api_access::{CLOSE_READS, ReadCredentials, open_reads_warning};
 pub use config_reader::values::check_node_name;
-pub use directory::{read, reject_empty};
 pub use lint::is_routed_to;
-pub use oidc::Oidc;
-pub use outline::Outline;
+pub use load::directory::{read, reject_empty};
+#[doc(hidden)]
+pub use load::fuzz;
+pub use load::startup::{DeferredTargets, load_at_startup};
+pub use load::without_secrets::{PartialConfig, load_without_secrets, parse_without_secrets};
+pub use load::{load, parse};
 pub use replicated::SharedSections;
+pub use replicated::outline::Outline;
 pub use schema::schema;
 pub use secrets::hide_credentials;
+pub use sections::api_access::{CLOSE_READS, ReadCredentials, open_reads_warning};
+pub use sections::oidc::Oidc;
+pub use sections::tokens::{Role, Token};
 pub use sections::{check_cluster_node, host_name};
-pub use startup::{DeferredTargets, load_at_startup};
-pub use tokens::{Role, Token};
-pub use without_secrets::{PartialConfig, load_without_secrets, parse_without_secrets};
+pub use sections::{public_paths, tls};
 pub use writers::{allows_generated_token, no_admin_warning};
 
 /// The configuration of a node.
@@ -292,8 +281,8 @@ impl Config {
     #[must_use]
     pub fn warnings(&self, now: base::Wall) -> Vec<String> {
         let mut warnings = lint::warnings(self, now);
-        warnings.extend(tokens::warning(&self.api));
-        warnings.extend(oidc::warnings(&self.api));
+        warnings.extend(sections::tokens::warning(&self.api));
+        warnings.extend(sections::oidc::warnings(&self.api));
         warnings.extend(self.api.url.as_deref().and_then(public_paths::warning));
         warnings
     }
@@ -303,35 +292,4 @@ impl Config {
     pub fn next_windows(&self, now: base::Wall) -> Vec<String> {
         lint::next_windows(&self.alerting, now)
     }
-}
-
-/// Loads a file, or all files of a directory, with the environment of this process.
-///
-/// An unreadable or empty file is reported as an error at 1:1.
-pub fn load(path: &Path) -> Result<Config, Vec<ConfigError>> {
-    parse_files(path, &read(path)?)
-}
-
-/// Parses the files that were read from `path`.
-fn parse_files(path: &Path, files: &[(String, String)]) -> Result<Config, Vec<ConfigError>> {
-    let mut config = parse_all(&borrowed(files), &process_env, &|| {})?;
-    directory::report_skipped(path, files, &mut config.without_effect);
-    Ok(config)
-}
-
-/// Parses `text`, which errors refer to as `file`. Empty text yields the default config.
-///
-/// At most [`ERRORS_MAX`](config_reader::error::ERRORS_MAX) errors are listed, followed by the
-/// number of omitted ones.
-pub fn parse(
-    file: &str,
-    text: &str,
-    env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Config, Vec<ConfigError>> {
-    parse_all(&[(file, text)], env, &|| {})
-}
-
-fn borrowed(files: &[(String, String)]) -> Vec<(&str, &str)> {
-    let files = files.iter();
-    files.map(|(file, text)| (&**file, &**text)).collect()
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod literals;
 mod missing_secrets;
+pub(crate) mod outline;
 #[cfg(test)]
 mod tests;
 

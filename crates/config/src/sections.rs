@@ -1,5 +1,11 @@
 //! The `node`, `api`, `cluster` and `metrics` sections. Absent keys keep their defaults.
 
+pub(crate) mod api_access;
+pub(crate) mod oidc;
+pub mod public_paths;
+pub mod tls;
+pub(crate) mod tokens;
+
 use std::sync::Arc;
 
 use config_reader::secret::Secret;
@@ -10,8 +16,8 @@ use probes::docker::Daemons;
 use probes::target::defaults::{Defaults, defaults};
 use transport::{Address, Keyring, KeyringError};
 
-use crate::public_paths::without_login;
 use crate::{Api, Cluster, Metrics, Node};
+use public_paths::without_login;
 
 /// Keys of `cluster` that are reserved for future versions.
 const LATER_CLUSTER: [&str; 1] = ["drain_timeout"];
@@ -119,16 +125,16 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
     };
 
     let listen = fields.read(decoder, "listen", Decoder::socket);
-    api.token = crate::tokens::secret(decoder, &mut fields);
+    api.token = tokens::secret(decoder, &mut fields);
     let has_url = fields.has("url");
     let written = fields.read(decoder, "url", written_url);
     api.public_listen = fields.read(decoder, "public_listen", Decoder::socket);
 
     if let Some(node) = fields.take("read") {
-        crate::api_access::read(decoder, node, api);
+        api_access::read(decoder, node, api);
     }
     if let Some(node) = fields.take("tokens") {
-        crate::tokens::read(decoder, node, api);
+        tokens::read(decoder, node, api);
     }
     if let Some(node) = fields.take("oidc") {
         if !has_url {
@@ -136,10 +142,10 @@ pub(crate) fn api(decoder: &mut Decoder<'_>, tree: Tree<'_>, api: &mut Api) {
                 "'oidc' requires 'api.url', the address to which the provider sends users back";
             decoder.error(node.at, message);
         }
-        api.oidc = crate::oidc::read(decoder, node).map(Arc::new);
+        api.oidc = oidc::read(decoder, node).map(Arc::new);
     }
     if let Some(node) = fields.take("tls") {
-        api.tls = crate::api_access::tls(decoder, node);
+        api.tls = api_access::tls(decoder, node);
     }
     if let Some(node) = fields.take("allow_targets") {
         for item in decoder.list("allow_targets", node).unwrap_or_default() {

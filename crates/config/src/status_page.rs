@@ -149,7 +149,7 @@ impl StatusPage {
     }
 
     fn set_url(&mut self, written: &str) {
-        let url = crate::public_paths::without_login(written);
+        let url = crate::sections::public_paths::without_login(written);
         self.url_with_login = (*url != *written).then(|| Secret::new(written));
         self.url = Some(url);
     }

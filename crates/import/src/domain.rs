@@ -69,7 +69,7 @@ impl Domains {
             let mut target = Entry::named(format!("domain {domain}"));
             target.noun = Some(Noun::Domain);
             target.warnings = usage.warnings;
-            if let Some(note) = config::expiry::manual_date_note(&domain) {
+            if let Some(note) = config::address::expiry::manual_date_note(&domain) {
                 target.warn(Warning::new(Harm::LostCheck, Message::foreign(&note)));
             }
 

@@ -6,7 +6,7 @@ use config_reader::quote;
 use url::Url;
 
 use super::{DEFAULT, StatusPage};
-use crate::public_paths::{is_reserved, prefix};
+use crate::sections::public_paths::{is_reserved, prefix};
 
 const SEGMENT_MAX: usize = 63;
 const PATH_MAX: usize = 200;

@@ -17,7 +17,10 @@ fn no_page_can_have_the_path_of_a_route() {
         let path = route.split("/{").next().unwrap_or(route);
         let text = format!("status_pages: [{{ name: a, path: '{path}' }}]");
         let parsed = config::parse("c", &text, &|_| None);
-        assert!(parsed.is_err(), "add {path} to config/src/public_paths.rs");
+        assert!(
+            parsed.is_err(),
+            "add {path} to config/src/sections/public_paths.rs"
+        );
     }
 }
 

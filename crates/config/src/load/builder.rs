@@ -11,7 +11,7 @@ use probes::blackbox::modules;
 use probes::target;
 use probes::target::defaults::{self, Defaults};
 
-use crate::names::Names;
+use crate::load::names::Names;
 use crate::sections::{self, check_cluster_node};
 use crate::{Config, replicated, status_page};
 

@@ -6,8 +6,9 @@ use config_reader::stand_in::{Input, PREFIX, StandIns, Unchecked};
 use config_reader::{ConfigError, Decoder, Env};
 use transport::Address;
 
-use crate::builder::parse_with;
-use crate::{Config, borrowed, read};
+use crate::load::borrowed;
+use crate::load::builder::parse_with;
+use crate::{Config, read};
 
 /// A config that is valid for some values of the inputs that were not read.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub struct PartialConfig {
 pub fn load_without_secrets(path: &Path) -> Result<PartialConfig, Vec<ConfigError>> {
     let files = read(path)?;
     let mut loaded = PartialConfig::parse(&files, &|_| None, &exists)?;
-    crate::directory::report_skipped(path, &files, &mut loaded.config.without_effect);
+    crate::load::directory::report_skipped(path, &files, &mut loaded.config.without_effect);
     Ok(loaded)
 }
 

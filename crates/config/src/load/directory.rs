@@ -9,7 +9,7 @@ use config_reader::source::{list, read_named};
 use config_reader::yaml::{Container, Reader, SyntaxError};
 use config_reader::{ConfigError, Position, Warnings, decode};
 
-use crate::builder::EXTENSION_PREFIX;
+use crate::load::builder::EXTENSION_PREFIX;
 
 /// The maximum number of config files in a directory.
 const FILES_MAX: usize = 10_000;

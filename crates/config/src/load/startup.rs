@@ -4,8 +4,9 @@ use std::path::Path;
 
 use config_reader::{ConfigError, process_env};
 
-use crate::builder::parse_all;
-use crate::{Config, directory, parse, parse_files};
+use crate::Config;
+use crate::load::builder::parse_all;
+use crate::load::{directory, parse, parse_files};
 
 /// Files of this size or larger are loaded in two steps. For smaller ones, all errors are reported
 /// before any port is opened.

@@ -7,7 +7,7 @@ use config_reader::{Decoder, Fields, Kind, Node, Secret};
 use model::SecretSource;
 
 use crate::Api;
-use crate::tls::ServerTls;
+use crate::sections::tls::ServerTls;
 
 /// The end of each warning that applies only while reads are open.
 pub const CLOSE_READS: &str = "require sign-in on the Access page, or set 'api.read: tokens'";
