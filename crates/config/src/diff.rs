@@ -10,10 +10,12 @@ use model::section::Item;
 use probes::target::{target_to_json, target_with_secrets};
 use serde_json::{Value, json};
 
-use crate::items::{node_of, settings_of};
-use crate::replicated::{DISCOVER, STATUS_PAGE, Tree};
-use crate::secrets::{Mark, Place, walk};
+use crate::replicated::settings::settings_of;
+use crate::schema::Mark;
+use crate::secrets::{Place, walk};
+use crate::section_names::{DISCOVER, STATUS_PAGE};
 use crate::status_page::{StatusPage, replication};
+use crate::tree::{Tree, node_of};
 use crate::{Config, Outline};
 
 /// Values by the paths of their keys.

@@ -6,14 +6,18 @@ pub mod sink;
 
 use std::sync::Arc;
 
-use config_reader::{ConfigError, Decoder, Key, Kind, Node, Position, escape};
-use model::section::{Item, MAINTENANCE};
+use config_reader::{ConfigError, Decoder, Key, Kind, Node, escape};
+use model::section::MAINTENANCE;
 use notify::config::Source;
 use serde_json::Value;
 
-use crate::replicated::{ALERTS, Resolved, STATUS_PAGE, STATUS_PAGES, Tree};
+use crate::replicated::Resolved;
 use crate::secrets::Place;
-use crate::status_page::{self, StatusPage, replication};
+use crate::section_names::{ALERTS, STATUS_PAGE, STATUS_PAGES};
+use crate::status_page;
+
+pub use crate::replicated::settings::settings_of;
+pub use crate::tree::node_of;
 
 /// Parses the settings of one item. `node` may repeat the item's name, but must not contradict it.
 pub fn parse(section: &str, name: &str, mut node: Node<'_>) -> Result<Resolved, Vec<ConfigError>> {
@@ -62,46 +66,6 @@ fn set_name(decoder: &mut Decoder<'_>, node: &mut Node<'_>, name: &str) {
     pairs.push((Key { at, text }, Node { at, kind }));
 }
 
-/// Converts stored settings back to the form that [`parse`] reads.
-#[must_use]
-pub fn node_of(value: &Value) -> Node<'static> {
-    let at = Position::START;
-    let kind = match value {
-        Value::Array(items) => Kind::List(items.iter().map(node_of).collect()),
-        Value::Object(fields) => {
-            let pair = |(key, value): (&String, &Value)| {
-                let text = key.clone().into();
-                (Key { at, text }, node_of(value))
-            };
-            Kind::Map(fields.iter().map(pair).collect())
-        }
-        Value::String(text) => Kind::Scalar {
-            text: text.clone().into(),
-            plain: false,
-        },
-        other => Kind::Scalar {
-            text: other.to_string().into(),
-            plain: true,
-        },
-    };
-    Node { at, kind }
-}
-
-/// The settings of an item of a config file, without its name. Values that may be secrets are hidden.
-#[must_use]
-pub fn settings_of(section: &str, item: &Item) -> Value {
-    if replication::is_binary(section, item) {
-        return StatusPage::decode(&item.content)
-            .unwrap_or_default()
-            .to_json();
-    }
-    let mut fields: std::collections::BTreeMap<String, Tree> =
-        serde_json::from_slice(&item.content).unwrap_or_default();
-    fields.remove("name");
-    replication::remove_contents(&mut fields);
-    Tree::Map(fields).into_json()
-}
-
 /// Hides the values of an API item that may be secrets.
 #[must_use]
 pub fn without_secrets(section: &str, settings: &Value) -> Value {
@@ -119,25 +83,5 @@ pub fn without_secrets(section: &str, settings: &Value) -> Value {
             shown
         }
         _ => settings.clone(),
-    }
-}
-
-impl Tree {
-    pub(crate) fn into_json(self) -> Value {
-        match self {
-            Self::Text(text) => text.into(),
-            Self::Plain(text) => {
-                let text = text.into();
-                let at = Position::START;
-                let kind = Kind::Scalar { text, plain: true };
-                Node { at, kind }.into_value()
-            }
-            Self::List(items) => items.into_iter().map(Self::into_json).collect(),
-            Self::Map(fields) => fields
-                .into_iter()
-                .map(|(k, v)| (k, v.into_json()))
-                .collect(),
-            Self::Withheld(_) => model::redact::HIDDEN.into(),
-        }
     }
 }

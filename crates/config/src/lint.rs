@@ -2,6 +2,7 @@
 //! the others.
 
 mod references;
+pub(crate) mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,9 +13,28 @@ use model::alerting::{Graph, Kind, Matcher, Patterns, Sink};
 use notify::{Alerting, SinkConfig, pattern_matches};
 
 use crate::Config;
+use crate::sections::{oidc, public_paths, tokens};
+
+impl Config {
+    /// Warnings about likely errors. `validate`, `run` and `reload` all report them.
+    #[must_use]
+    pub fn warnings(&self, now: base::Wall) -> Vec<String> {
+        let mut warnings = warnings(self, now);
+        warnings.extend(tokens::warning(&self.api));
+        warnings.extend(oidc::warnings(&self.api));
+        warnings.extend(self.api.url.as_deref().and_then(public_paths::warning));
+        warnings
+    }
+
+    /// One line for each maintenance window, with its next start times.
+    #[must_use]
+    pub fn next_windows(&self, now: base::Wall) -> Vec<String> {
+        next_windows(&self.alerting, now)
+    }
+}
 
 /// Warnings about likely errors.
-pub(crate) fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
+fn warnings(config: &Config, now: base::Wall) -> Vec<String> {
     let mut warnings = cycles(&config.targets);
     warnings.extend(config.without_effect.lines());
     warnings.extend(unrouted(&config.alerting, &config.targets));
@@ -103,7 +123,7 @@ fn dependencies(config: &Config, warn: &mut dyn FnMut(String)) {
     }
 }
 
-pub(crate) fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
+fn next_windows(alerting: &Alerting, now: base::Wall) -> Vec<String> {
     let lines = alerting.windows.iter().filter_map(|window| {
         // This is not a warning, so that a valid config stays valid as time passes.
         if let Some(why) = window.once().and_then(|_| window.why_over(now)) {

@@ -187,7 +187,7 @@ impl Target {
         }
 
         if kind == "domain" && probe.get("expires").is_none() {
-            let note = crate::address::expiry::manual_date_note(&address::complete(kind, given));
+            let note = address::expiry::manual_date_note(&address::complete(kind, given));
             warnings.extend(note.map(|text| Warning {
                 text,
                 effect: Effect::LostCheck,

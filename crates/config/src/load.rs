@@ -7,6 +7,7 @@ pub(crate) mod directory;
 pub mod fuzz;
 mod names;
 pub(crate) mod startup;
+mod status_pages;
 pub(crate) mod without_secrets;
 
 use std::path::Path;

@@ -7,8 +7,8 @@
 pub(crate) mod literals;
 mod missing_secrets;
 pub(crate) mod outline;
-#[cfg(test)]
-mod tests;
+pub(crate) mod pages;
+pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,19 +20,13 @@ use discovery::config::Discovery;
 use model::section::{BYTES_MAX, Item, MAINTENANCE};
 use notify::{MaintenanceWindow, SinkConfig};
 use probes::target::defaults::{self, Defaults};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::status_page::{StatusPage, replication};
+use crate::tree::Tree;
 
-/// The name of the `alerts` section.
-pub const ALERTS: &str = "alerts";
-/// The name of the `discover` section.
-pub const DISCOVER: &str = "discover";
-/// The name of the `status_page` section.
-pub const STATUS_PAGE: &str = "status_page";
-/// The name of the `status_pages` section.
-pub const STATUS_PAGES: &str = "status_pages";
+pub use crate::section_names::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
 
 /// The cluster-wide sections of this node's file.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -63,49 +57,6 @@ pub enum Resolved {
     List(Box<Discovery>),
     /// The item of `status_page`, or one of `status_pages`.
     Page(Arc<StatusPage>),
-}
-
-/// A YAML value without positions. Its JSON form is stored, so the variant names are fixed.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Tree {
-    Text(String),
-    /// An unquoted number, boolean or null.
-    Plain(String),
-    List(Vec<Self>),
-    Map(BTreeMap<String, Self>),
-    Withheld(u32),
-}
-
-impl Tree {
-    pub(crate) fn of(node: &Node<'_>) -> Self {
-        match &node.kind {
-            Kind::Scalar { text, .. } if node.clone().into_value().is_string() => {
-                Self::Text(text.to_string())
-            }
-            Kind::Scalar { text, .. } => Self::Plain(text.to_string()),
-            Kind::List(items) => Self::List(items.iter().map(Self::of).collect()),
-            Kind::Map(pairs) => {
-                let pairs = pairs
-                    .iter()
-                    .map(|(key, node)| (key.text.to_string(), Self::of(node)));
-                Self::Map(pairs.collect())
-            }
-            Kind::Refused => Self::Plain(String::new()),
-        }
-    }
-
-    /// Replaces a text, or each text of a list, if `replacement` returns another.
-    fn replace(&mut self, replacement: &dyn Fn(&str) -> Option<Arc<str>>) {
-        match self {
-            Self::Text(text) | Self::Plain(text) => {
-                if let Some(new) = replacement(text) {
-                    *self = Self::Text(escape(&new).into_owned());
-                }
-            }
-            Self::List(items) => items.iter_mut().for_each(|it| it.replace(replacement)),
-            Self::Map(_) | Self::Withheld(_) => {}
-        }
-    }
 }
 
 /// The variables and files that an item refers to.

@@ -27,8 +27,6 @@ use config_reader::error::Errors;
 use config_reader::yaml::Reader;
 use serde_json::{Value, json};
 
-use crate::secrets::Mark;
-
 const VARIABLE: &str = r"\$\{[A-Za-z_][A-Za-z0-9_]*(:-[^}]*)?\}";
 const DURATION: &str = r"^ *(([0-9]+(\.[0-9]*)?|\.[0-9]+) *[A-Za-zµμ]+ *)+$";
 const INTEGER: &str = r"^\+?([0-9]+|0x[0-9A-Fa-f]+|0o[0-7]+)$";
@@ -61,6 +59,62 @@ static MAPPINGS: LazyLock<BTreeMap<&str, Keys>> = LazyLock::new(|| {
         .map(|(name, _)| (name.as_str(), Keys::read(name)))
         .collect()
 });
+
+/// What a key holds. In a schema, it is the variant's name in lower case.
+///
+/// A mark applies to the items of a list and to the values of a `map of`. The keys of a nested mapping
+/// need their own marks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mark {
+    /// No mark.
+    Secret,
+    /// Never a secret.
+    Public,
+    /// The path of a file, which is not secret even if its content is.
+    File,
+    /// A setting of a probe that is exported, but hidden in a diff. Public keys directly below it are
+    /// private too.
+    Private,
+    /// The user name of a login. It is hidden in a probe, where it may be an API key.
+    User,
+    /// `HOST:PORT`, which is public unless it has credentials.
+    Host,
+    /// A URL, of which any part may be secret.
+    Url,
+    /// A URL or `none`.
+    Proxy,
+    /// The path of a URL, whose parameters may be secret.
+    Path,
+    /// Request headers, of which only well-known ones are public.
+    Headers,
+    /// A command, whose arguments may be secret.
+    Program,
+    /// A template of any shape. It has no variables, so a receiver's key is written into it.
+    Template,
+    /// A part of every discovered target, which is replicated with its secrets like a target.
+    Replicated,
+}
+
+impl Mark {
+    /// The mark that a schema calls `name`.
+    fn named(name: &str) -> Option<Self> {
+        Some(match name {
+            "public" => Self::Public,
+            "file" => Self::File,
+            "private" => Self::Private,
+            "user" => Self::User,
+            "host" => Self::Host,
+            "url" => Self::Url,
+            "proxy" => Self::Proxy,
+            "path" => Self::Path,
+            "headers" => Self::Headers,
+            "program" => Self::Program,
+            "template" => Self::Template,
+            "replicated" => Self::Replicated,
+            _ => return None,
+        })
+    }
+}
 
 /// The JSON Schema (draft 7, which editors support best) of a config file.
 #[must_use]

@@ -16,64 +16,12 @@ use config_reader::secret::is_public_header;
 use model::redact::HIDDEN;
 use serde_json::Value;
 
-use crate::replicated::{STATUS_PAGE, STATUS_PAGES, Tree};
-use crate::schema;
+use crate::schema::{self, Mark};
+use crate::section_names::{STATUS_PAGE, STATUS_PAGES};
+use crate::tree::Tree;
 
-/// What a key holds. In a schema, it is the variant's name in lower case.
-///
-/// A mark applies to the items of a list and to the values of a `map of`. The keys of a nested mapping
-/// need their own marks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mark {
-    /// No mark.
-    Secret,
-    /// Never a secret.
-    Public,
-    /// The path of a file, which is not secret even if its content is.
-    File,
-    /// A setting of a probe that is exported, but hidden in a diff. Public keys directly below it are
-    /// private too.
-    Private,
-    /// The user name of a login. It is hidden in a probe, where it may be an API key.
-    User,
-    /// `HOST:PORT`, which is public unless it has credentials.
-    Host,
-    /// A URL, of which any part may be secret.
-    Url,
-    /// A URL or `none`.
-    Proxy,
-    /// The path of a URL, whose parameters may be secret.
-    Path,
-    /// Request headers, of which only well-known ones are public.
-    Headers,
-    /// A command, whose arguments may be secret.
-    Program,
-    /// A template of any shape. It has no variables, so a receiver's key is written into it.
-    Template,
-    /// A part of every discovered target, which is replicated with its secrets like a target.
-    Replicated,
-}
-
-impl Mark {
-    /// The mark that a schema calls `name`.
-    pub(crate) fn named(name: &str) -> Option<Self> {
-        Some(match name {
-            "public" => Self::Public,
-            "file" => Self::File,
-            "private" => Self::Private,
-            "user" => Self::User,
-            "host" => Self::Host,
-            "url" => Self::Url,
-            "proxy" => Self::Proxy,
-            "path" => Self::Path,
-            "headers" => Self::Headers,
-            "program" => Self::Program,
-            "template" => Self::Template,
-            "replicated" => Self::Replicated,
-            _ => return None,
-        })
-    }
-}
+/// The default of a variable that stands for a secret. It is public, so no node accepts it as a token or a password.
+pub const UNSET: &str = "secret-not-set.invalid";
 
 /// A position in a config. The items of a list have the place of the list.
 #[derive(Clone, Copy, Debug)]

@@ -3,6 +3,7 @@
 pub(crate) mod api_access;
 pub(crate) mod oidc;
 pub mod public_paths;
+pub(crate) mod settings;
 pub mod tls;
 pub(crate) mod tokens;
 

@@ -8,8 +8,6 @@ pub(crate) mod replication;
 mod selection;
 mod sinks;
 pub mod strings;
-#[cfg(test)]
-mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,14 +18,12 @@ use config_reader::{Decoder, Fields, Kind, Node, Secret, quote};
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
 
-use crate::Config;
-use crate::replicated::{STATUS_PAGE, STATUS_PAGES};
+use crate::section_names::STATUS_PAGES;
 
 pub use address::check_name;
 pub use labels::{GROUP_LABEL, LABEL, labelled_name, public_group};
 pub use logo::Logo;
 pub use selection::Selection;
-pub use sinks::check_sink;
 
 /// What notices call the page without a name.
 pub const DEFAULT: &str = "default";
@@ -306,51 +302,6 @@ pub(crate) fn read(
     (page.name.is_some() == is_named).then_some(page)
 }
 
-/// Adds the `status_page` of a file to `config`.
-pub(crate) fn read_default(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
-    let at = node.at;
-    let written = replication::written(&node);
-    config.status_page = read(decoder, STATUS_PAGE, node, true).map(Arc::new);
-    if let Some(page) = &config.status_page {
-        replication::add_default(decoder, &mut config.shared, at, page, written);
-    }
-}
-
-/// Adds the `status_pages` of one file to `config`.
-pub(crate) fn read_named(decoder: &mut Decoder<'_>, node: Node<'_>, config: &mut Config) {
-    let at = node.at;
-    let mut items = Vec::new();
-    let nodes = decoder.list(STATUS_PAGES, node).unwrap_or_default();
-    let count = config.status_pages.len() + nodes.len();
-    decoder.at_most(at, STATUS_PAGES, count, "entries", PAGES_MAX);
-
-    for node in nodes.into_iter().take(PAGES_MAX) {
-        let at = node.at;
-        let written = replication::written(&node);
-        let Some(page) = read(decoder, STATUS_PAGES, node, true) else {
-            continue;
-        };
-
-        let name = page.id();
-        let mut known = config.status_pages.iter();
-        let error = known.find_map(|other| {
-            if other.id() == name {
-                Some(format!("duplicate status page '{name}'; rename one"))
-            } else {
-                page.collision(other)
-            }
-        });
-        if let Some(error) = error {
-            decoder.error(at, error);
-        }
-
-        items.push(replication::settings(&page, written));
-        config.status_pages.push(Arc::new(page));
-    }
-
-    replication::add(decoder, &mut config.shared, STATUS_PAGES, at, items);
-}
-
 fn name_and_path(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, page: &mut StatusPage) {
     fields.require(decoder, "name");
     // The stand-in for an unknown variable is a word that may have capitals.
@@ -383,7 +334,7 @@ fn access(decoder: &mut Decoder<'_>, fields: &mut Fields<'_>, is_in_file: bool) 
         Some(password) if password.expose().is_empty() => {
             decoder.fail(fields.at, "'password' is empty; set one or remove the key")
         }
-        Some(password) if password.expose() == crate::export::UNSET => Some(Access::Unavailable),
+        Some(password) if password.expose() == crate::secrets::UNSET => Some(Access::Unavailable),
         Some(password) => Some(Access::Password(password)),
         None => (!is_protected).then_some(Access::Open),
     }

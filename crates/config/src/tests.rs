@@ -9,11 +9,18 @@ mod golden;
 mod hostile;
 mod lint;
 mod locations;
+mod replicated;
 mod round_trip;
 mod secrets;
+mod status_page;
 mod tokens;
 mod valid;
 mod without_secrets;
+
+use std::sync::Arc;
+
+use config_reader::{ConfigError, Secret};
+use model::Definition;
 
 use crate::*;
 

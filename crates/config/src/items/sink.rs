@@ -13,7 +13,8 @@ use notify::SinkConfig;
 use notify::config::{Source, kinds};
 use serde_json::Value;
 
-use super::{node_of, set_name};
+use super::set_name;
+use crate::tree::node_of;
 
 /// The most servers and proxies of one sink.
 const HOSTS_MAX: usize = 20;
@@ -122,6 +123,25 @@ pub fn filter_of(name: &str, settings: &Value) -> Sink {
         },
         None => Sink::new(name),
     }
+}
+
+/// Checks a sink in a status page's `notify`, given its settings if it exists. Returns a warning if
+/// customers would receive its alerts too, and an error if it cannot receive the page's messages.
+pub fn check_for_page(name: &str, settings: Option<&Value>) -> Result<Option<String>, String> {
+    let settings = settings
+        .ok_or_else(|| format!("there is no sink '{name}'; add it, or remove it from 'notify'"))?;
+    if !notify::carries_bulletins(kind_of(settings)) {
+        return Err(format!(
+            "the sink '{name}' cannot receive notices; use mail, chat, a push service or a webhook in 'notify'"
+        ));
+    }
+    let has_alerts = filter_of(name, settings).subscriptions.has_alerts();
+    Ok(has_alerts.then(|| {
+        format!(
+            "the sink '{name}' also receives alerts, which show internal names and errors; \
+             if customers read it, set 'alerts: false' on the sink"
+        )
+    }))
 }
 
 /// Writes `slack: URL` and a list of one URL as `slack: { url: URL }`, so that each value has only one place.

@@ -9,9 +9,10 @@ use notify::config::listed_values;
 
 use super::covers;
 use crate::Config;
-use crate::items::settings_of;
-use crate::replicated::ALERTS;
-use crate::status_page::{Access, GROUP_LABEL, LABEL, StatusPage, check_sink, labelled_name};
+use crate::items::sink::check_for_page;
+use crate::replicated::settings::settings_of;
+use crate::section_names::ALERTS;
+use crate::status_page::{Access, GROUP_LABEL, LABEL, StatusPage, labelled_name};
 
 /// The alerts that are no warnings.
 const OUTAGES: [&str; 3] = ["TargetDown", "NodeDown", "ZoneUnreachable"];
@@ -288,7 +289,7 @@ impl<'a> Known<'a> {
             let settings = item.map(|it| settings_of(ALERTS, it));
             // A file without the section leaves the sinks to the API or to other files.
             if (settings.is_some() || self.config.shared.has(ALERTS))
-                && let Ok(Some(text)) | Err(text) = check_sink(name, settings.as_ref())
+                && let Ok(Some(text)) | Err(text) = check_for_page(name, settings.as_ref())
             {
                 warn(format!("{subject}: {text}"));
             }

@@ -253,7 +253,7 @@ pub(super) fn duration(text: &str, default_unit: &str) -> Option<Duration> {
     } else {
         unit(word).unwrap_or(word)
     };
-    let node = crate::items::node_of(&format!("{}{word}", number.trim()).into());
+    let node = crate::tree::node_of(&format!("{}{word}", number.trim()).into());
     Decoder::without_files(&|_| None).duration("", &node)
 }
 

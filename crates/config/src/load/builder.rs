@@ -12,8 +12,9 @@ use probes::target;
 use probes::target::defaults::{self, Defaults};
 
 use crate::load::names::Names;
+use crate::load::status_pages;
 use crate::sections::{self, check_cluster_node};
-use crate::{Config, replicated, status_page};
+use crate::{Config, section_names};
 
 /// Parses `files`, given as names and texts, into one config. Calls `count` for every target.
 pub(crate) fn parse_all(
@@ -86,7 +87,7 @@ struct Builder<'a> {
     /// The `defaults` section, once it has been read.
     defaults: Option<Defaults>,
     /// The unexpanded `defaults`, which are replicated with discovery sources.
-    written_defaults: Option<replicated::Tree>,
+    written_defaults: Option<crate::tree::Tree>,
     /// The defaults that the first target or discovery source inherited.
     inherited: Option<Defaults>,
     /// Read at the end, when the defaults are known.
@@ -178,8 +179,8 @@ impl<'a> Builder<'a> {
     fn check_page_addresses(&mut self) {
         let default = self.config.status_page.clone().unwrap_or_default();
         let named = self.config.status_pages.iter();
-        let named = named.map(|page| (replicated::STATUS_PAGES, page));
-        for (section, page) in named.chain([(replicated::STATUS_PAGE, &default)]) {
+        let named = named.map(|page| (section_names::STATUS_PAGES, page));
+        for (section, page) in named.chain([(section_names::STATUS_PAGE, &default)]) {
             let Some(&(_, file, at)) = self.seen.iter().find(|it| it.0 == section) else {
                 continue;
             };
@@ -207,13 +208,13 @@ impl<'a> Builder<'a> {
             let written = self.written_defaults.as_ref();
             self.config
                 .shared
-                .add(&mut self.decoder, replicated::DISCOVER, &node, written);
+                .add(&mut self.decoder, section_names::DISCOVER, &node, written);
             let defaults = self.defaults.clone().unwrap_or_else(Defaults::built_in);
             self.inherited.get_or_insert_with(|| defaults.clone());
             let known = self.config.discover.take().unwrap_or_default();
             let new = discovery::config::read(&mut self.decoder, node, &defaults, &known);
             self.config.discover = Some(known.iter().cloned().chain(new).collect());
-            self.note_variables(replicated::DISCOVER);
+            self.note_variables(section_names::DISCOVER);
         }
     }
 
@@ -325,10 +326,10 @@ impl<'a> Builder<'a> {
         let decoder = &mut self.decoder;
         let config = &mut self.config;
         match name {
-            replicated::ALERTS | section::MAINTENANCE => {
+            section_names::ALERTS | section::MAINTENANCE => {
                 config.shared.add(decoder, name, &node, None)
             }
-            "defaults" => self.written_defaults = Some(replicated::Tree::of(&node)),
+            "defaults" => self.written_defaults = Some(crate::tree::Tree::of(&node)),
             _ => {}
         }
 
@@ -357,8 +358,8 @@ impl<'a> Builder<'a> {
                 .alerting
                 .windows
                 .extend(notify::config::windows(decoder, node)),
-            replicated::STATUS_PAGE => status_page::read_default(decoder, node, config),
-            replicated::STATUS_PAGES => status_page::read_named(decoder, node, config),
+            section_names::STATUS_PAGE => status_pages::read_default(decoder, node, config),
+            section_names::STATUS_PAGES => status_pages::read_named(decoder, node, config),
             "probe_modules" => {
                 let path = decoder.expanded(name, &node).filter(|path| {
                     let written = decoder.written(name, &node).unwrap_or_default();

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 
 use config_reader::expand::{Piece, Pieces};
 
-use super::Tree;
-use crate::secrets::{Mark, Place, walk};
+use crate::schema::Mark;
+use crate::secrets::{Place, walk};
+use crate::tree::Tree;
 
 /// Words that reveal nothing in a URL's path or query, or beside a variable.
 const COMMON_WORDS: &str = "alert alertmanager alerts api basic bearer discovery enqueue hook hooks json key list notify \

@@ -9,7 +9,8 @@ use config_reader::Env;
 use config_reader::placeholder::has_unset;
 use model::section::{Item, MAINTENANCE};
 
-use super::{ALERTS, STATUS_PAGE, STATUS_PAGES, SharedSections};
+use super::SharedSections;
+use crate::section_names::{ALERTS, STATUS_PAGE, STATUS_PAGES};
 
 /// The sections whose items the API can store too.
 const SECTIONS: [&str; 4] = [ALERTS, MAINTENANCE, STATUS_PAGE, STATUS_PAGES];

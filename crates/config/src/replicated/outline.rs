@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use config_reader::{Kind, Node};
+use serde_json::Value;
 
-use crate::replicated::{ALERTS, DISCOVER, Tree};
+use crate::section_names::{ALERTS, DISCOVER};
+use crate::tree::{Tree, to_json};
 
 /// The unexpanded sections that are not lists, and the variables that are not secret.
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -43,6 +45,13 @@ impl Outline {
         let public = all.into_iter().filter(|(key, _)| is_public(key));
         self.variables
             .extend(public.map(|(_, name)| (section, name)));
+    }
+
+    /// A section as it is written, with its secrets; null if the file lacks it.
+    #[must_use]
+    pub fn section(&self, name: &str) -> Value {
+        let tree = self.sections.get(name);
+        tree.map_or(Value::Null, |tree| to_json(tree, &|_| None))
     }
 
     /// Whether the config uses a variable for a value that is not secret, such as a label.

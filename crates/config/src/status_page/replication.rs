@@ -10,14 +10,13 @@ use std::sync::Arc;
 use base::wire::{DecodeError, Reader, Writer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use config_reader::{Decoder, Kind, Node, Position, Secret};
+use config_reader::{Decoder, Kind, Node, Secret};
 use model::section::Item;
 use serde_json::Value;
 
 use super::{Logo, StatusPage, address};
-use crate::SharedSections;
-use crate::items::node_of;
-use crate::replicated::{STATUS_PAGE, Tree};
+use crate::section_names::STATUS_PAGE;
+use crate::tree::Tree;
 
 /// The name of the only item of `status_page`.
 const DEFAULT_ITEM: &str = "page";
@@ -29,9 +28,9 @@ const FILES: [[&str; 3]; 3] = [
 ];
 
 /// The keys that are replicated as they are written, with their values.
-type Written = Vec<(&'static str, String)>;
+pub(crate) type Written = Vec<(&'static str, String)>;
 
-pub(super) fn written(node: &Node<'_>) -> Written {
+pub(crate) fn written(node: &Node<'_>) -> Written {
     let Kind::Map(pairs) = &node.kind else {
         return Vec::new();
     };
@@ -45,7 +44,7 @@ pub(super) fn written(node: &Node<'_>) -> Written {
 }
 
 /// The keys of the item for `page`.
-pub(super) fn settings(page: &StatusPage, written: Written) -> Value {
+pub(crate) fn settings(page: &StatusPage, written: Written) -> Value {
     let mut json = page.to_json();
     json["name"] = page.name.as_deref().unwrap_or(DEFAULT_ITEM).into();
     if let Some(url) = &page.url_with_login {
@@ -61,48 +60,6 @@ pub(super) fn settings(page: &StatusPage, written: Written) -> Value {
         }
     }
     json
-}
-
-pub(super) fn add(
-    decoder: &mut Decoder<'_>,
-    shared: &mut SharedSections,
-    section: &str,
-    at: Position,
-    items: Vec<Value>,
-) {
-    let kind = node_of(&items.into()).kind;
-    shared.add(decoder, section, &Node { at, kind }, None);
-}
-
-pub(super) fn add_default(
-    decoder: &mut Decoder<'_>,
-    shared: &mut SharedSections,
-    at: Position,
-    page: &StatusPage,
-    written: Written,
-) {
-    // A comparison does not read files, so only `written` shows that the page has them.
-    if !page.has_newer_settings() && written.iter().all(|it| it.0 == "logo_file") {
-        shared
-            .sections
-            .insert(STATUS_PAGE.into(), vec![page.item()]);
-        return;
-    }
-
-    add(
-        decoder,
-        shared,
-        STATUS_PAGE,
-        at,
-        vec![settings(page, written)],
-    );
-
-    for item in shared.sections.get_mut(STATUS_PAGE).into_iter().flatten() {
-        // JSON can pass for a list of unknown tags. One further byte is a tag without a value.
-        if StatusPage::decode(&item.content).is_ok() {
-            item.content = [&item.content[..], &b" "[..]].concat().into();
-        }
-    }
 }
 
 /// Whether an item has the binary form of the default page.
@@ -158,7 +115,7 @@ impl StatusPage {
     }
 
     /// The binary form, which has only the settings of release 0.2.0.
-    fn item(&self) -> Item {
+    pub(crate) fn item(&self) -> Item {
         let mut w = Writer::new();
         w.field_bytes(1, self.title.as_bytes());
         if let Some(logo) = &self.logo {

@@ -5,6 +5,7 @@ use config_reader::error::ERRORS_MAX;
 use config_reader::expand::expand;
 use discovery::groups;
 use probes::target::parse_target;
+use std::path::Path;
 
 use super::*;
 

@@ -92,11 +92,12 @@ discover:
 
     let (address, labels) = ("a:1".into(), Default::default());
     let found = BTreeSet::from([ListedTarget { address, labels }]);
-    let items = config.shared.items(replicated::DISCOVER);
+    let items = config.shared.items(crate::replicated::DISCOVER);
     for (item, target) in items.iter().zip(&config.targets) {
         // As a node without this file receives the source.
-        let resolved = SharedSections::default().resolve(replicated::DISCOVER, item, false, &env);
-        let Ok(replicated::Resolved::List(source)) = resolved else {
+        let resolved =
+            SharedSections::default().resolve(crate::replicated::DISCOVER, item, false, &env);
+        let Ok(crate::replicated::Resolved::List(source)) = resolved else {
             panic!("{resolved:?}");
         };
         let defined = source.define(&found, &env).0.into_values().next().unwrap();

@@ -6,9 +6,12 @@ use model::redact::is_sensitive;
 use model::section::{Item, MAINTENANCE};
 use serde_json::{Value, json};
 
-use crate::items::{node_of, without_secrets};
-use crate::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES, Tree, literals};
-use crate::secrets::{Mark, Place};
+use crate::items::without_secrets;
+use crate::replicated::literals;
+use crate::schema::Mark;
+use crate::secrets::Place;
+use crate::section_names::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
+use crate::tree::{Tree, node_of};
 use crate::{Outline, diff, export, schema};
 
 const SECRET: &str = "hunter2";

@@ -1,6 +1,7 @@
 //! Valid configs and the values that they produce.
 
 use base::Duration;
+use ipnet::IpNet;
 use model::{Rule, SecretSource};
 use net::options::{Close, Family};
 use net::tls::options::Tls;

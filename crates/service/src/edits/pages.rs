@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use agent::handle::NodeHandle;
+use config::items::sink::check_for_page;
 use config::replicated::Resolved;
-use config::status_page::{StatusPage, check_sink};
+use config::status_page::StatusPage;
 use health::redact::HIDDEN;
 use serde_json::{Value, json};
 
@@ -69,7 +70,7 @@ pub fn reject_own_host(author: &Author, page: &StatusPage) -> Result<(), Error> 
 pub fn check_sinks(handle: &NodeHandle, page: &StatusPage) -> Vec<Result<Option<String>, String>> {
     let check = |name: &Arc<str>| {
         let settings = SINKS.get(handle, name).map(|it| Value::from(it.settings));
-        check_sink(name, settings.ok().as_ref())
+        check_for_page(name, settings.ok().as_ref())
     };
     page.notify.iter().map(check).collect()
 }

@@ -10,10 +10,11 @@ use serde_json::Value;
 use url::Url;
 
 use super::{kind_of, long_form, main_key};
-use crate::items::node_of;
-use crate::replicated::ALERTS;
 use crate::replicated::literals::is_harmless;
-use crate::secrets::{Mark, Place, walk};
+use crate::schema::Mark;
+use crate::secrets::{Place, walk};
+use crate::section_names::ALERTS;
+use crate::tree::node_of;
 
 /// The settings with `***` in place of each secret.
 pub(crate) fn hidden(settings: &Value) -> Value {

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use super::StatusPage;
 use crate::SharedSections;
-use crate::replicated::{Resolved, STATUS_PAGE, STATUS_PAGES};
+use crate::replicated::Resolved;
+use crate::section_names::{STATUS_PAGE, STATUS_PAGES};
+use crate::status_page::StatusPage;
 
 fn parse(section: &str, logo: &[u8]) -> Result<crate::Config, String> {
     let file = tempfile::NamedTempFile::new().expect("a file");

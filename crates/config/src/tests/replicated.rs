@@ -1,6 +1,9 @@
+//! The replicated form of items, and what another node makes of it.
+
+use config_reader::Env;
 use discovery::ListedTarget;
 
-use super::*;
+use crate::replicated::*;
 use crate::{Config, parse};
 
 fn env(name: &str) -> Option<String> {
