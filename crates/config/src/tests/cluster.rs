@@ -1,8 +1,7 @@
 //! The `cluster` section.
 
 use testkit::fixtures::TempFile;
-use transport::Keyring;
-use transport::fresh_key;
+use transport::{Keyring, fresh_key};
 
 use super::*;
 

@@ -1,11 +1,12 @@
 //! Malicious and accidentally damaged configs.
 
+use std::path::Path;
+
 use base::Rng;
 use config_reader::error::ERRORS_MAX;
 use config_reader::expand::expand;
 use discovery::groups;
 use probes::target::parse_target;
-use std::path::Path;
 
 use super::*;
 
