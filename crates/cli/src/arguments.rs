@@ -4,11 +4,11 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
-use probes::docker::Daemons;
+use clap::{Parser, Subcommand, ValueEnum};
 use tracing_subscriber::filter::Targets;
 
 use crate::commands;
+use crate::options::NodeAddress;
 
 /// A distributed health checker for servers and services
 ///
@@ -31,48 +31,6 @@ pub(crate) struct Arguments {
     /// Log format
     #[arg(long, global = true, value_enum, default_value_t = LogFormat::Text)]
     pub(crate) log_format: LogFormat,
-}
-
-/// The Docker daemons that a command may query.
-#[derive(Debug, Args)]
-pub(crate) struct DockerFlag {
-    /// Socket of a Docker or Podman daemon, or tcp://HOST:PORT of a socket proxy; overrides the config
-    /// file. Separate several with commas, and name them
-    #[arg(
-        long,
-        value_name = "[NAME=]ADDRESS",
-        env = "ROUNDSMAN_DOCKER",
-        hide_env_values = true
-    )]
-    docker: Option<Daemons>,
-}
-
-impl DockerFlag {
-    pub(crate) fn daemons(&self) -> Daemons {
-        self.docker.clone().unwrap_or_default()
-    }
-}
-
-/// The node to connect to, and the API token.
-#[derive(Debug, Args)]
-pub(crate) struct NodeAddress {
-    /// URL of the node's API; overrides $ROUNDSMAN_API. If you specify several URLs, separated by
-    /// commas, the first reachable node is used
-    #[arg(
-        long,
-        global = true,
-        value_name = "URL",
-        value_delimiter = ',',
-        env = "ROUNDSMAN_API",
-        hide_env_values = true,
-        default_value = "http://127.0.0.1:7717"
-    )]
-    pub(crate) api: Vec<String>,
-
-    /// File that contains the API token; overrides $ROUNDSMAN_TOKEN [default: the token that a node
-    /// on this machine has generated]
-    #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) token_file: Option<PathBuf>,
 }
 
 /// The format of log lines.
@@ -320,16 +278,4 @@ impl Command {
             Self::Reload { .. } | Self::Drain | Self::Leave | Self::Backup(_)
         )
     }
-}
-
-/// Parses a `KEY=VALUE` label.
-pub(crate) fn pair(text: &str) -> Result<(String, String), String> {
-    let pair = text.split_once('=').filter(|(key, _)| !key.is_empty());
-    let pair = pair.map(|(key, value)| (key.to_owned(), value.to_owned()));
-    pair.ok_or_else(|| "expected KEY=VALUE".to_owned())
-}
-
-/// Validates a `KEY=VALUE` label, and keeps it in that form.
-pub(crate) fn label(text: &str) -> Result<String, String> {
-    pair(text).map(|_| text.to_owned())
 }

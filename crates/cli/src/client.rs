@@ -22,8 +22,8 @@ use ureq::typestate::WithoutBody;
 use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Agent, Body, BodyReader, RequestBuilder};
 
-use crate::arguments::NodeAddress;
 use crate::failure::Failure;
+use crate::options::NodeAddress;
 use crate::table::{plain, prefixed};
 use local_token::Lookup;
 

@@ -1,16 +1,18 @@
 //! The `roundsman` binary: parses arguments, calls the library crates and prints the results.
 //!
-//! Each subcommand is one match arm in [`commands::execute`]. All output goes through `out.rs`. Subcommands
+//! Each subcommand is one match arm in [`dispatch::execute`]. All output goes through `out.rs`. Subcommands
 //! that contact a node use only its HTTP API.
 
 mod arguments;
 mod client;
 mod commands;
+mod dispatch;
 mod failure;
 mod help;
 mod logs;
 mod memory;
 mod node;
+mod options;
 mod out;
 mod table;
 
@@ -36,7 +38,7 @@ fn main() -> ExitCode {
         signals.let_go();
     }
     let log = logs::start(&arguments);
-    let result = commands::execute(&arguments, signals, log);
+    let result = dispatch::execute(&arguments, signals, log);
     let code = result.unwrap_or_else(|failure| {
         failure.lines().for_each(out::eprint_line);
         failure.code()

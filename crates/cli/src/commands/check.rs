@@ -15,8 +15,8 @@ use probes::profile::Profile;
 use probes::{Shared, prepare, probe_once};
 use serde_json::{Value, json};
 
-use crate::arguments::DockerFlag;
 use crate::failure::Failure;
+use crate::options::DockerFlag;
 use crate::out;
 use crate::table::{millis, pad, plain, span};
 

@@ -1,25 +1,26 @@
 //! Shell completions and the man page, both generated from the argument definitions.
 
-use clap::{Command, CommandFactory};
+use clap::Command;
 use clap_mangen::Man;
 
-use crate::arguments::Arguments;
 use crate::failure::Failure;
 use crate::out;
 
-/// Prints completions for `shell`.
-pub(crate) fn completions(shell: clap_complete::Shell) -> Result<(), Failure> {
+/// Prints the completions of `command` for `shell`.
+pub(crate) fn completions(
+    mut command: Command,
+    shell: clap_complete::Shell,
+) -> Result<(), Failure> {
     let mut text = Vec::new();
-    clap_complete::generate(shell, &mut Arguments::command(), "roundsman", &mut text);
+    clap_complete::generate(shell, &mut command, "roundsman", &mut text);
     out::bytes(&text);
     Ok(())
 }
 
-/// Prints one man page that covers every subcommand.
-pub(crate) fn man() -> Result<(), Failure> {
+/// Prints one man page that covers `command` and all its subcommands.
+pub(crate) fn man(mut command: Command) -> Result<(), Failure> {
     let failure =
         |error: std::io::Error| Failure::Other(format!("cannot generate the man page: {error}"));
-    let mut command = Arguments::command();
     command.build();
     let mut page = Vec::new();
     let head = Man::new(command.clone());

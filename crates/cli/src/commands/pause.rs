@@ -6,9 +6,9 @@ use std::time::Duration;
 use api::{PauseRequest, PauseResult, Pauses};
 use clap::Args;
 
-use crate::arguments::pair;
 use crate::client::Client;
 use crate::failure::Failure;
+use crate::options::pair;
 use crate::out;
 use crate::table::{plain, prefixed, text};
 

@@ -7,9 +7,9 @@ use clap::{Args, ValueEnum};
 use notify::length;
 use serde_json::Value;
 
-use crate::arguments::label;
 use crate::client::{Client, RequestError, query};
 use crate::failure::Failure;
+use crate::options::label;
 use crate::out;
 use crate::table::{plain, rows};
 

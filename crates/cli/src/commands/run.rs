@@ -10,9 +10,9 @@ use clap::builder::{BoolishValueParser, TypedValueParser};
 use config::PartialConfig;
 use transport::Address;
 
-use crate::arguments::DockerFlag;
 use crate::failure::Failure;
 use crate::node::{self, EarlySignals, RunError, RunOptions};
+use crate::options::DockerFlag;
 use crate::out;
 
 #[derive(Debug, Args)]

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 use api::{Alerts, Matcher, PostedSilence, SilenceId};
 use clap::{Args, Subcommand};
 
-use crate::arguments::pair;
 use crate::client::{Client, segment};
 use crate::failure::Failure;
+use crate::options::pair;
 use crate::out;
 use crate::table::{plain, prefixed};
 

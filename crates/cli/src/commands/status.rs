@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::arguments::label;
 use crate::client::{Client, query};
 use crate::failure::Failure;
+use crate::options::label;
 use crate::out;
 use crate::table::{ago, cut, from_zone, millis, pad, plain, span, thousands};
 

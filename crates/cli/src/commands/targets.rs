@@ -8,9 +8,9 @@ use config::address;
 use config_reader::{duration_text, escape};
 use serde_json::{Map, Value, json};
 
-use crate::arguments::pair;
 use crate::client::{Client, RequestError, segment};
 use crate::failure::Failure;
+use crate::options::pair;
 use crate::out;
 use crate::table::plain;
 

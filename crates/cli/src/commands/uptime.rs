@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use service::format::format_percent;
 use service::reports::coverage::Coverage;
 
-use crate::arguments::label;
 use crate::client::{Client, query, segment};
 use crate::failure::Failure;
+use crate::options::label;
 use crate::out;
 use crate::table::{from_zone, length, millis, plain, rows, span};
 
