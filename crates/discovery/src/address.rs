@@ -6,7 +6,7 @@ use config_reader::text::{RESERVED, encode_segment};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 use crate::credentials::userinfo;
-use crate::source::ListedTarget;
+use crate::parts::ListedTarget;
 
 /// The internal label that holds blackbox_exporter's `hostname` parameter after relabeling.
 pub(crate) const HOSTNAME: &str = "__hostname__";

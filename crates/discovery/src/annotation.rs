@@ -6,11 +6,10 @@
 use config_reader::secret::is_public_header;
 use config_reader::yaml::Reader;
 use config_reader::{Decoder, Key, Kind, Node, Position, quote};
+use model::definition::FOUND_BY;
 
-use crate::config::{self, FOUND_BY, Probe, RESTRICTED, SHARED};
-use crate::define::{Annotated, literal};
+use crate::parts::{Annotated, ListedTarget, Probe, RESTRICTED, SHARED, literal, probe_settings};
 use crate::relabel::Labels;
-use crate::source::ListedTarget;
 
 const BYTES_MAX: usize = 16 << 10;
 /// The maximum number of targets of one object or container.
@@ -129,7 +128,7 @@ impl Annotation {
             if this.kind.replace(kind.to_owned()).is_some() {
                 decoder.error(at, format!("the {noun} has more than one probe; keep one"));
             }
-            this.settings = config::settings(decoder, node)?;
+            this.settings = probe_settings(decoder, node)?;
         }
 
         let inner = this.settings.extract_if(.., |(key, _)| key.text == "port");

@@ -7,173 +7,26 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use base::Duration;
 use config_reader::expand::expand;
-use config_reader::{Decoder, Fields, Key, Kind, Node, Position, network, quote};
+use config_reader::{Decoder, Fields, Key, Kind, Node, network, quote};
 use probes::target::defaults::Defaults;
 use serde_json::Value;
 
+use crate::parts::{NO_NODE, Probe, RESTRICTED, SHARED, Template, probe_settings};
 use crate::relabel::{Labels, Rule};
 use crate::source::docker::DockerSd;
-use crate::source::{self, Fetcher, Machine, Source, SourceKind};
+use crate::source::{self, Source, SourceKind};
 
+pub use crate::item::Discovery;
 pub use model::definition::FOUND_BY;
 
-/// The label and value of a target that a Kubernetes annotation or a Docker label controls.
-pub(crate) const RESTRICTED: (&str, &str) = ("configured_by", "annotation");
-/// The label that chooses one of `probes`.
-pub(crate) const MODULE: &str = "module";
-/// Only the targets of `docker_sd` belong to a node, and each node removes its own.
-pub(crate) const NO_NODE: &str =
-    "a discovered target cannot have 'from: { node }'; use a zone, or `from: any`";
 /// The maximum number of networks in `allow_targets`. Every target stores them.
 const NETWORKS_MAX: usize = 256;
-/// Keys that an item of `discover` shares with a target.
-pub(crate) const SHARED: [&str; 12] = [
-    "interval",
-    "timeout",
-    "fall",
-    "rise",
-    "confirm",
-    "paused",
-    "ignore_uplink",
-    "labels",
-    "group",
-    "warn",
-    "depends_on",
-    "notify",
-];
 
 /// Whether a discovered target has the restrictions of one that was created through the API.
 pub fn is_restricted(definition: &model::Definition) -> bool {
     let mut labels = definition.labels.iter();
     labels.any(|(key, value)| (&**key, &**value) == RESTRICTED)
-}
-
-/// An item of `discover`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Discovery {
-    /// The unique name, which is the prefix of its targets' names.
-    pub name: Arc<str>,
-    pub(crate) source: Source,
-    /// How often the list is fetched.
-    pub refresh: Duration,
-    /// `allow_targets`, in the form of [`model::Definition::networks`].
-    pub networks: Option<Arc<str>>,
-    pub(crate) template: Template,
-}
-
-impl Discovery {
-    /// The zones that `from` names. Only their nodes read the list, because the same path or URL may
-    /// hold a different list elsewhere.
-    pub fn zones(&self) -> Option<&model::Zones> {
-        self.template.defaults.zones()
-    }
-
-    /// The source of `--docker-sd` for one daemon: `{ name: DAEMON, docker_sd: { daemon: DAEMON } }`.
-    pub fn of_daemon(daemon: &Arc<str>, defaults: &Defaults) -> Self {
-        Self {
-            name: Arc::clone(daemon),
-            source: Source::Docker(Box::new(DockerSd::of_daemon(daemon))),
-            refresh: DockerSd::REFRESH,
-            networks: None,
-            template: Template {
-                at: Position::START,
-                probe: None,
-                probes: BTreeMap::new(),
-                rules: Vec::new(),
-                initial: Labels::new(),
-                name_from: None,
-                labels: Vec::new(),
-                keys: Vec::new(),
-                defaults: defaults.clone().without_from(),
-            },
-        }
-    }
-
-    /// The source as the node on `machine` reads it. Fails if the source needs a daemon that the node lacks.
-    pub fn on(mut self, machine: &Machine) -> Result<Self, String> {
-        if let Source::Docker(docker) = &mut self.source {
-            docker.bind(machine)?;
-        }
-        Ok(self)
-    }
-
-    /// Whether every node reads a list of its own, and is the only one to check its targets.
-    pub const fn is_per_node(&self) -> bool {
-        matches!(self.source, Source::Docker(_))
-    }
-
-    /// Replaces each name in `depends_on` for which `replacement` returns another.
-    pub fn replace_parents(&mut self, replacement: impl Fn(&str) -> Option<Arc<str>>) {
-        let keys = self.template.keys.iter_mut();
-        for (_, node) in keys.filter(|it| it.0 == "depends_on") {
-            let items = match &mut node.kind {
-                Kind::List(items) => &mut items[..],
-                _ => std::slice::from_mut(node),
-            };
-            for item in items {
-                if let Kind::Scalar { text, plain } = &mut item.kind
-                    && let Some(name) = replacement(text)
-                {
-                    (*text, *plain) = (config_reader::escape(&name).into_owned().into(), false);
-                }
-            }
-        }
-    }
-
-    /// The names in `depends_on`, apart from those with variables.
-    pub fn parents(&self) -> impl Iterator<Item = &str> {
-        self.names_in("depends_on")
-    }
-
-    /// The names in its own `notify` and in that of `defaults`, apart from those with variables.
-    pub fn sinks(&self) -> impl Iterator<Item = &str> {
-        let inherited = self.template.defaults.notify().iter();
-        self.names_in("notify").chain(inherited.map(|name| &**name))
-    }
-
-    fn names_in(&self, key: &'static str) -> impl Iterator<Item = &str> {
-        let keys = self.template.keys.iter().filter(move |it| it.0 == key);
-        let items = keys.flat_map(|(_, node)| match &node.kind {
-            Kind::List(items) => items,
-            _ => std::slice::from_ref(node),
-        });
-        items.filter_map(|item| match &item.kind {
-            Kind::Scalar { text, .. } if !text.contains('$') => Some(&**text),
-            _ => None,
-        })
-    }
-
-    /// Returns a new fetcher for the list.
-    pub fn fetcher(&self) -> Fetcher {
-        Fetcher::new(&self.source, self.refresh)
-    }
-}
-
-/// The unexpanded settings from which each target is built.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Template {
-    pub(crate) at: Position,
-    pub(crate) probe: Option<Probe>,
-    /// The probes by the value of the `module` label.
-    pub(crate) probes: BTreeMap<Box<str>, Probe>,
-    /// Prometheus' `relabel_configs`.
-    pub(crate) rules: Vec<Value>,
-    /// The labels that start with `__`. An entry has them before relabeling, unless it has its own.
-    pub(crate) initial: Labels,
-    /// The label whose value replaces the address in target names.
-    pub(crate) name_from: Option<Box<str>>,
-    pub(crate) labels: Vec<(Key<'static>, Node<'static>)>,
-    pub(crate) keys: Vec<(&'static str, Node<'static>)>,
-    pub(crate) defaults: Defaults,
-}
-
-/// The kind of a probe and its settings without an address.
-#[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Probe {
-    pub(crate) kind: Key<'static>,
-    pub(crate) settings: Vec<(Key<'static>, Node<'static>)>,
 }
 
 /// Reads the `discover` section. `known` holds the items of other files.
@@ -417,30 +270,7 @@ fn probe(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Probe> {
             "'probe' must have exactly one kind, such as { http: { path: /healthz } }",
         );
     };
-    let settings = self::settings(decoder, settings)?;
+    let settings = probe_settings(decoder, settings)?;
     let kind = kind.into_owned();
     Some(Probe { kind, settings })
-}
-
-/// Reads the settings of a probe, which may be empty.
-pub(crate) fn settings(
-    decoder: &mut Decoder<'_>,
-    node: Node<'_>,
-) -> Option<Vec<(Key<'static>, Node<'static>)>> {
-    let settings = if config_reader::decode::is_empty(&node) {
-        Vec::new()
-    } else {
-        decoder.pairs("a probe", node)?
-    };
-    for (key, node) in &settings {
-        if matches!(&*key.text, "port" | "scheme" | "path") {
-            decoder.written(&key.text, node)?;
-        }
-    }
-    let settings = settings.into_iter();
-    Some(
-        settings
-            .map(|(key, node)| (key.into_owned(), node.into_owned()))
-            .collect(),
-    )
 }

@@ -1,11 +1,8 @@
 //! Keeps credentials in discovered addresses out of names, labels and error messages.
 
-use std::fmt;
-
 use model::redact::{self, HIDDEN, is_sensitive};
 
-use crate::config::Template;
-use crate::source::ListedTarget;
+use crate::parts::ListedTarget;
 
 /// A shorter password is not searched for on its own, because it would match ordinary text.
 const SEARCHED_MIN: usize = 6;
@@ -71,19 +68,5 @@ impl Credentials {
         secrets.fold(hide_query(text), |text, (secret, replacement)| {
             text.replace(secret, replacement)
         })
-    }
-}
-
-impl fmt::Debug for ListedTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ListedTarget")
-            .field(&redact::url(&self.address))
-            .finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for Template {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Template").finish_non_exhaustive()
     }
 }

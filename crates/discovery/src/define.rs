@@ -4,22 +4,23 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use config_reader::{Decoder, Env, Key, Kind, Node, Position, quote};
+use config_reader::{Decoder, Env, Key, Kind, Node, quote};
 use model::Definition;
+use model::definition::FOUND_BY;
 use probes::{Discovered, target};
 
 use crate::address::Address;
 use crate::annotation::check_restricted;
-use crate::config::{Discovery, FOUND_BY, MODULE, Probe, RESTRICTED, Template};
 use crate::credentials::{Credentials, without_credentials};
-use crate::source::{ListedTarget, Listing, Source};
+use crate::item::Discovery;
+use crate::parts::{ListedTarget, MODULE, Probe, RESTRICTED, Template, escaped, literal};
+use crate::source::{Listing, Source};
 
 mod annotated;
 mod containers;
 mod names;
 mod relabeling;
 
-pub(crate) use annotated::Annotated;
 pub use containers::{Departures, StoredTarget};
 use names::Named;
 use relabeling::{Relabeling, SCHEDULE};
@@ -318,18 +319,4 @@ impl Probe {
         };
         target.into_node(&self.kind)
     }
-}
-
-/// Escapes listed text so that it is not expanded.
-fn escaped(text: &str) -> String {
-    text.replace('$', "$$")
-}
-
-/// A scalar that expands to `text`.
-pub(crate) fn literal(at: Position, text: &str) -> Node<'static> {
-    let kind = Kind::Scalar {
-        text: Cow::Owned(escaped(text)),
-        plain: false,
-    };
-    Node { at, kind }
 }

@@ -11,7 +11,7 @@ use config_reader::{Decoder, Node, is_empty};
 use serde::Deserialize;
 use serde::de::{Deserializer, Error, SeqAccess, Visitor};
 
-use crate::source::ListedTarget;
+use crate::parts::ListedTarget;
 
 /// Every target gets a copy of its group's labels. These limit the copies of one list.
 const LABELS_MAX: usize = 4_000_000;

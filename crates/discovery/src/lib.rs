@@ -7,13 +7,16 @@ pub mod config;
 mod credentials;
 mod define;
 pub mod groups;
+mod item;
 mod lint;
+mod parts;
 pub mod relabel;
 mod source;
 
 pub use credentials::without_credentials;
 pub use define::{Defined, Departures, StoredTarget};
-pub use source::{Fetcher, ListedTarget, Listing, Machine, Update, matching_files};
+pub use parts::ListedTarget;
+pub use source::{Fetcher, Listing, Machine, Update, matching_files};
 
 /// The keys of `discover` for `roundsman schema`.
 pub const SCHEMA: &str = include_str!("schema.yaml");

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::address::HOSTNAME;
-use crate::config::{MODULE, Template};
+use crate::parts::{MODULE, Template};
 use crate::relabel::Rule;
 use crate::source::Source;
 

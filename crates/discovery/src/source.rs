@@ -8,11 +8,13 @@ mod file;
 mod http;
 pub(crate) mod kubernetes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Time};
 use config_reader::{Decoder, Fields, Kind, Node, one_of};
+
+use crate::parts::ListedTarget;
 
 pub use docker::Machine;
 pub use file::matching as matching_files;
@@ -224,23 +226,6 @@ impl Listing {
     /// The number of listed targets, annotated objects and containers.
     pub fn entries(&self) -> usize {
         self.found.len() + self.annotated.len() + self.containers.len()
-    }
-}
-
-/// A target as its source lists it, before relabeling.
-#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ListedTarget {
-    /// A host, `HOST:PORT` or a URL. It may contain credentials.
-    pub address: String,
-    /// The labels, including internal ones that start with `__`.
-    pub labels: BTreeMap<String, String>,
-}
-
-impl ListedTarget {
-    /// Adds one of Prometheus' `__meta_*` labels. It overrides a label of the list.
-    fn with_label(mut self, label: &str, value: &dyn std::fmt::Display) -> Self {
-        self.labels.insert(label.to_owned(), value.to_string());
-        self
     }
 }
 

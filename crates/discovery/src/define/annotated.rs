@@ -4,18 +4,9 @@ use config_reader::{Decoder, Env, Node};
 use model::Definition;
 
 use super::{Address, Defined, Relabeling};
-use crate::config::{Discovery, MODULE, NO_NODE, Probe, RESTRICTED, Template};
-use crate::source::{ListedTarget, Listing, Source};
-
-/// A target that an annotation specifies.
-pub(crate) struct Annotated {
-    /// The end of the target's name, which is unique within the object.
-    pub(crate) name: String,
-    pub(crate) listed: ListedTarget,
-    pub(crate) probe: Probe,
-    /// Target keys, which override those of the source.
-    pub(crate) keys: Vec<(&'static str, Node<'static>)>,
-}
+use crate::item::Discovery;
+use crate::parts::{Annotated, ListedTarget, MODULE, NO_NODE, RESTRICTED, Template};
+use crate::source::{Listing, Source};
 
 impl Discovery {
     /// Adds the targets of the annotated objects. An object is accepted or rejected as a whole.

@@ -11,12 +11,13 @@ use config_reader::{Decoder, Env, Key, Kind, Node, duration_text};
 use model::{CheckResult, Definition, InconclusiveReason, Locations, Subnet};
 use probes::Probe;
 
-use super::{Defined, Relabeling, literal};
-use crate::config::Discovery;
+use super::{Defined, Relabeling};
+use crate::item::Discovery;
+use crate::parts::{ListedTarget, literal};
 use crate::source::docker::{
     Container, DockerSd, Label, NetworkConfig, Networks, PROJECT, Reader, Stage,
 };
-use crate::source::{ListedTarget, Listing, Source};
+use crate::source::{Listing, Source};
 
 /// How long the target of a removed container stays after it has gone down, or has got its warning.
 const ALERT_FOR: Duration = Duration::from_mins(15);

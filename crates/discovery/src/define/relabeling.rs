@@ -3,9 +3,8 @@
 use config_reader::Kind;
 
 use crate::address::HOSTNAME;
-use crate::config::{MODULE, Template};
+use crate::parts::{ListedTarget, MODULE, Template};
 use crate::relabel::{self, Labels, Rule};
-use crate::source::ListedTarget;
 
 /// The labels with which an entry overrides keys of its source.
 pub(super) const SCHEDULE: [(&str, &str); 2] = [

@@ -9,7 +9,8 @@ use config_reader::{Check, Decoder, Fields, expand_env, narrow};
 use net::resolver::query::{Record, RecordResolver};
 use probes::dns::dns_name;
 
-use super::{ListedTarget, Listing, Poll, SourceKind, Update};
+use super::{Listing, Poll, SourceKind, Update};
+use crate::parts::ListedTarget;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const RECORD_TYPES: [&str; 5] = ["SRV", "A", "AAAA", "MX", "NS"];

@@ -15,8 +15,9 @@ use config_reader::files::matches_glob;
 use config_reader::{Decoder, Fields, Node};
 use regex::Regex;
 
-use super::{ListedTarget, Listing, Poll, SourceKind, Update};
+use super::{Listing, Poll, SourceKind, Update};
 use crate::groups;
+use crate::parts::ListedTarget;
 
 /// The settings of `file_sd`.
 #[derive(Clone, Debug, PartialEq, Eq)]

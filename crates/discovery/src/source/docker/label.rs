@@ -9,9 +9,8 @@ use probes::docker::api::{Network, Port, Summary};
 
 use super::{Container, NetworkConfig, PROJECT, SERVICE};
 use crate::annotation::{Annotation, Place, TARGETS_MAX, has_url};
-use crate::define::Annotated;
+use crate::parts::{Annotated, ListedTarget};
 use crate::relabel::Labels;
-use crate::source::ListedTarget;
 
 /// Our label, and its spelling in Kubernetes.
 const NAMES: [&str; 2] = ["roundsman.check", "roundsman/check"];

@@ -8,8 +8,7 @@ use super::object::{Object, Port};
 use super::targets::{self, Meta};
 use super::{KubernetesSd, Role};
 use crate::annotation::{Annotation, Place, TARGETS_MAX, has_url, scheme, setting};
-use crate::define::Annotated;
-use crate::source::ListedTarget;
+use crate::parts::{Annotated, ListedTarget};
 
 const PREFIX: &str = "roundsman/";
 const CHECK: &str = "roundsman/check";
