@@ -29,6 +29,7 @@ pub(crate) use message::Message;
 pub(crate) use names::{Taken, unique_name};
 pub(crate) use node::{Keys, Node};
 pub(crate) use pages::{Page, Service, check_section};
+pub(crate) use report::LOG_NOTE;
 pub use warnings::Cause;
 #[cfg(test)]
 pub(crate) use warnings::GENERAL;

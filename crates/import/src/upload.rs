@@ -9,7 +9,7 @@ use std::path::Path;
 use config_reader::indent;
 use serde_json::Value;
 
-use crate::builder::Builder;
+use crate::builder::{Builder, LOG_NOTE};
 use crate::node::{self, CHECKS_MAX};
 use crate::{Items, Options, Refusal, file_error, gatus, kuma, list};
 
@@ -64,7 +64,7 @@ impl Upload {
         let may_lack_log = kuma::may_lack_log(path);
         let tables = match kuma::read_untrusted(path) {
             Ok(tables) => tables,
-            Err(why) if may_lack_log => return Err(error(&format!("{why}; {}", kuma::LOG_NOTE))),
+            Err(why) if may_lack_log => return Err(error(&format!("{why}; {LOG_NOTE}"))),
             Err(why) => return Err(error(&why)),
         };
         let mut bytes = vec![if may_lack_log {

@@ -5,8 +5,12 @@ use model::section::MAINTENANCE;
 
 use super::warnings::{self, Topic};
 use super::{Builder, Cause, Entry, Harm, Node, Warning};
-use crate::kuma::LOG_NOTE;
 use crate::summary::{Noun, Origin, Report, Summary, Tally};
+
+/// The warning about a database of Uptime Kuma. Nothing in a database shows whether
+/// its write-ahead log was empty.
+pub(crate) const LOG_NOTE: &str = "if Uptime Kuma was running when kuma.db was copied, its latest \
+    changes are missing, because they are still in kuma.db-wal; stop it and copy the file again";
 
 /// An entry with its section and its origin.
 pub(super) struct Listed<'a> {

@@ -35,10 +35,6 @@ pub(crate) use database::{MAGIC, is_database, may_lack_log, read_untrusted};
 use monitor::Monitor;
 pub(crate) use source::{document, documents};
 
-/// Nothing in a database shows whether its write-ahead log was empty.
-pub(crate) const LOG_NOTE: &str = "if Uptime Kuma was running when kuma.db was copied, its latest \
-    changes are missing, because they are still in kuma.db-wal; stop it and copy the file again";
-
 /// Settings of Kuma's own web server, accounts and storage.
 const IRRELEVANT_SETTINGS: &str = "apiKeysEnabled checkBeta checkUpdate chromeExecutable \
     cloudflaredTunnelToken databasePatchedFiles database_version description disableAuth dnsCache \

@@ -14,7 +14,6 @@ use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 use crate::profile::{Address, Scheme};
 use crate::sql::{self, Dialect, Parameters, Settings};
 use crate::{Discovered, Preparer, ProbeKind, Run};
-pub(crate) use stream::TLS_REQUEST;
 
 const CHANNEL_BINDINGS: [(&str, ChannelBinding); 3] = [
     ("disable", ChannelBinding::Disable),

@@ -16,9 +16,7 @@ use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
 use crate::sql::{RESPONSE_MAX, closed, no_tls, too_large};
 use crate::tcp::run::received;
-
-/// The SSLRequest message: a length and a code.
-pub(crate) const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
+use crate::tcp::starttls::POSTGRES_TLS_REQUEST;
 
 /// Connects, and starts TLS if the target has TLS options and the server supports it.
 pub(super) async fn open(
@@ -32,7 +30,7 @@ pub(super) async fn open(
     let negotiate = async |socket: &mut Socket| {
         connector.enter(Phase::Tls);
         let failed = |error| io_error(&error, Phase::Tls);
-        socket.send(&TLS_REQUEST).await.map_err(failed)?;
+        socket.send(&POSTGRES_TLS_REQUEST).await.map_err(failed)?;
         let response = socket.receive(|bytes| accepts_tls(bytes, requires_tls));
         response.await.map_err(failed)?
     };

@@ -1,7 +1,7 @@
 //! The `tcp` probe: a connection, with optional TLS and dialogue.
 
 pub(crate) mod run;
-mod starttls;
+pub(crate) mod starttls;
 #[cfg(test)]
 mod tests;
 

@@ -10,8 +10,9 @@ use net::{ProbeError, Socket, TlsTarget, connect_and_upgrade, io_error};
 use super::StartTls;
 use super::run::escaped;
 use crate::Run;
-use crate::postgres::TLS_REQUEST;
 
+/// PostgreSQL's SSLRequest message: a length and a code.
+pub(crate) const POSTGRES_TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 4, 210, 22, 47];
 /// The maximum size of a server's response in bytes.
 const HEARD_MAX: usize = 64 << 10;
 
@@ -58,7 +59,7 @@ async fn negotiate(socket: &mut Socket, protocol: StartTls) -> Result<(), ProbeE
             talk.upgrade(b"AUTH TLS\r\n", "234").await?;
         }
         StartTls::Postgres => {
-            talk.send(&TLS_REQUEST).await?;
+            talk.send(&POSTGRES_TLS_REQUEST).await?;
             match talk.byte().await? {
                 b'S' => {}
                 b'E' => return Err(talk.complaint().await),
