@@ -8,13 +8,11 @@ mod run;
 #[cfg(test)]
 mod tests;
 
-use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Decoder, Node, Object};
-use net::{ConnectOptions, ProbeError};
+use net::ProbeError;
 
-use crate::profile::{Address, Scheme};
-use crate::sql::{self, Dialect, Parameters, Settings};
-use crate::{Discovered, Preparer, ProbeKind, Run};
+use crate::Run;
+use crate::profile::Scheme;
+use crate::sql::{Dialect, Parameters, Prepared, Settings};
 use login::Account;
 
 /// A session with a MySQL or MariaDB server.
@@ -22,6 +20,13 @@ use login::Account;
 pub struct MySql(pub(crate) Settings);
 
 impl Dialect for MySql {
+    const NAME: &'static str = "mysql";
+    const TAGS: &'static [u64] = &[700];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: &'static str = "MySQL or MariaDB";
+    const RANK: u8 = 81;
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("mysql"), Scheme::new("mariadb")];
+
     const PORT: u16 = 3306;
     const PARAMETERS: &'static [&'static str] = &["user", "password", "dbname", "sslmode"];
     const TRUE: &'static str = "1";
@@ -30,64 +35,19 @@ impl Dialect for MySql {
 
     type Session = Account;
 
+    fn new(settings: Settings) -> Self {
+        Self(settings)
+    }
+
+    fn settings(&self) -> &Settings {
+        &self.0
+    }
+
     fn session(user: &str, given: &Parameters) -> Result<Account, String> {
         Account::new(user, given.get("dbname"))
     }
-}
 
-impl ProbeKind for MySql {
-    const NAME: &'static str = "mysql";
-    const TAGS: &'static [u64] = &[700];
-    const SCHEMA: &'static str = include_str!("schema.yaml");
-    const LABEL: Option<&'static str> = Some("MySQL or MariaDB");
-    const RANK: u8 = 81;
-    const ADDRESS: Option<Address> = Some(Address::UrlOrSocket);
-    const SCHEMES: &'static [Scheme] = &[Scheme::new("mysql"), Scheme::new("mariadb")];
-    const HAS_CERTIFICATE: bool = true;
-
-    type Prepared = Box<sql::Prepared<Self>>;
-
-    fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        sql::parse::<Self>(decoder, node).map(Self)
-    }
-
-    fn to_json(&self) -> Object {
-        sql::to_json(&self.0)
-    }
-
-    fn reveal(&self, json: &mut serde_json::Value) {
-        self.0.reveal(json);
-    }
-
-    fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
-        Settings::from_url::<Self>(scheme, rest).map(Self)
-    }
-
-    fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
-        sql::from_discovered::<Self>(target)
-    }
-
-    fn encode(&self, w: &mut Writer) {
-        sql::encode(w, &self.0);
-    }
-
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        sql::decode(r).map(Self)
-    }
-
-    fn address(&self) -> &str {
-        self.0.address()
-    }
-
-    fn reads_files(&self) -> bool {
-        self.0.reads_files()
-    }
-
-    fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
-        self.0.prepare(preparer)
-    }
-
-    async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
+    async fn check(run: &Run<'_>, prepared: &Prepared<Self>) -> Result<(), ProbeError> {
         run::run(run, prepared).await
     }
 }

@@ -5,15 +5,13 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
-use base::wire::{DecodeError, Reader, Writer};
-use config_reader::{Decoder, Node, Object};
-use net::{ConnectOptions, ProbeError};
+use net::ProbeError;
 use tokio_postgres::Config;
 use tokio_postgres::config::{ChannelBinding, SslMode, SslNegotiation};
 
-use crate::profile::{Address, Scheme};
-use crate::sql::{self, Dialect, Parameters, Settings};
-use crate::{Discovered, Preparer, ProbeKind, Run};
+use crate::Run;
+use crate::profile::Scheme;
+use crate::sql::{Dialect, Parameters, Prepared, Settings};
 
 const CHANNEL_BINDINGS: [(&str, ChannelBinding); 3] = [
     ("disable", ChannelBinding::Disable),
@@ -26,6 +24,13 @@ const CHANNEL_BINDINGS: [(&str, ChannelBinding); 3] = [
 pub struct Postgres(pub(crate) Settings);
 
 impl Dialect for Postgres {
+    const NAME: &'static str = "postgres";
+    const TAGS: &'static [u64] = &[430];
+    const SCHEMA: &'static str = include_str!("schema.yaml");
+    const LABEL: &'static str = "PostgreSQL";
+    const RANK: u8 = 80;
+    const SCHEMES: &'static [Scheme] = &[Scheme::new("postgres"), Scheme::new("postgresql")];
+
     const PORT: u16 = 5432;
     const PARAMETERS: &'static [&'static str] = &[
         "user",
@@ -40,6 +45,14 @@ impl Dialect for Postgres {
     const FALSE: &'static str = "f";
 
     type Session = Config;
+
+    fn new(settings: Settings) -> Self {
+        Self(settings)
+    }
+
+    fn settings(&self) -> &Settings {
+        &self.0
+    }
 
     fn session(user: &str, given: &Parameters) -> Result<Config, String> {
         let binding = given.choice("channel_binding", &CHANNEL_BINDINGS)?;
@@ -59,61 +72,8 @@ impl Dialect for Postgres {
         }
         Ok(session)
     }
-}
 
-impl ProbeKind for Postgres {
-    const NAME: &'static str = "postgres";
-    const TAGS: &'static [u64] = &[430];
-    const SCHEMA: &'static str = include_str!("schema.yaml");
-    const LABEL: Option<&'static str> = Some("PostgreSQL");
-    const RANK: u8 = 80;
-    const ADDRESS: Option<Address> = Some(Address::UrlOrSocket);
-    const SCHEMES: &'static [Scheme] = &[Scheme::new("postgres"), Scheme::new("postgresql")];
-    const HAS_CERTIFICATE: bool = true;
-
-    type Prepared = Box<sql::Prepared<Self>>;
-
-    fn parse(decoder: &mut Decoder<'_>, node: Node<'_>) -> Option<Self> {
-        sql::parse::<Self>(decoder, node).map(Self)
-    }
-
-    fn to_json(&self) -> Object {
-        sql::to_json(&self.0)
-    }
-
-    fn reveal(&self, json: &mut serde_json::Value) {
-        self.0.reveal(json);
-    }
-
-    fn from_url(scheme: &str, rest: &str) -> Result<Self, &'static str> {
-        Settings::from_url::<Self>(scheme, rest).map(Self)
-    }
-
-    fn from_discovered(target: &mut Discovered<'_>) -> Result<(&'static str, String), String> {
-        sql::from_discovered::<Self>(target)
-    }
-
-    fn encode(&self, w: &mut Writer) {
-        sql::encode(w, &self.0);
-    }
-
-    fn decode(r: Reader<'_>) -> Result<Self, DecodeError> {
-        sql::decode(r).map(Self)
-    }
-
-    fn address(&self) -> &str {
-        self.0.address()
-    }
-
-    fn reads_files(&self) -> bool {
-        self.0.reads_files()
-    }
-
-    fn prepare(&self, preparer: &mut Preparer<'_>) -> Option<(ConnectOptions, Self::Prepared)> {
-        self.0.prepare(preparer)
-    }
-
-    async fn run(run: &Run<'_>, prepared: &Self::Prepared) -> Result<(), ProbeError> {
+    async fn check(run: &Run<'_>, prepared: &Prepared<Self>) -> Result<(), ProbeError> {
         run::run(run, prepared).await
     }
 }

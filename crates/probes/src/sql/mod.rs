@@ -4,6 +4,7 @@
 mod codec;
 mod config;
 mod expect;
+mod kind;
 mod login;
 
 use std::sync::Arc;
@@ -14,9 +15,8 @@ use model::{Reason, SecretSource};
 use net::{Alpn, Close, ConnectOptions, Family, ProbeError, Tls, TlsOptions};
 
 use crate::http::secret_file::{FRESH_FOR, SecretFile};
-use crate::{Discovered, Pattern, Preparer, ProbeKind, Run};
-pub(crate) use codec::{decode, encode};
-pub(crate) use config::{parse, to_json};
+use crate::profile::Scheme;
+use crate::{Discovered, Pattern, Preparer, Run};
 pub(crate) use expect::Rows;
 use expect::{Expect, equals};
 pub(crate) use login::Parameters;
@@ -26,8 +26,21 @@ pub(crate) const DEFAULT_QUERY: &str = "SELECT 1";
 /// The most bytes that are read in one session.
 pub(crate) const RESPONSE_MAX: usize = 256 << 10;
 
-/// A kind of probe that logs in to a database.
-pub(crate) trait Dialect: ProbeKind {
+/// A kind of probe that logs in to a database. `kind.rs` implements [`crate::ProbeKind`] for it.
+pub(crate) trait Dialect: Sized {
+    /// See [`crate::ProbeKind::NAME`].
+    const NAME: &'static str;
+    /// See [`crate::ProbeKind::TAGS`].
+    const TAGS: &'static [u64];
+    /// See [`crate::ProbeKind::SCHEMA`].
+    const SCHEMA: &'static str;
+    /// See [`crate::ProbeKind::LABEL`].
+    const LABEL: &'static str;
+    /// See [`crate::ProbeKind::RANK`].
+    const RANK: u8;
+    /// See [`crate::ProbeKind::SCHEMES`].
+    const SCHEMES: &'static [Scheme];
+
     /// The default port.
     const PORT: u16;
     /// The parameters of a URL. They include `user`, `password`, `dbname` and `sslmode`.
@@ -42,8 +55,17 @@ pub(crate) trait Dialect: ProbeKind {
     /// What a login needs, apart from the password.
     type Session;
 
+    /// The probe with these settings.
+    fn new(settings: Settings) -> Self;
+
+    /// The settings of this probe.
+    fn settings(&self) -> &Settings;
+
     /// Errors must not quote a value, because a misplaced password may be part of it.
     fn session(user: &str, given: &Parameters) -> Result<Self::Session, String>;
+
+    /// Performs one check. The caller enforces the timeout.
+    async fn check(run: &Run<'_>, prepared: &Prepared<Self>) -> Result<(), ProbeError>;
 }
 
 /// A session with a database server. All text may contain `${…}`.
