@@ -139,7 +139,7 @@ fn public(row: Input<'_>, builder: &mut Builder) -> Option<Public> {
         let Some(text) = text.filter(|it| !it.trim().is_empty()) else {
             continue;
         };
-        let escaped = Node::text(text.replace('$', "$$"));
+        let escaped = Node::text(config_reader::escape(&text));
         match check_section("status_page", &Node::single(key, escaped)) {
             Ok(()) => keys.put(key, Node::Text(text)),
             Err(reason) => builder.skip(Message::new(
