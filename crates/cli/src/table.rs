@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
-pub(crate) use config_reader::text::thousands;
+pub(crate) use health::text::thousands;
 
 /// Replaces control and bidirectional characters, so that a server's response cannot control the
 /// terminal.

@@ -22,7 +22,6 @@ pub mod regexes;
 pub mod secret;
 pub mod source;
 pub mod stand_in;
-pub mod text;
 pub mod values;
 pub mod warning;
 pub mod watch;

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use config_reader::text::{RESERVED, encode_segment};
+use net::text::{RESERVED, encode_segment};
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 
 use crate::credentials::userinfo;

@@ -20,7 +20,7 @@ mod variables;
 use std::collections::HashMap;
 
 use config_reader::error::ConfigError;
-use config_reader::text::encode_segment;
+use net::text::encode_segment;
 
 use crate::builder::{
     Builder, Entry, Keys, Message, Node, Page, Taken, Warning, check_section, unique_name,

@@ -18,6 +18,7 @@ pub mod redact;
 mod scope;
 pub mod section;
 pub mod status;
+pub mod text;
 mod transit;
 
 pub use calendar::{Calendar, between};

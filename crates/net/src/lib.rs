@@ -17,6 +17,7 @@ pub mod remarks;
 pub mod resolver;
 mod socks;
 pub mod subnets;
+pub mod text;
 pub mod tls;
 pub mod trace;
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use base::Wall;
-use config_reader::text::rfc3339;
+use net::text::rfc3339;
 
 /// A time in RFC 3339.
 pub fn time(at: Wall) -> api::Time {

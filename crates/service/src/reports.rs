@@ -18,9 +18,9 @@ use std::sync::Arc;
 use agent::handle::NodeHandle;
 use api::Report;
 use base::{Duration, Wall};
-use config_reader::text::thousands;
 use health::history::ledger::{Profile, Record, Span, Status, Timelines};
 use health::journal::{Incident, IncidentKind, Selection};
+use health::text::thousands;
 use health::zone_check_name;
 use health::{Row, View};
 

@@ -18,7 +18,7 @@ use agent::handle::{NodeHandle, found_by, latency};
 use agent::telemetry::statistics::Reading;
 use api::{Status, Target, Vote};
 use base::Time;
-use config_reader::text::{millis, whole_millis};
+use health::text::{millis, whole_millis};
 use health::{Audience, CheckResult, OpenRow, Row, View};
 
 use crate::format::{labels, time};

@@ -7,8 +7,8 @@ use axum::http::StatusCode;
 use axum::http::header::{self, HeaderValue};
 use axum::response::{IntoResponse, Response};
 use config_reader::error::ConfigError;
-use config_reader::text::thousands;
 use config_reader::{Diagnostic, Remedy};
+use health::text::thousands;
 use service::{Error, ErrorKind, InvalidPart};
 
 /// Why a request failed. Unless the detail states otherwise, nothing was changed.

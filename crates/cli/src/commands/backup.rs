@@ -10,7 +10,7 @@ use agent::storage::disk::{self, RestoreError, RestoreOptions, Restored};
 use agent::storage::history::{self, RestoredHistory};
 use base::Wall;
 use clap::Args;
-use config_reader::text::rfc3339;
+use net::text::rfc3339;
 
 use crate::client::Client;
 use crate::failure::Failure;

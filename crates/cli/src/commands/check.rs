@@ -281,7 +281,7 @@ impl Checked {
                 (phase.name().to_owned(), json!(ms))
             })
             .collect();
-        let reason = config_reader::text::result_code(*result);
+        let reason = health::text::result_code(*result);
         json!({
             "target": &*self.target,
             "at": humantime::format_rfc3339_millis(self.at).to_string(),

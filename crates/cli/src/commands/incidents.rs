@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use api::{Incident, IncidentObservation, IncidentVote};
 use clap::Args;
-use config_reader::text::{parse_rfc3339, rfc3339};
+use net::text::{parse_rfc3339, rfc3339};
 use serde_json::Value;
 
 use crate::client::{Client, RequestError, query, segment};

@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base::Wall;
-use config_reader::text::rfc3339;
+use net::text::rfc3339;
 use serde_json::{Value, json};
 use testkit::webhook::Webhook;
 

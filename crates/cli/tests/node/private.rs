@@ -63,7 +63,7 @@ targets:
 
 /// Every path of the route tables, with each name, and the other forms of their responses.
 fn paths() -> BTreeSet<String> {
-    let today = &config_reader::text::rfc3339(net::clock::Clock::start().wall())[..10];
+    let today = &net::text::rfc3339(net::clock::Clock::start().wall())[..10];
     let mut all = BTreeSet::new();
     for path in web::paths() {
         if !path.starts_with("/v1/push/") && !["/v1/events", "/v1/backup"].contains(&path) {

@@ -147,7 +147,7 @@ fn a_failing_sink_is_shown_and_then_gets_the_news_but_no_backlog() {
     node.reload(&config(address, "notify: [customers]"));
     node.wait_shows("/notifications", "notified by the status page");
     notice(&node, &["post", "Later", "--text", "News"]);
-    let start = config_reader::text::rfc3339(base::Wall(
+    let start = net::text::rfc3339(base::Wall(
         std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as i64 + 3_600_000,
     ));
     for (name, target, duration, announce) in [

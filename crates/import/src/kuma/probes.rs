@@ -1,7 +1,7 @@
 //! Converts the monitor types other than HTTP and DNS. Each function returns Kuma's timeout for
 //! its type in seconds, if there is one.
 
-use config_reader::text::encode_segment;
+use net::text::encode_segment;
 use percent_encoding::percent_decode_str;
 use url::Url;
 

@@ -1,7 +1,7 @@
 //! A message from a status page to its subscribers. It uses none of the wording, links or templates of alerts.
 
 use base::Wall;
-use config_reader::text::rfc3339;
+use net::text::rfc3339;
 use serde_json::{Value, json};
 
 use crate::message::content::{Content, Format, Layout, Urgency};

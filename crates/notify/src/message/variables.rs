@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use config_reader::text::rfc3339;
 use jiff::tz::TimeZone;
 use model::alerting::{Act, IncidentKind, Item, Message};
+use net::text::rfc3339;
 use serde_json::{Value, json};
 
 use crate::Origin;

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use config_reader::text::encode_target;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use model::alerting::{Condition, End, Fault, Item, Kind, Subject};
 use model::{ByZone, Detail, State};
+use net::text::encode_target;
 
 use crate::Origin;
 use crate::length;

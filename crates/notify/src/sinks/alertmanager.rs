@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use base::{Duration, Wall};
-use config_reader::text::rfc3339;
 use config_reader::yaml::{Kind, Node};
 use jiff::tz::TimeZone;
 use model::alerting::{Act, Answer, Item, alert_name, label_name};
+use net::text::rfc3339;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 

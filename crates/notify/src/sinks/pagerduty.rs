@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use config_reader::secret::Secret;
-use config_reader::text::rfc3339;
 use net::http_client::HttpRequest;
+use net::text::rfc3339;
 use serde_json::{Value, json};
 
 use crate::message::content::{Content, Format, Urgency};

@@ -1,11 +1,11 @@
 //! The check of a domain whose expiry date is in the config. It makes no request.
 
 use base::Wall;
-use config_reader::text::rfc3339;
 use jiff::civil::Date;
 use jiff::tz::Offset;
 use model::{Detail, Reason};
 use net::ProbeError;
+use net::text::rfc3339;
 
 use crate::Run;
 

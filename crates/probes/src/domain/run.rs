@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use base::Wall;
-use config_reader::text::rfc3339;
 use model::{CheckResult, Detail, InconclusiveReason, Reason};
+use net::text::rfc3339;
 use net::{Close, ConnectOptions, ProbeError};
 use ring::digest::{SHA256, digest};
 use url::Url;

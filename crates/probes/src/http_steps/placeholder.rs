@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
-use config_reader::text::encode_segment;
 use config_reader::{Object, quote};
 use model::{InconclusiveReason, Reason, SecretSource};
 use net::ProbeError;
+use net::text::encode_segment;
 use regex::{Captures, Regex};
 use serde_json::Value;
 

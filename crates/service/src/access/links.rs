@@ -11,7 +11,7 @@ use base::Wall;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use config::Token;
-use config_reader::text::encode_segment;
+use net::text::encode_segment;
 use tokio::task::JoinSet;
 
 use super::named::{for_browsers, not_found};

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use api::Incident;
-use config_reader::text::thousands;
+use health::text::thousands;
 
 use super::Editor;
 use crate::error::{Error, ErrorKind};

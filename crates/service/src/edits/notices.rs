@@ -10,10 +10,10 @@ use agent::handle::{NodeHandle, NodeRequest};
 use api::NoticeDraft;
 use base::Duration;
 use config::status_page::DEFAULT;
-use config_reader::text::rfc3339;
 use config_reader::{one_of, quote};
 use health::Answer;
 use health::notice::{Change, Impact, Notice, OPEN_MAX, Progress, UPDATES_MAX, Update};
+use net::text::rfc3339;
 use tokio::task::spawn_blocking;
 
 use crate::change_log;

@@ -7,8 +7,8 @@ use agent::handle::{NodeHandle, NodeRequest, found_by};
 use api::PauseResult;
 use base::{Duration, Version, Wall};
 use config::Role;
-use config_reader::text::rfc3339;
 use health::{Answer, Definition, Pause, Pauses, Row, Selector, Source, View};
+use net::text::rfc3339;
 use serde_json::json;
 use tokio::task::JoinSet;
 

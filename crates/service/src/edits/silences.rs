@@ -5,8 +5,8 @@ use std::sync::Arc;
 use agent::handle::{NodeHandle, NodeRequest};
 use api::{PostedSilence, SilenceId};
 use base::{Duration, Wall};
-use config_reader::text::parse_rfc3339;
 use health::alerting::{Kind, Matcher, Patterns, Quieting, Scope, Silence};
+use net::text::parse_rfc3339;
 use notify::patterns::{self, PATTERNS_MAX};
 
 use super::effects::accepted_values;

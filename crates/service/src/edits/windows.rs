@@ -6,8 +6,8 @@ use agent::handle::NodeHandle;
 use agent::handle::items::StoredItem;
 use base::{Duration, Wall};
 use config::replicated::Resolved;
-use config_reader::text::rfc3339;
 use health::section::MAINTENANCE;
+use net::text::rfc3339;
 use notify::MaintenanceWindow;
 
 use super::Editor;

@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use agent::handle::items::{ApiItems, StoredItem};
 use api::{Incident, IncidentExclusion};
-use config_reader::text::parse_rfc3339;
 use health::history::ledger::{Course, Span, Spans};
 use health::journal::IncidentKind;
+use net::text::parse_rfc3339;
 
 use crate::format::time;
 use crate::items::records::{EXCLUSIONS, Exclusion};

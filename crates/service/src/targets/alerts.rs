@@ -6,11 +6,12 @@ use agent::handle::NodeHandle;
 use api::Suppression;
 use base::{Duration, Wall};
 use config::items::sink::filter_of;
-use config_reader::text::{latency, rfc3339};
 use health::alerting::{Kind, Quieting, Scope, Silence, Sink, Subject, Warning};
+use health::text::latency;
 use health::{Audience, OpenRow};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use net::text::rfc3339;
 use notify::format_duration;
 
 use super::failure::zones_detail;

@@ -6,14 +6,15 @@ use agent::handle::{NodeHandle, OwnerStatsResult};
 use agent::telemetry::statistics::Reading;
 use api::{Checks, Counters, Last, Phases, Provider, TlsFallback};
 use base::{Time, Wall};
-use config_reader::text::{millis, result_code, result_name, rfc3339, whole_millis};
 use health::MemberState;
 use health::alerting::Warning;
 use health::journal::{IncidentKind, Selection};
+use health::text::{millis, result_code, result_name, whole_millis};
 use health::{
     Audience, CheckRecord, CheckResult, Explanation, Missing, OpenRow, Phase, Private, Reason,
     State as Condition, Transition,
 };
+use net::text::rfc3339;
 
 use super::failure::{code, last_detail, shown_failure, zones_detail};
 use super::{order, pauses};

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use config_reader::text::rfc3339;
 use health::{Pause, Row, Selector, View};
+use net::text::rfc3339;
 
 use crate::format::{labels, strings, time};
 use crate::targets;

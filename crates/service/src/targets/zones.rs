@@ -4,7 +4,7 @@ use agent::handle::{NodeHandle, latency};
 use agent::telemetry::statistics::Reading;
 use api::{Each, Status, Zone};
 use base::Time;
-use config_reader::text::{millis, whole_millis};
+use health::text::{millis, whole_millis};
 use health::{Audience, DownIf, Locations, MemberView, Overview, Row, View};
 
 use super::failure::{code, error_of, shown_detail};

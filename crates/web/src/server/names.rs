@@ -66,7 +66,7 @@ pub(super) fn rejoin(uri: Uri, is_target: &dyn Fn(&str) -> bool) -> Uri {
         .unwrap_or(uri)
 }
 
-/// Restores the slashes that [`config_reader::text::encode_target`] has encoded twice.
+/// Restores the slashes that [`net::text::encode_target`] has encoded twice.
 fn with_ends(name: &str) -> String {
     const SLASH: &str = "%252F";
     let rest = name.trim_start_matches(SLASH);

@@ -9,8 +9,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::Response;
 use config::{Oidc, Role};
 use config_reader::Secret;
-use config_reader::text::{encode_segment, parse_rfc3339};
 use maud::{Markup, html};
+use net::text::{encode_segment, parse_rfc3339};
 use service::access::{links, named};
 
 use super::common::form::Field;

@@ -9,7 +9,7 @@ use agent::handle::NodeHandle;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use config_reader::expand_env;
-use config_reader::text::shell_word;
+use health::text::shell_word;
 use maud::{Markup, html};
 use service::edits::export;
 

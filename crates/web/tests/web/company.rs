@@ -7,12 +7,12 @@ use agent::handle::NodeHandle;
 use base::{Duration, Slot, Time, Wall};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use config_reader::text::rfc3339;
 use health::alerting::{AlertStatus, Standing};
 use health::history::ledger::{Month, Profile, Record, Span, Summary};
 use health::history::{Note, Seen, Terms, name_of};
 use health::notice::{Change, Impact, Ledger, Progress, Update};
 use health::{Definition, OpenRow, ProbeSpec, Reason, Source, State, Status, View};
+use net::text::rfc3339;
 use serde_json::{Value, json};
 
 use crate::browser::runtime;

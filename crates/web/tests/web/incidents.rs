@@ -174,10 +174,7 @@ async fn a_mistyped_target_links_to_the_nearest_name() {
 async fn the_link_in_a_message_acknowledges_exactly_the_listed_targets() {
     let (handle, router) = node(|_| {});
     let link = format!("/incidents?key={:016x}", fake::KEY);
-    let sign_in = format!(
-        "/sign-in?next={}",
-        config_reader::text::encode_segment(&link)
-    );
+    let sign_in = format!("/sign-in?next={}", net::text::encode_segment(&link));
     assert_text(&visit(&router, &link).await.text, &[&sign_in], &[]);
     let otto = User::sign_in(&router, "otto-token").await;
     let page = otto.get(&link).await.text;

@@ -304,7 +304,7 @@ async fn maintenance_of_public_services_is_announced_without_private_details() {
         ("t3", 999, 1_000),
     ];
     let at = schedule(&handle, &windows);
-    let time = |hours| config_reader::text::rfc3339(at(hours))[..16].replace('T', " ") + " UTC";
+    let time = |hours| net::text::rfc3339(at(hours))[..16].replace('T', " ") + " UTC";
     let page = crate::public::text(&handle).await;
     let expected = format!(
         "Maintenance In progress {} to {} Affects Api Scheduled {} to {} Affects Blog Services",

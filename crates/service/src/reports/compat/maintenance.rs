@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use base::Wall;
-use config_reader::text::thousands;
 use health::Row;
 use health::alerting::{Kind, Matcher, Patterns};
 use health::history::ledger::{Span, Spans};
+use health::text::thousands;
 use notify::MaintenanceWindow;
 
 use crate::error::Error;

@@ -120,7 +120,7 @@ impl Report {
             return text;
         };
         let encoded: String = url::form_urlencoded::byte_serialize(token.as_bytes()).collect();
-        let in_path = config_reader::text::encode_segment(token);
+        let in_path = net::text::encode_segment(token);
         text.replace(token, "***")
             .replace(&encoded, "***")
             .replace(&in_path, "***")

@@ -3,8 +3,8 @@
 use axum::extract::State;
 use axum::response::Response;
 use base::Duration;
-use config_reader::text;
 use health::notice::Impact;
+use health::text;
 use service::published::{is_degraded, notices, public_name};
 use service::reports::coverage::Coverage;
 use service::reports::uptime::{ResponseTimes, Uptime};

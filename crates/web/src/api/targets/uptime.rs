@@ -5,7 +5,7 @@ use api::{Latencies, UptimeList, UptimeOfOne, UptimePeriod};
 use axum::Json;
 use axum::extract::State;
 use base::{Duration, Wall};
-use config_reader::text::{millis, whole_millis};
+use health::text::{millis, whole_millis};
 use health::{Row, split_zone};
 use service::Parameters;
 use service::format::{strings, time};

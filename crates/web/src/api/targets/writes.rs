@@ -8,8 +8,8 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use base::Version;
-use config_reader::text::encode_target;
 use health::{Audience, Row};
+use net::text::encode_target;
 use service::edits::{self, targets::Defined};
 use service::targets::{self, version};
 

@@ -1,7 +1,7 @@
 //! Formats durations and times. `app.js` formats durations the same way.
 
 use base::{Duration, Wall};
-use config_reader::text::rfc3339;
+use net::text::rfc3339;
 
 pub(crate) use notify::format_duration as span;
 

@@ -2,8 +2,8 @@
 
 use axum::response::Response;
 use config::Role;
-use config_reader::text::rfc3339;
 use maud::{DOCTYPE, Markup, html};
+use net::text::rfc3339;
 use service::state::overview::Freshness;
 
 use super::{assets, banners, format, navigation, parts, undo};

@@ -1,11 +1,11 @@
 //! Small pieces that several pages show.
 
 use base::Wall;
-use config_reader::text::{encode_segment, encode_target, parse_rfc3339, rfc3339};
 use config_reader::yaml;
 use health::redact::HIDDEN;
 use health::{Definition, State, Status};
 use maud::{Markup, html};
+use net::text::{encode_segment, encode_target, parse_rfc3339, rfc3339};
 use service::targets::nearest;
 
 use super::document::BARE_LABEL;

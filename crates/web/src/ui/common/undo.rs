@@ -3,9 +3,9 @@
 use agent::handle::changes::Subject;
 use config::Role;
 use config::replicated::{ALERTS, DISCOVER, STATUS_PAGE, STATUS_PAGES};
-use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
+use net::text::encode_segment;
 use service::change_log::{EXCLUSIONS, NOTICES, PAUSES, TARGETS, TOKENS};
 use service::edits::restore;
 

@@ -3,9 +3,9 @@
 use api::{Incident, IncidentNotification, IncidentObservation, Time};
 use base::{Duration, Wall};
 use config::Role;
-use config_reader::text::parse_rfc3339;
 use health::journal::IncidentKind;
 use maud::{Markup, html};
+use net::text::parse_rfc3339;
 use service::targets::zones::zone_title;
 
 use super::{exclusion, note};

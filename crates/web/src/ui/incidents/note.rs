@@ -2,8 +2,8 @@
 
 use api::Incident;
 use axum::response::Response;
-use config_reader::text::encode_segment;
 use maud::html;
+use net::text::encode_segment;
 use service::incidents::notes;
 
 use super::entry::{kind, label, subject, wall};

@@ -2,9 +2,9 @@
 
 use base::Wall;
 use config::Role;
-use config_reader::text::encode_segment;
 use health::section::MAINTENANCE;
 use maud::{Markup, html};
+use net::text::encode_segment;
 use notify::MaintenanceWindow;
 use service::edits::windows::window_of;
 use service::items::WINDOWS;

@@ -4,9 +4,9 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use agent::handle::links::{MemberLink, Pair, Reach};
-use config_reader::text;
 use health::MemberState;
 use health::MemberView;
+use health::text;
 use maud::{Markup, html};
 
 use super::{Sites, site_name};

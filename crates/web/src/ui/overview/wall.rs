@@ -3,9 +3,9 @@
 //! It is limited to 5,000 squares and less than a megabyte. The script downloads it again only when
 //! a square has changed.
 
-use config_reader::text::encode_target;
 use health::Row;
 use maud::{Markup, html};
+use net::text::encode_target;
 
 use super::found::{Found, RANKS, rank};
 

@@ -3,8 +3,8 @@
 use std::cmp::Reverse;
 
 use api::{Report, ReportFigures, ReportIncident, ReportNotice, ReportRow};
-use config_reader::text::thousands;
 use health::notice::Impact;
+use health::text::thousands;
 use maud::{Markup, html};
 use notify::length;
 

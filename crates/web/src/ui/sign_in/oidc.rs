@@ -6,8 +6,8 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
 use config::Oidc;
 use config_reader::secret::Redactor;
-use config_reader::text::encode_segment;
 use maud::{Markup, html};
+use net::text::encode_segment;
 use service::Parameters;
 
 use super::{enter, is_local, page, with_cookies};

@@ -6,10 +6,10 @@ use api::Incident;
 use axum::response::Response;
 use base::{Duration, Wall};
 use config::Role;
-use config_reader::text::encode_segment;
 use health::alerting::AlertQuery;
 use health::{OpenRow, Selector};
 use maud::{Markup, html};
+use net::text::encode_segment;
 use service::edits::{acknowledgements, pauses, silences};
 use service::targets::alerts;
 

@@ -1,7 +1,7 @@
 //! Small SVG charts. Sizes are attributes, because the content security policy forbids inline
 //! styles.
 
-use config_reader::text;
+use health::text;
 use health::{Phase, Phases};
 use maud::{Markup, html};
 

@@ -1,10 +1,10 @@
 //! The fields for the start and the end of an incident. The script converts them to the browser's time zone.
 
 use base::Wall;
-use config_reader::text::rfc3339;
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use maud::{Markup, html};
+use net::text::rfc3339;
 
 use crate::ui::Form;
 use crate::ui::common::form::Field;

@@ -3,9 +3,9 @@
 use base::Wall;
 use config::status_page::StatusPage;
 use config::status_page::strings::{Text, substitute};
-use config_reader::text::rfc3339;
 use health::notice::Update;
 use maud::{Markup, PreEscaped, html};
+use net::text::rfc3339;
 use service::status_pages::dates;
 
 use crate::markdown;

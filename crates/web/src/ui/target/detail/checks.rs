@@ -42,7 +42,7 @@ fn path(path: &health::PathReport, now: Wall) -> Markup {
     let tested = |age| {
         Wall(
             now.0
-                .saturating_sub_unsigned(config_reader::text::whole_millis(age)),
+                .saturating_sub_unsigned(health::text::whole_millis(age)),
         )
     };
     html! {

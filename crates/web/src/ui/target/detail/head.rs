@@ -1,9 +1,9 @@
 //! The head of a target's page: its state, its settings in brief, and the explanation of the state.
 
 use agent::handle::NodeHandle;
-use config_reader::text::rfc3339;
 use health::OpenRow;
 use maud::{Markup, html};
+use net::text::rfc3339;
 use service::targets::detail::TargetDetails;
 use service::targets::order;
 use service::targets::zones::locations_text;

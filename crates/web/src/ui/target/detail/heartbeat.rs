@@ -4,9 +4,10 @@ use axum::http::{HeaderMap, header};
 use base::{Duration, Wall};
 use config::Role;
 use config_reader::expand::expand;
-use config_reader::text::{self, encode_segment, encode_target};
+use health::text;
 use health::{Calendar, CheckResult, OpenRow, Push, Reason, SecretSource, State, View};
 use maud::{Markup, html};
+use net::text::{encode_segment, encode_target};
 use service::targets::detail::{TargetDetails, missing};
 use service::targets::failure::last_detail;
 

@@ -10,11 +10,12 @@ use std::sync::Arc;
 
 use api::Incident;
 use base::Wall;
-use config_reader::text::{millis, parse_rfc3339, whole_millis};
 use health::alerting::Silence;
 use health::history::{Ring, ledger};
+use health::text::{millis, whole_millis};
 use health::{CheckRecord, CheckResult};
 use maud::{Markup, html};
+use net::text::parse_rfc3339;
 use serde::Serialize;
 use service::format::format_percent;
 use service::reports::uptime::{History, Period};

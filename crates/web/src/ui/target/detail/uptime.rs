@@ -1,8 +1,9 @@
 //! The uptime card: the uptime of each window, and the chart and the figures of the chosen one.
 
 use base::{Duration, Wall};
-use config_reader::text;
+use health::text;
 use maud::{Markup, html};
+use net::text::{encode_segment, encode_target};
 use service::reports::uptime::Uptime;
 
 use super::plot::{Plot, Source};
@@ -71,7 +72,7 @@ pub(super) fn card(shown: &Source<'_>, window: &Window, plot: &Plot) -> Markup {
             @if !indexes.is_empty() {
                 ul.windows { @for &at in indexes {
                     li {
-                        a href={ "?over=" (Uptime::WINDOWS[at].0) @if let Some(zone) = row.zone() { "&zone=" (text::encode_segment(zone)) } }
+                        a href={ "?over=" (Uptime::WINDOWS[at].0) @if let Some(zone) = row.zone() { "&zone=" (encode_segment(zone)) } }
                             aria-current=[(at == window.index).then_some("true")] {
                             span.name { (NAMES[at]) }
                             b { (all[at].label()) }
@@ -119,12 +120,12 @@ fn latency(uptime: &Uptime, name: &str, rank: u64) -> Markup {
 }
 
 fn links(name: &str) -> Markup {
-    let api = format!("/v1/targets/{}", text::encode_target(name));
+    let api = format!("/v1/targets/{}", encode_target(name));
     html! {
         p.quiet {
             "In the API: " a href=(api) { "target" } " · " a href={ (api) "/explain" } { "explain" }
             " · " a href={ (api) "/history" } { "history" }
-            " · " a href={ "/v1/incidents?target=" (text::encode_segment(name)) } { "incidents" }
+            " · " a href={ "/v1/incidents?target=" (encode_segment(name)) } { "incidents" }
             " · " a href={ (api) "/uptime?over=30d" } { "uptime" }
             " · " a href={ (api) "/badge.svg?show=uptime&over=30d" } { "badge" }
         }

@@ -2,9 +2,10 @@
 
 use agent::handle::{NodeHandle, latency};
 use base::{Duration, Wall};
-use config_reader::text::{self, encode_segment};
+use health::text;
 use health::{Audience, Row};
 use maud::{Markup, html};
+use net::text::encode_segment;
 use service::reports::uptime::History;
 use service::targets::order;
 use service::targets::zones::{zone_error, zone_title};
