@@ -2,6 +2,24 @@
 //!
 //! Each subcommand is one match arm in [`dispatch::execute`]. All output goes through `out.rs`. Subcommands
 //! that contact a node use only its HTTP API.
+//!
+//! A module imports only from those below it, which `cargo xtask layers` checks.
+//!
+//! ```text
+//! cli/src
+//! |  dispatch   Calls the function of the parsed subcommand
+//! |  help       The subcommands in `--help`, grouped by task
+//! |  logs       Logging to standard error
+//! |  arguments  The global options and the list of subcommands
+//! |  commands   The subcommands, with their own options
+//! |  node       The startup, signals and shutdown of a node
+//! |  client     A blocking client for a node's HTTP API
+//! |  options    The options and value parsers that subcommands share
+//! |  memory     The allocator, and the return of free memory
+//! |  table      Tables, durations and sanitized text
+//! |  out        All output
+//! v  failure    Errors and their exit statuses
+//! ```
 
 mod arguments;
 mod client;

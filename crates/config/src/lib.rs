@@ -4,6 +4,27 @@
 //! memory as a tree. `${ENV}` is expanded in typed values. In probe settings it is validated but
 //! kept, so that secrets are never replicated. Relative paths are resolved against the working
 //! directory.
+//!
+//! A module imports only from those below it, which `cargo xtask layers` checks.
+//!
+//! ```text
+//! config/src
+//! |  load           Reads the files, and builds a `Config` from their sections
+//! |  lint           The warnings that concern several sections
+//! |  diff           The keys in which two versions differ, with secrets hidden
+//! |  list           Targets from a list of addresses or a spreadsheet
+//! |  address        The kind and name of a target, inferred from its address
+//! |  export         The placeholders that an export writes for secrets
+//! |  file           `Config`, the parsed file as a whole
+//! |  items          The sinks, windows and pages that are created through the API
+//! |  replicated     The form in which the cluster-wide sections reach other nodes
+//! |  status_page    The settings of a status page
+//! |  sections       The `node`, `api`, `cluster` and `metrics` sections
+//! |  secrets        Which values may be secret
+//! |  schema         The JSON Schema, and the marks of its keys
+//! |  tree           YAML values without positions
+//! v  section_names  The names of the cluster-wide sections
+//! ```
 
 pub mod address;
 pub mod diff;
