@@ -51,8 +51,8 @@ pub fn start(handle: &Arc<NodeHandle>) -> std::io::Result<()> {
 
 async fn follow_all(handle: &Arc<NodeHandle>) {
     loop {
-        let settings = handle.settings.load_full();
-        let lists = handle.applied.lists.load_full();
+        let settings = handle.settings_owned();
+        let lists = handle.applied().lists_owned();
         let mut tasks = JoinSet::new();
         for discovery in &lists.usable {
             tasks.spawn(Follower::new(handle, discovery).follow());
@@ -62,24 +62,24 @@ async fn follow_all(handle: &Arc<NodeHandle>) {
         }
         tasks.spawn(per_node::sweep(Arc::clone(handle)));
 
-        while Arc::ptr_eq(&settings, &handle.settings.load())
-            && Arc::ptr_eq(&lists, &handle.applied.lists.load())
+        while Arc::ptr_eq(&settings, &handle.settings())
+            && Arc::ptr_eq(&lists, &handle.applied().lists())
         {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
 
         // The config changed. The new tasks repeat any write that is canceled here.
         tasks.shutdown().await;
-        handle.meters.lists().clear();
+        handle.meters().lists().clear();
 
-        let lists = handle.applied.lists.load_full();
+        let lists = handle.applied().lists_owned();
         let is_usable = |name: &Arc<str>| lists.usable.iter().any(|list| list.name == *name);
         handle
-            .applied
+            .applied()
             .unreadable()
             .retain(|name, _| is_usable(name));
         handle
-            .applied
+            .applied()
             .list_errors()
             .retain(|name, _| is_usable(name));
     }
@@ -90,14 +90,14 @@ fn is_owner(handle: &NodeHandle, list: &str) -> bool {
     if !handle.is_ready() {
         return false;
     }
-    let view = handle.view.load();
+    let view = handle.view();
     let Some(cluster_view) = view.cluster_view() else {
         return true;
     };
 
     let members = cluster_view.members.iter();
     // Any node can delete the targets of a list that was removed.
-    let item = handle.applied.get(DISCOVER, list);
+    let item = handle.applied().get(DISCOVER, list);
     let can_read = |name| item.as_ref().is_none_or(|item| item.nodes.contains(name));
     let eligible =
         members.filter(|member| member.state == MemberState::Alive && can_read(&member.name));
@@ -170,14 +170,14 @@ impl Follower {
             };
 
             // A node that has passed the list on keeps trying, so that it can take it back.
-            let is_retrying = self.handle.applied.unreadable().contains_key(name);
+            let is_retrying = self.handle.applied().unreadable().contains_key(name);
             if is_owner || is_retrying {
                 self.poll(is_owner).await;
             } else {
                 // Another node may write different targets, so start over if the list returns.
                 (self.listing, self.entries) = (None, 0);
                 self.fetcher = self.discovery.fetcher();
-                self.handle.meters.lists().remove(&self.discovery.name);
+                self.handle.meters().lists().remove(&self.discovery.name);
                 self.apply_error = None;
                 if is_ready {
                     self.set_error(None);
@@ -189,11 +189,11 @@ impl Follower {
     }
 
     async fn poll(&mut self, is_owner: bool) {
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         let update = self.fetch(now).await;
         let since = self
             .failing_since
-            .unwrap_or_else(|| self.handle.clock.wall());
+            .unwrap_or_else(|| self.handle.clock().wall());
         self.failing_since = update.error.as_ref().map(|_| since);
         self.log_fetch_error(update.error);
 
@@ -251,7 +251,7 @@ impl Follower {
         let name = Arc::clone(&self.discovery.name);
         let error = "the read does not return";
         self.handle
-            .applied
+            .applied()
             .list_errors()
             .insert(name, Some(error.to_owned()));
         read.await
@@ -259,7 +259,7 @@ impl Follower {
 
     fn set_error(&self, error: Option<String>) {
         let name = Arc::clone(&self.discovery.name);
-        self.handle.applied.list_errors().insert(name, error);
+        self.handle.applied().list_errors().insert(name, error);
     }
 
     async fn apply(&mut self, now: Time, is_owner: bool) {
@@ -295,7 +295,7 @@ impl Follower {
     /// list: it follows it, or no node can.
     fn report(&self, is_owner: bool) -> bool {
         let name = Arc::clone(&self.discovery.name);
-        let applied = &self.handle.applied;
+        let applied = self.handle.applied();
         let listing = self.listing.as_ref();
         let has_nothing =
             listing.is_none_or(|listing| listing.is_partial && listing.entries() == 0);
@@ -316,9 +316,9 @@ impl Follower {
             invalid: self.target_errors.len(),
         };
         if is_owner || is_unserved {
-            self.handle.meters.lists().insert(name, listed);
+            self.handle.meters().lists().insert(name, listed);
         } else {
-            self.handle.meters.lists().remove(&name);
+            self.handle.meters().lists().remove(&name);
         }
         is_owner || is_unserved
     }

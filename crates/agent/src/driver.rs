@@ -191,9 +191,9 @@ impl Driver {
         while !stopping {
             stopping = self.take_messages(messages, turn_time);
 
-            let began = self.handle.clock.now();
+            let began = self.handle.clock().now();
             self.turn();
-            turn_time = self.handle.clock.now().since(began);
+            turn_time = self.handle.clock().now().since(began);
 
             if let Some(by) = self.cluster.as_ref().and_then(Transport::rejected_by) {
                 self.exit_reason = Some(ExitReason::AddressTaken { by });
@@ -214,7 +214,7 @@ impl Driver {
 
         // A node that is short of CPU time has long turns. Messages get as much time, or bulk work
         // would crowd out the check results and votes.
-        let end = self.handle.clock.now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
+        let end = self.handle.clock().now() + turn_time.clamp(BATCH_TIME, BATCH_TIME_MAX);
         let mut stopping = match first {
             Ok(message) => self.take(message),
             Err(RecvTimeoutError::Timeout) => false,
@@ -223,7 +223,7 @@ impl Driver {
 
         let mut taken = 1;
         // Bounded, so that a busy queue cannot delay the probes that `turn` submits.
-        while taken < BATCH && !stopping && self.handle.clock.now() < end {
+        while taken < BATCH && !stopping && self.handle.clock().now() < end {
             // After a long turn the batch may be long too, so probes do not wait for its end.
             if turn_time > BATCH_TIME {
                 self.submit_probes();
@@ -236,7 +236,7 @@ impl Driver {
         }
 
         // The channel has no length, so report how many were drained: a lower bound.
-        self.handle.meters.queue_driver.set(taken as u64 - 1);
+        self.handle.meters().queue_driver.set(taken as u64 - 1);
         stopping
     }
 
@@ -249,7 +249,7 @@ impl Driver {
             return TICK;
         }
 
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         let wake = self
             .node
             .deadline()
@@ -264,11 +264,13 @@ impl Driver {
         self.confirm_writes();
         // Boot is not complete until the initial load is on disk.
         if self.synced >= self.loaded {
-            self.handle.liveness.turn(self.handle.clock.now());
+            self.handle
+                .liveness_monitor()
+                .turn(self.handle.clock().now());
         }
 
         self.take_heartbeats();
-        if self.handle.clock.now() >= self.wall_at {
+        if self.handle.clock().now() >= self.wall_at {
             self.report_refusals();
             self.report_too_new();
             self.report_missing_secrets();
@@ -340,19 +342,19 @@ impl Driver {
             self.urgent.set_responder(responder);
         }
 
-        for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock.now()) {
+        for Arrival { from, way, bytes } in self.urgent.take(self.handle.clock().now()) {
             self.feed(Input::Received(from, way, bytes));
         }
     }
 
     /// Passes an input to the node, and executes all outputs that result from it.
     fn feed(&mut self, input: Input) {
-        self.node.handle(self.handle.clock.now(), input);
+        self.node.handle(self.handle.clock().now(), input);
         self.execute_outputs();
     }
 }
 
 /// Builds the guard for targets from the API, with the current `api.allow_targets`.
 fn guard(handle: &NodeHandle) -> Arc<Guard> {
-    Arc::new(Guard::opening(handle.settings.load().allow_targets.clone()))
+    Arc::new(Guard::opening(handle.settings().allow_targets.clone()))
 }

@@ -2,6 +2,9 @@
 //!
 //! Reads use shared snapshots and never wait for the driver. Requests go through the driver's queue
 //! and return their result on a one-shot channel.
+//!
+//! This file has the parts that are fixed at construction, and the requests. The modules add the
+//! methods for their own state; start with `snapshots.rs` and `readiness.rs`.
 
 pub mod access;
 pub(crate) mod applied;
@@ -14,32 +17,31 @@ pub mod events;
 mod inbox;
 pub mod items;
 pub mod joining;
+mod journal;
 pub mod latency;
 pub mod links;
+mod pages;
 mod public_host;
+mod readiness;
 pub mod recent;
 mod removed_sinks;
 mod requests;
 mod rows;
 pub mod running;
 mod settings;
+mod snapshots;
+mod urls;
+mod warnings;
 
-use std::collections::HashMap;
-use std::ops::Range;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, OnceLock};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
-use base::{Duration, Time};
+use base::Duration;
 use config::Config;
-use config::public_paths::{self, base_url};
-use config::status_page::StatusPage;
 use config_reader::error::ConfigError;
 use config_reader::secret::Secret;
-use health::alerting::{self, AlertStatus, Warning};
+use health::alerting;
 use health::history::Slice;
-use health::journal::{Journal, RecordId};
 use health::{
     Answer, Cause, Census, Definition, Diff, Private, Recency, Row, Signal, View, split_zone,
 };
@@ -48,21 +50,26 @@ use probes::blackbox::Exporter;
 use tokio::sync::oneshot;
 
 use crate::storage::history::{HistoryHandle, HistoryResponse, NodeContext};
-use crate::telemetry::liveness::{Liveness, LivenessMonitor};
+use crate::telemetry::liveness::LivenessMonitor;
 use crate::telemetry::log::Log;
 use crate::telemetry::meters::Meters;
 use crate::telemetry::statistics::Statistics;
 use crate::telemetry::supervisor::Supervisor;
 use applied::Applied;
 use events::Events;
+use journal::SharedJournal;
 use latency::Latencies;
+use pages::StatusPages;
+use readiness::Readiness;
+use snapshots::Snapshots;
+use warnings::TargetWarnings;
 
 pub use applied::found_by;
 pub use config_source::ConfigSource;
 pub use inbox::Inbox;
-use public_host::is_internal;
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
+pub use snapshots::Loaded;
 
 type Response<T> = Result<T, RequestError>;
 
@@ -79,78 +86,44 @@ pub const SELF_CHECK: &str = "roundsman itself";
 /// The state that the driver publishes, and the queue for requests to it.
 #[derive(Debug)]
 pub struct NodeHandle {
-    /// The latest snapshot of all targets and members.
-    pub view: ArcSwap<View>,
-    /// Recent check results of the targets that this node checks.
-    pub statistics: Statistics,
-    /// The node's own metrics.
-    pub meters: Meters,
-    /// Recent state changes.
-    pub events: Events,
-    /// Monotonic and wall time.
-    pub clock: Clock,
-    /// This node's name, zone and address.
-    pub identity: Identity,
-    /// The part of the config that the API needs; changes with a reload.
-    pub settings: ArcSwap<Settings>,
-    /// The config file, or the flags of a node without one.
-    pub config_source: ConfigSource,
-    /// The token from the data directory. It acts as `api.token` while no member's config has a credential.
-    pub generated_token: OnceLock<Secret>,
-    /// The data directory, which also holds uploaded files. It is set during the boot.
-    pub upload_dir: OnceLock<std::path::PathBuf>,
-    /// Set once checks have started, and cleared during a handover.
-    pub ready: AtomicBool,
-    /// Set from the start of a cluster member until it has first been ready, or has waited long enough.
-    pub awaits_peers: AtomicBool,
-    /// Set while a new data directory receives the cluster's data, which may begin long after the start.
-    /// It is the time at which reads stop waiting for that.
-    pub sync_deadline: ArcSwapOption<Time>,
-    /// See [`health::Node::settled`]. `None` until the first turn.
-    pub settled: Mutex<Option<Range<Time>>>,
-    /// Startup progress and stall detection.
-    pub liveness: LivenessMonitor,
-    /// The log queue, for counting dropped lines.
-    pub log: Option<Log>,
-    /// The connection to the service manager.
-    pub supervisor: Supervisor,
-    /// Runs the probes for `/probe`.
-    pub exporter: Exporter,
-    /// Set at shutdown, to end open streams.
-    pub stopping: tokio::sync::watch::Sender<bool>,
-    /// Active warnings by target.
-    warnings: RwLock<HashMap<Arc<str>, Arc<[Warning]>>>,
-    /// Silences, maintenance windows and the status of each sink.
-    pub board: ArcSwap<AlertStatus>,
-    /// The name of each network path, and whether it is lost.
-    pub paths: ArcSwap<Vec<(Arc<str>, bool)>>,
-    /// The cluster's `status_page` section.
-    pub status_page: ArcSwap<StatusPage>,
-    /// The cluster's `status_pages`. Of two with the same address, the first is served.
-    pub named_pages: ArcSwap<Vec<Arc<StatusPage>>>,
-    /// A stand-in for every known version of a page with a name or a host, so that none of their hosts leads to the web UI.
-    pub reserved_pages: ArcSwap<Vec<Arc<StatusPage>>>,
-    /// The sinks, windows, tokens and other config items that were created through the API.
-    pub items: ArcSwap<items::ApiItems>,
-    /// What happened during each outage, and how often that has changed.
-    journal: Mutex<(Journal, u64)>,
-    /// The uptime history.
-    pub history: HistoryHandle,
-    pub(crate) heartbeats: Arc<Inbox>,
-    pub(crate) latencies: Latencies,
-    pub(crate) peer_links: links::PeerLinks,
-    /// The config and items that are in effect.
-    pub applied: Applied,
-    /// The progress of joining the cluster.
-    pub joining: ArcSwap<joining::Joining>,
-    /// Only readers update it, so a node without readers does not count its targets.
+    // These are fixed at construction.
+    clock: Clock,
+    identity: Identity,
+    config_source: ConfigSource,
+    log: Option<Log>,
+    supervisor: Supervisor,
+    exporter: Exporter,
+
+    // These are set once, during or after the boot.
+    generated_token: OnceLock<Secret>,
+    upload_dir: OnceLock<PathBuf>,
+
+    // The node publishes these for its readers.
+    snapshots: Snapshots,
+    readiness: Readiness,
+    status_pages: StatusPages,
+    applied: Applied,
+    warnings: TargetWarnings,
+    journal: SharedJournal,
+    events: Events,
+    history: HistoryHandle,
+    statistics: Statistics,
+    meters: Meters,
+    liveness_monitor: LivenessMonitor,
+
+    // These are filled on demand, so a node without readers does not pay for them.
+    latencies: Latencies,
+    peer_links: links::PeerLinks,
     census: Mutex<Census>,
+
+    // These lead to the driver.
+    heartbeats: Arc<Inbox>,
     requests: Box<dyn RequestQueue>,
 }
 
 impl NodeContext for NodeHandle {
     fn view(&self) -> Arc<View> {
-        self.view.load_full()
+        self.view_owned()
     }
 
     fn name(&self) -> &Arc<str> {
@@ -162,61 +135,17 @@ impl NodeContext for NodeHandle {
     }
 
     fn retention_months(&self) -> u32 {
-        self.settings.load().retention_months
+        self.settings().retention_months
     }
 
     fn is_current(&self) -> bool {
         // The next process would read older states than this one shows.
         self.meters.store_failing.get() == 0
-            && Recency::new(&self.view(), self, self.clock.now()).is_current()
+            && Recency::new(&self.view_owned(), self, self.clock.now()).is_current()
     }
 }
 
 impl NodeHandle {
-    /// Replaces a target's warnings.
-    pub fn set_warnings(&self, target: Arc<str>, warnings: Arc<[Warning]>) {
-        let mut all = self
-            .warnings
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        if warnings.is_empty() {
-            all.remove(&target);
-        } else {
-            all.insert(target, warnings);
-        }
-    }
-
-    /// Returns a target's active warnings.
-    pub fn warnings(&self, target: &str) -> Arc<[Warning]> {
-        let all = self.warnings.read().unwrap_or_else(PoisonError::into_inner);
-        all.get(target).cloned().unwrap_or_default()
-    }
-
-    /// The names of the targets that have an active warning.
-    pub fn warned_targets(&self) -> Vec<Arc<str>> {
-        let all = self.warnings.read().unwrap_or_else(PoisonError::into_inner);
-        all.keys().cloned().collect()
-    }
-
-    /// Adds a record to the journal, or deletes it.
-    pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
-        let mut journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.0.set(id, record);
-        journal.1 += 1;
-    }
-
-    /// A number that changes with the journal.
-    pub fn journal_version(&self) -> u64 {
-        let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.1
-    }
-
-    /// Returns a copy of the journal, so that a search does not block the driver.
-    pub fn journal(&self) -> Journal {
-        let journal = self.journal.lock().unwrap_or_else(PoisonError::into_inner);
-        journal.0.clone()
-    }
-
     /// Creates the handle of an empty node.
     pub fn new(
         clock: Clock,
@@ -225,59 +154,139 @@ impl NodeHandle {
         requests: Box<dyn RequestQueue>,
     ) -> Self {
         Self {
-            view: ArcSwap::from_pointee(View::empty()),
-            statistics: Statistics::default(),
-            meters: Meters::default(),
-            events: Events::default(),
             clock,
             identity,
-            settings: ArcSwap::from_pointee(settings),
             config_source: ConfigSource::File("roundsman.yaml".into()),
-            generated_token: OnceLock::new(),
-            upload_dir: OnceLock::new(),
-            ready: AtomicBool::new(false),
-            awaits_peers: AtomicBool::new(false),
-            sync_deadline: ArcSwapOption::empty(),
-            settled: Mutex::default(),
-            liveness: LivenessMonitor::default(),
             log: None,
             supervisor: Supervisor::default(),
             exporter: Exporter::default(),
-            stopping: tokio::sync::watch::channel(false).0,
-            warnings: RwLock::default(),
-            board: ArcSwap::default(),
-            paths: ArcSwap::default(),
-            status_page: ArcSwap::default(),
-            named_pages: ArcSwap::default(),
-            reserved_pages: ArcSwap::default(),
-            items: ArcSwap::default(),
-            journal: Mutex::default(),
+            generated_token: OnceLock::new(),
+            upload_dir: OnceLock::new(),
+            snapshots: Snapshots::new(settings),
+            readiness: Readiness::default(),
+            status_pages: StatusPages::default(),
+            applied: Applied::default(),
+            warnings: TargetWarnings::default(),
+            journal: SharedJournal::default(),
+            events: Events::default(),
             history: HistoryHandle::default(),
-            heartbeats: Arc::default(),
+            statistics: Statistics::default(),
+            meters: Meters::default(),
+            liveness_monitor: LivenessMonitor::default(),
             latencies: Latencies::default(),
             peer_links: links::PeerLinks::default(),
-            applied: Applied::default(),
-            joining: ArcSwap::default(),
             census: Mutex::default(),
+            heartbeats: Arc::default(),
             requests,
         }
     }
 
-    /// Whether checks have started and the event loop is running.
+    /// Sets where the config comes from. The default is the file `roundsman.yaml`.
     #[must_use]
-    pub fn is_ready(&self) -> bool {
-        self.ready.load(Relaxed) && self.liveness() == Liveness::Running
+    pub fn with_config_source(mut self, config_source: ConfigSource) -> Self {
+        self.config_source = config_source;
+        self
     }
 
-    /// Whether the node may have yet to learn of the writes that it missed while it was down.
-    pub fn is_catching_up(&self) -> bool {
-        self.awaits_peers.load(Relaxed) && !self.ready.load(Relaxed)
+    /// Sets the log queue whose dropped lines are counted.
+    #[must_use]
+    pub fn with_log(mut self, log: Option<Log>) -> Self {
+        self.log = log;
+        self
     }
 
-    /// Returns the startup progress or the state of the event loop.
+    /// Sets the connection to the service manager.
     #[must_use]
-    pub fn liveness(&self) -> Liveness {
-        self.liveness.read(self.clock.now())
+    pub fn with_supervisor(mut self, supervisor: Supervisor) -> Self {
+        self.supervisor = supervisor;
+        self
+    }
+
+    /// Returns the source of monotonic and wall time.
+    pub const fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    /// Returns this node's name, zone and address.
+    pub const fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// Returns the config file, or the flags of a node without one.
+    pub const fn config_source(&self) -> &ConfigSource {
+        &self.config_source
+    }
+
+    /// Returns the log queue, for counting dropped lines.
+    pub(crate) const fn log(&self) -> Option<&Log> {
+        self.log.as_ref()
+    }
+
+    /// Returns the connection to the service manager.
+    pub const fn supervisor(&self) -> &Supervisor {
+        &self.supervisor
+    }
+
+    /// Returns the exporter that runs the probes for `/probe`.
+    pub const fn exporter(&self) -> &Exporter {
+        &self.exporter
+    }
+
+    /// Returns the config and items that are in effect.
+    pub const fn applied(&self) -> &Applied {
+        &self.applied
+    }
+
+    /// Returns the recent state changes.
+    pub const fn events(&self) -> &Events {
+        &self.events
+    }
+
+    /// Returns the uptime history.
+    pub const fn history(&self) -> &HistoryHandle {
+        &self.history
+    }
+
+    /// Returns the recent check results of the targets that this node checks.
+    pub const fn statistics(&self) -> &Statistics {
+        &self.statistics
+    }
+
+    /// Returns the node's own metrics.
+    pub const fn meters(&self) -> &Meters {
+        &self.meters
+    }
+
+    /// Returns the monitor to which the boot and the event loop report their progress.
+    pub const fn liveness_monitor(&self) -> &LivenessMonitor {
+        &self.liveness_monitor
+    }
+
+    /// Returns the heartbeats that wait for the driver.
+    pub(crate) fn heartbeats(&self) -> &Inbox {
+        &self.heartbeats
+    }
+
+    /// Returns the token from the data directory, once it is loaded. It acts as `api.token` while no
+    /// member's config has a credential.
+    pub fn generated_token(&self) -> Option<&Secret> {
+        self.generated_token.get()
+    }
+
+    /// Sets the generated token to the result of `load`, unless it is set already.
+    pub fn init_generated_token(&self, load: impl FnOnce() -> Secret) {
+        self.generated_token.get_or_init(load);
+    }
+
+    /// Returns the directory for uploaded files, which is the data directory. It is `None` until the
+    /// boot has opened that directory.
+    pub fn upload_dir(&self) -> Option<&Path> {
+        self.upload_dir.get().map(PathBuf::as_path)
+    }
+
+    /// Sets the directory for uploaded files, unless it is set already.
+    pub fn init_upload_dir(&self, directory: PathBuf) {
+        self.upload_dir.get_or_init(|| directory);
     }
 
     /// Creates or replaces a target. Completes once the change is on disk.
@@ -334,66 +343,6 @@ impl NodeHandle {
         self.history.recall(&self.identity.name, rows, of).await
     }
 
-    /// The UI's base URL, without a trailing slash.
-    #[must_use]
-    pub fn page(&self) -> Arc<str> {
-        if let Some(url) = self.url() {
-            return base_url(&url).into();
-        }
-        let address = self.identity.address;
-        let scheme = match self.settings.load().secured {
-            Some(_) => "https",
-            None => "http",
-        };
-        if address.ip().is_unspecified() {
-            format!("{scheme}://{}:{}", self.identity.name, address.port()).into()
-        } else {
-            format!("{scheme}://{address}").into()
-        }
-    }
-
-    /// The UI's path prefix behind a reverse proxy, such as `/checks`; empty without one.
-    #[must_use]
-    pub fn prefix(&self) -> String {
-        public_paths::prefix(self.url().as_deref().unwrap_or_default()).to_owned()
-    }
-
-    /// The base URL at which visitors reach `/status`, without a trailing slash.
-    #[must_use]
-    pub fn public_page(&self) -> Arc<str> {
-        let page = self.status_page.load();
-        page.url
-            .as_deref()
-            .map_or_else(|| self.page(), |url| base_url(url).into())
-    }
-
-    /// The default page, followed by the named ones.
-    pub fn pages(&self) -> Vec<Arc<StatusPage>> {
-        let default = self.status_page.load_full();
-        let named = self.named_pages.load();
-        [default].into_iter().chain(named.iter().cloned()).collect()
-    }
-
-    /// The URL at which visitors reach `page`, without a trailing slash.
-    pub fn url_of(&self, page: &StatusPage) -> String {
-        match (&page.name, &page.url, &page.host) {
-            (Some(_), Some(url), _) => url.to_string(),
-            (_, None, Some(host)) => format!("https://{host}"),
-            _ => format!("{}{}", self.public_page(), page.path),
-        }
-    }
-
-    /// The address of a page for links that leave it, as in mails and feeds. `None` unless a configured one is
-    /// meant for visitors. That of the web UI is not if it is internal, or if pages have a listener of their own.
-    #[must_use]
-    pub fn public_url(&self, page: &StatusPage) -> Option<String> {
-        let is_stated =
-            page.host.is_some() || page.url.is_some() || self.status_page.load().url.is_some();
-        let is_shared = !self.settings.load().has_public_listener
-            && self.url().is_some_and(|url| !is_internal(&url));
-        (is_stated || is_shared).then(|| self.url_of(page))
-    }
-
     /// Logs the warnings that `validate` prints for `config`, and keeps them for the response to a
     /// reload. This visits every target, so a running driver must not call it.
     pub fn report_config_warnings(&self, config: &Config) {
@@ -408,15 +357,15 @@ impl NodeHandle {
             warnings.push(warning);
         }
         let warnings = warnings.into_iter().map(Into::into).collect();
-        self.applied.config_warnings.store(Arc::new(warnings));
+        self.applied.publish_config_warnings(Arc::new(warnings));
     }
 
     /// The warnings about the config, without those that the Access page has resolved.
     pub fn config_warnings(&self) -> Vec<Private> {
-        let all = self.applied.config_warnings.load();
+        let all = self.applied.config_warnings();
         let is_closed = self.are_reads_closed();
         let applies = |it: &&Private| !is_closed || !it.for_node().contains(config::CLOSE_READS);
-        let missing_secrets = self.applied.missing_secrets.load();
+        let missing_secrets = self.applied.missing_secrets();
         let warnings = missing_secrets.iter().chain(all.iter().filter(applies));
         warnings.cloned().collect()
     }
@@ -457,7 +406,7 @@ impl NodeHandle {
     ) -> Response<T> {
         let (reply, answer) = oneshot::channel();
         if !self.requests.try_send(make(reply)) {
-            return Err(if *self.stopping.borrow() {
+            return Err(if self.is_stopping() {
                 RequestError::Stopping
             } else {
                 RequestError::Busy

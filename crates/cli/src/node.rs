@@ -320,7 +320,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         ended = &mut driver => Some(ended),
     };
 
-    handle.supervisor.stops();
+    handle.supervisor().stops();
     if ended.is_none() && matches!(handle.liveness(), Liveness::Loading(..)) {
         // Nothing has been checked yet, and the store file is crash-safe.
         tracing::info!(target: "roundsman_agent::run", event = "node_stopped", "stopped while loading");
@@ -343,7 +343,7 @@ async fn serve(options: RunOptions) -> Result<(), RunError> {
         };
     }
 
-    handle.stopping.send_replace(true);
+    handle.set_stopping();
     if ended.is_none() {
         let stopping = async {
             send(&queue, || Message::Stop).await;
@@ -503,22 +503,22 @@ fn handle(
     };
 
     let settings = Settings::of(config);
-    let mut handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())));
-    handle.log = options.log.clone();
-    handle.config_source = options.config_source();
+    let handle = NodeHandle::new(clock, identity, settings, Box::new(Queue(queue.clone())))
+        .with_log(options.log.clone())
+        .with_config_source(options.config_source())
+        .with_supervisor(Supervisor::of_this_process());
 
     // While the node loads, the host of a page must not lead to the web UI.
     let pages = config.status_pages.iter();
     let pages = pages.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
-    handle.named_pages.store(Arc::new(pages.collect()));
+    handle.publish_named_pages(Arc::new(pages.collect()));
     let default = config.status_page.iter().filter(|it| it.host.is_some());
     let default = default.map(|it| Arc::new(StatusPage::unavailable(it.id(), &it.to_json())));
-    handle.reserved_pages.store(Arc::new(default.collect()));
+    handle.publish_reserved_pages(Arc::new(default.collect()));
 
-    handle.joining.store(Arc::new(Joining {
+    handle.publish_joining(Arc::new(Joining {
         is_alone: !config.cluster.join.is_empty(),
         failures: Vec::new(),
     }));
-    handle.supervisor = Supervisor::of_this_process();
     handle
 }

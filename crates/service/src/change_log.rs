@@ -50,7 +50,7 @@ impl TargetVersion {
     }
 
     pub(crate) fn before_deletion(handle: &NodeHandle, definition: &Definition) -> Self {
-        let view = handle.view.load();
+        let view = handle.view();
         let own = Selector::Name(definition.name.clone());
         let pause = view.pauses().iter().find(|(of, _)| **of == own);
         Self {
@@ -160,7 +160,7 @@ pub(crate) async fn item(
 
     let mut version = old.cloned();
     if let (Some(version), None, STATUS_PAGES) = (&mut version, new, section) {
-        let view = handle.view.load();
+        let view = handle.view();
         let shown = view.notices.iter().filter(|it| is_on(before, name, it));
         version[SHOWN_NOTICES] = shown.map(|it| &*it.id).collect();
     }

@@ -61,8 +61,8 @@ pub async fn find(
         let _permit = permit;
         let (found, next) = search(&handle.journal(), &overview.view, selection, part);
         let view = &*overview.view;
-        let items = handle.items.load_full();
-        let now = handle.clock.wall();
+        let items = handle.items_owned();
+        let now = handle.clock().wall();
         Incidents {
             next,
             items: Vec::from_iter(

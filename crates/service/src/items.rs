@@ -107,8 +107,8 @@ impl Section {
             _ => serde_json::Map::new(),
         };
 
-        let running = handle.applied.running.load();
-        let stored = handle.items.load();
+        let running = handle.applied().running();
+        let stored = handle.items();
         let in_files = running
             .items(self.key, &stored)
             .filter(|item| is_wanted(&item.name));
@@ -117,7 +117,7 @@ impl Section {
             source: "file".into(),
             settings: object(settings_of(self.key, item)),
             error: handle
-                .applied
+                .applied()
                 .get(self.key, &item.name)
                 .and_then(|it| it.error.map(show)),
             ..api::Item::default()
@@ -188,7 +188,7 @@ impl Section {
 }
 
 /// Writes the settings of an item of any section with their author, or deletes the item. Completes once
-/// another node has stored the change too, and `handle.items` shows it.
+/// another node has stored the change too, and [`NodeHandle::items`] shows it.
 pub(crate) async fn store(
     handle: &NodeHandle,
     section: &str,
@@ -198,7 +198,7 @@ pub(crate) async fn store(
     let item = item.map(|(settings, by)| ApiItem {
         content: agent::compat::encode_item(section, settings).into(),
         by: by.into(),
-        at: handle.clock.wall(),
+        at: handle.clock().wall(),
     });
     if item
         .as_ref()
@@ -240,9 +240,9 @@ pub(crate) fn remove_login(section: &str, url: Option<&mut Value>) {
 
 /// Why a page is not served at one of its addresses. Concurrent writes and reloads can cause this.
 fn collision(handle: &NodeHandle, name: &str) -> Option<String> {
-    let pages = handle.named_pages.load();
+    let pages = handle.named_pages();
     let at = pages.iter().position(|it| it.id() == name)?;
-    let default = handle.status_page.load_full();
+    let default = handle.status_page_owned();
     let mut earlier = pages[..at].iter().chain([&default]);
     earlier.find_map(|it| pages[at].collision(it))
 }

@@ -43,11 +43,7 @@ pub fn is_degraded(handle: &NodeHandle, row: &Row, now: Wall) -> bool {
     let is_noticeable = |it: &Warning| matches!(it, Warning::Slow(..) | Warning::Partial(_));
     let has_warning = |row: &Row| handle.warnings(row.name()).iter().any(is_noticeable);
     has_warning(row)
-        || handle
-            .view
-            .load()
-            .zone_rows(row)
-            .any(|it| has_warning(it.1))
+        || handle.view().zone_rows(row).any(|it| has_warning(it.1))
         || row.transition() as usize >= FLAPS && flaps(&row.status().recent, now).is_some()
 }
 
@@ -71,7 +67,7 @@ pub struct Listing {
 
 /// The pages from the API that list `target`, if there are any.
 pub fn listing(handle: &NodeHandle, target: &str) -> Option<Vec<Listing>> {
-    let items = handle.items.load();
+    let items = handle.items();
     let mut all = Vec::new();
     for section in [STATUS_PAGE, STATUS_PAGES] {
         for (name, item) in items.section(section) {

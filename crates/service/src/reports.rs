@@ -79,7 +79,7 @@ const fn has_data(report: &Report) -> bool {
 
 /// The report of the latest month with data before that of `request`.
 fn latest_before(handle: &NodeHandle, mut request: Request) -> Option<Report> {
-    let status = handle.history.with_ledger(|it| it.status()).ok()?;
+    let status = handle.history().with_ledger(|it| it.status()).ok()?;
     let months = status.months.iter().map(|it| it.start().0);
     let first = months
         .chain(status.older.iter().map(|it| it.0.from))
@@ -102,16 +102,16 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
         return page::compute(handle, request, page);
     }
 
-    let view = handle.view.load_full();
-    let now = handle.clock.wall();
+    let view = handle.view_owned();
+    let now = handle.clock().wall();
     let range = request.range;
     let rows = request.present(&view);
 
     // A node whose disk has stalled still shows which targets there are, and marks them.
-    let status = handle.history.with_ledger(|it| it.status());
+    let status = handle.history().with_ledger(|it| it.status());
     let status = status.unwrap_or_else(|_| Status {
         settled_until: now,
-        silent: vec![Arc::clone(&handle.identity.name)],
+        silent: vec![Arc::clone(&handle.identity().name)],
         ..Status::default()
     });
 
@@ -144,7 +144,7 @@ fn compute(handle: &NodeHandle, request: &Request) -> Result<Report, Error> {
     let incidents = outages(handle, &view, range);
     let mut draft = Draft::new(request, &incidents, now);
     let mut unseen = request.targets.clone();
-    let exclusions = Exclusions::of(&handle.items.load());
+    let exclusions = Exclusions::of(&handle.items());
     for measured in timelines.finish(now) {
         let name = Arc::clone(measured.name());
         let excluded = exclusions.of_target(&name);
@@ -180,7 +180,7 @@ fn read(
 ) -> Result<Timelines, Error> {
     let chunks = |month| {
         let mut bytes = Vec::new();
-        for piece in handle.history.chunks(vec![month]) {
+        for piece in handle.history().chunks(vec![month]) {
             bytes.extend(piece.map_err(unreadable)?);
         }
         Ok::<_, Error>(bytes)

@@ -26,10 +26,10 @@ use failure::{code, error_of};
 
 /// The owner and its standbys, or this node if it is standalone.
 pub fn order(handle: &NodeHandle, row: &Row) -> Vec<String> {
-    let view = handle.view.load();
+    let view = handle.view();
     if view.cluster_view().is_none() {
         let is_here = handle.is_checked_here(row);
-        return Vec::from_iter(is_here.then(|| handle.identity.name.to_string()));
+        return Vec::from_iter(is_here.then(|| handle.identity().name.to_string()));
     }
     view.owners(row.slot).map(ToString::to_string).collect()
 }
@@ -80,7 +80,7 @@ pub fn with_reading(
         },
         transition: status.transition,
         standbys: order.collect(),
-        checked_at: checked_at.map(|at| time(handle.clock.wall_at(at))),
+        checked_at: checked_at.map(|at| time(handle.clock().wall_at(at))),
         contested: row.votes.as_ref().is_some_and(|votes| votes.contested),
         votes: votes(row),
         inconclusive: match reading.last.map(|last| last.result) {
@@ -98,7 +98,7 @@ pub fn with_reading(
         address: probes::safe_address(&definition.probe),
         shadowed: row.shadowed(),
         quiet: alerts::quiet(handle, row, audience),
-        pause: pauses::of_target(&handle.view.load(), row),
+        pause: pauses::of_target(&handle.view(), row),
         from: definition
             .from
             .as_ref()

@@ -171,11 +171,11 @@ fn required(handle: &NodeHandle, route: Route, request: &Request) -> Option<Role
 /// Whether `path` is an asset or the badge of a public target.
 pub(super) fn is_public_file(handle: &NodeHandle, path: &str) -> bool {
     let is_public_badge = badge_of(path).is_some_and(|name| {
-        let view = handle.view.load();
+        let view = handle.view();
         view.resolve(&name)
-            .is_some_and(|row| public_name(&handle.status_page.load(), row).is_some())
+            .is_some_and(|row| public_name(&handle.status_page(), row).is_some())
     });
-    let is_open = || handle.status_page.load().access == Access::Open;
+    let is_open = || handle.status_page().access == Access::Open;
     is_public_badge && is_open() || ui::is_asset(path)
 }
 

@@ -108,7 +108,7 @@ impl FromRequestParts<Arc<AppState>> for TargetName {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, Problem> {
         let Name(text) = Name::from_request_parts(parts, app).await?;
-        Ok(Self(app.handle.view.load().name_of(&text).to_owned()))
+        Ok(Self(app.handle.view().name_of(&text).to_owned()))
     }
 }
 

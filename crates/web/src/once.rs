@@ -82,7 +82,7 @@ async fn handle(
         return (reply_of(response).await, Effect::Repeatable);
     }
 
-    let is_claimed = viewer.caller.token.is_some() && node.view.load().cluster_view().is_some();
+    let is_claimed = viewer.caller.token.is_some() && node.view().cluster_view().is_some();
     let own = viewer.clone();
     let handler = async move {
         let claim = async {

@@ -102,7 +102,7 @@ async fn accept(
                 Err(_) => refuse(&stream, &handle),
             },
             Err(error) => {
-                handle.meters.api_refused.add(1);
+                handle.meters().api_refused.add(1);
                 tracing::warn!(target: "roundsman_agent::web::server", event = "api_accept_failed", %error, "cannot accept an API connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
@@ -121,12 +121,12 @@ async fn accept(
 
 async fn stopped(handle: &NodeHandle) {
     // The handle owns the sender, so the channel cannot close.
-    let mut stopping = handle.stopping.subscribe();
+    let mut stopping = handle.watch_stopping();
     drop(stopping.wait_for(|&is| is).await);
 }
 
 fn refuse(stream: &TcpStream, handle: &NodeHandle) {
-    handle.meters.api_refused.add(1);
+    handle.meters().api_refused.add(1);
     // Best effort: if the response does not fit the socket buffer, the connection is just closed.
     let _ = stream.try_write(TOO_MANY);
 }
@@ -138,7 +138,7 @@ async fn handle_connection(
     permit: OwnedSemaphorePermit,
 ) {
     let _ = stream.set_nodelay(true);
-    let secured = handle.settings.load().secured.clone();
+    let secured = handle.settings().secured.clone();
     let Some(secured) = secured else {
         return serve_http(WriteTimeout::new(stream), site, handle, permit).await;
     };
@@ -236,13 +236,13 @@ impl Site {
 
 /// Whether this is the path of `status_page.url` without the slash that the page's links need.
 fn is_page_prefix(handle: &NodeHandle, path: &str) -> bool {
-    let page = handle.status_page.load();
+    let page = handle.status_page();
     path == config::public_paths::prefix(page.url.as_deref().unwrap_or_default())
 }
 
 /// The URI for the router, or `None` if the request must not reach it.
 fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -> Option<Uri> {
-    let is_target = |name: &str| handle.view.load().resolve(name).is_some();
+    let is_target = |name: &str| handle.view().resolve(name).is_some();
     let rejoin = |uri| {
         names::rejoin(
             suffixes::to_query(&uri, &is_target).unwrap_or(uri),
@@ -251,14 +251,14 @@ fn route(handle: &NodeHandle, audience: Audience, request: &Request<Incoming>) -
     };
 
     let is_visitor = audience == Audience::Visitors;
-    let page = handle.status_page.load();
+    let page = handle.status_page();
     let page = config::public_paths::prefix(page.url.as_deref().unwrap_or_default());
     let uri = match prefix::below_page(page, request.uri(), is_visitor) {
         Some(uri) => rejoin(uri),
         None if prefix::is_public_below(page, request.uri()) && *page != handle.prefix() => {
             return None;
         }
-        None if handle.settings.load().url.is_none()
+        None if handle.settings().url.is_none()
             && prefix::is_access(&handle.prefix(), request.uri()) =>
         {
             let query = request.uri().query().unwrap_or_default();

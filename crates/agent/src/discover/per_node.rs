@@ -19,17 +19,12 @@ const UNABLE: CheckResult = CheckResult::Inconclusive(InconclusiveReason::Unable
 
 /// Whether this node has the targets that it stored before, and can tell which of them are gone.
 pub(super) fn is_ready(handle: &NodeHandle) -> bool {
-    handle.is_ready()
-        && handle
-            .view
-            .load()
-            .cluster_view()
-            .is_none_or(|it| it.is_ready)
+    handle.is_ready() && handle.view().cluster_view().is_none_or(|it| it.is_ready)
 }
 
 /// Whether a target belongs to another node. A standalone node owns all, whatever it was called before.
 pub(super) fn is_foreign(handle: &NodeHandle, view: &View, row: &Row) -> bool {
-    let is_other = |node: &str| *node != *handle.identity.name;
+    let is_other = |node: &str| *node != *handle.identity().name;
     view.cluster_view().is_some()
         && row
             .locations()
@@ -57,7 +52,7 @@ fn rows<'v>(handle: &NodeHandle, view: &'v View, source: &Discovery) -> Vec<&'v 
 }
 
 pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<StoredTarget> {
-    let view = handle.view.load();
+    let view = handle.view();
     let describe = |row: &Row| StoredTarget {
         definition: row.definition(),
         last_result: handle.reading(row).last.map(|last| last.result),
@@ -69,7 +64,7 @@ pub(super) fn stored_targets(handle: &NodeHandle, source: &Discovery) -> Vec<Sto
 
 /// Whether the source has containers that are checked, and the daemon has described none of them since `since`.
 pub(super) fn lack_results(handle: &NodeHandle, source: &Discovery, since: Wall) -> bool {
-    let view = handle.view.load();
+    let view = handle.view();
     let mut containers = rows(handle, &view, source);
     containers.retain(|row| !row.is_paused() && probes::needs_node(&row.definition().probe));
     let has_result = |row: &&Row| {
@@ -83,7 +78,7 @@ pub(super) fn lack_results(handle: &NodeHandle, source: &Discovery, since: Wall)
 pub(super) async fn sweep(handle: Arc<NodeHandle>) {
     loop {
         tokio::time::sleep(SWEEP_AFTER).await;
-        let lists = handle.applied.lists.load_full();
+        let lists = handle.applied().lists_owned();
         if !is_ready(&handle) || !lists.is_applied {
             continue;
         }
@@ -91,9 +86,9 @@ pub(super) async fn sweep(handle: Arc<NodeHandle>) {
         // A source that this node cannot use keeps its targets, whose alert then gives the reason.
         let exists = |list: &str| {
             lists.usable.iter().any(|it| *it.name == *list)
-                || handle.applied.get(DISCOVER, list).is_some()
+                || handle.applied().get(DISCOVER, list).is_some()
         };
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let is_removed = |row: &&Row| {
             source_of(row).is_some_and(|it| !exists(it)) && !is_foreign(&handle, &view, row)
         };
@@ -113,8 +108,8 @@ pub(super) async fn sweep(handle: Arc<NodeHandle>) {
 /// Gives the containers that were added through the API the current name of a standalone node, so that
 /// they are still its own when it joins a cluster.
 async fn follow_own_name(handle: &NodeHandle) {
-    let view = handle.view.load_full();
-    let own = Locations::on_node(&handle.identity.name);
+    let view = handle.view_owned();
+    let own = Locations::on_node(&handle.identity().name);
     let is_outdated = |row: &&Row| {
         row.source == Source::Api
             && row
@@ -126,7 +121,7 @@ async fn follow_own_name(handle: &NodeHandle) {
         .take_while(|_| view.cluster_view().is_none());
 
     for name in Vec::from_iter(rows.filter(is_outdated).map(Row::shared_name)) {
-        let current = handle.view.load().get(&name).map(Row::definition);
+        let current = handle.view().get(&name).map(Row::definition);
         if let Some(current) = current.filter(|it| probes::needs_node(&it.probe)) {
             let from = Some(own.clone());
             // The next sweep repeats what fails.
@@ -145,7 +140,7 @@ async fn follow_own_name(handle: &NodeHandle) {
 impl NodeHandle {
     /// Removes the discovered targets of a node that is gone for good. Returns whether there were any.
     pub async fn remove_discovered_targets_of(self: &Arc<Self>, node: &str) -> bool {
-        let view = self.view.load_full();
+        let view = self.view_owned();
         let is_its = |row: &&Row| {
             row.locations().is_some_and(|it| it.node() == Some(node)) && source_of(row).is_some()
         };

@@ -56,7 +56,7 @@ pub(super) async fn write(
 
 /// Removes the targets of every list for which `is_removed` returns true.
 pub(super) async fn sweep(handle: &Arc<NodeHandle>, is_removed: impl Fn(&str) -> bool) {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let mut removed_lists = BTreeMap::new();
     let mut names = Vec::new();
     for row in view.rows(None).filter(|row| row.source == Source::Api) {
@@ -93,7 +93,7 @@ pub(super) async fn remove(handle: &Arc<NodeHandle>, names: Vec<Arc<str>>) {
 }
 
 fn changes(handle: &NodeHandle, source: &Discovery, mut defined: Defined) -> Vec<Change> {
-    let view = handle.view.load();
+    let view = handle.view();
     let list = &*source.name;
     let prefix = format!("{list}/");
     let rows = view.rows(Some(&prefix));

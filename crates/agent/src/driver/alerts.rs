@@ -33,21 +33,21 @@ impl Driver {
         }
 
         self.handle
-            .meters
+            .meters()
             .has_sinks(alerting.sinks.iter().map(|way| &*way.sink.name));
 
         // Earlier attempts say nothing about a sink that has a new destination.
         let before = self.dispatcher.alerting();
-        let applied = &self.handle.applied;
-        applied.deliveries.retain(|name| {
+        let applied = self.handle.applied();
+        applied.deliveries().retain(|name| {
             let old = before.sinks.iter().find(|way| *way.sink.name == *name);
             let new = alerting.sinks.iter().find(|way| *way.sink.name == *name);
             old.zip(new)
                 .is_some_and(|(old, new)| old.channel == new.channel)
         });
 
-        applied.windows.store(alerting.windows.clone().into());
-        applied.sinks.store(alerting.sinks.clone().into());
+        applied.publish_windows(alerting.windows.clone().into());
+        applied.publish_sinks(alerting.sinks.clone().into());
         self.dispatcher.configure(alerting);
         self.plan(PlanCause::NewConfig);
     }
@@ -55,18 +55,18 @@ impl Driver {
     /// Computes the upcoming maintenance windows, and passes the alerting plan to the node.
     fn plan(&mut self, cause: PlanCause) {
         let is_new = cause == PlanCause::NewConfig;
-        self.plan_at = self.handle.clock.now() + LOOK_UP_EVERY;
+        self.plan_at = self.handle.clock().now() + LOOK_UP_EVERY;
         let mut plan = self
             .dispatcher
             .alerting()
-            .plan(self.handle.clock.wall(), is_new);
+            .plan(self.handle.clock().wall(), is_new);
         plan.elsewhere.clone_from(&self.sections.elsewhere);
 
         // The node publishes the windows with its next evaluation, which may come after the first checks.
-        let mut board = Arc::unwrap_or_clone(self.handle.board.load_full());
+        let mut alert_status = Arc::unwrap_or_clone(self.handle.alert_status_owned());
         let windows = plan.windows.iter().cloned().map(Arc::new);
-        Arc::make_mut(&mut board.quiet).windows = windows.collect();
-        self.handle.board.store(Arc::new(board));
+        Arc::make_mut(&mut alert_status.quiet).windows = windows.collect();
+        self.handle.publish_alert_status(Arc::new(alert_status));
 
         self.find_next_window();
         self.feed(Input::Alerting(plan.into()));
@@ -75,7 +75,7 @@ impl Driver {
     /// Refreshes the plan, because recurring windows change while the config does not.
     pub(super) fn look_up_windows(&mut self) {
         let has_windows = !self.dispatcher.alerting().windows.is_empty();
-        if has_windows && self.handle.clock.now() >= self.plan_at {
+        if has_windows && self.handle.clock().now() >= self.plan_at {
             self.plan(PlanCause::Refresh);
         }
     }
@@ -85,10 +85,12 @@ impl Driver {
         // The sink may have been stored in this turn.
         self.apply_sections();
 
-        let item = self.handle.applied.get(ALERTS, sink);
+        let item = self.handle.applied().get(ALERTS, sink);
         let is_elsewhere = self.sections.elsewhere.iter().any(|name| **name == *sink);
         let Some(item) = item.filter(|_| is_elsewhere) else {
-            return self.dispatcher.test(sink, self.handle.clock.wall(), reply);
+            return self
+                .dispatcher
+                .test(sink, self.handle.clock().wall(), reply);
         };
 
         let error = item.error.unwrap_or_default();
@@ -111,7 +113,7 @@ impl Driver {
         let server = &dial.server;
         let mut from_files = alerting.sinks.iter().filter(|way| !way.is_restricted);
         let is_from_file = from_files.any(|way| way.sink.servers.contains(server));
-        let is_configured = self.handle.settings.load().uplink.contains(&server.address);
+        let is_configured = self.handle.settings().uplink.contains(&server.address);
         let is_proxy_trusted = server.proxy.as_ref().is_none_or(|proxy| proxy.is_trusted);
 
         let guard_unless = |is_trusted: bool| (!is_trusted).then(|| self.handle.sink_guard());

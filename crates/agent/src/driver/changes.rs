@@ -40,10 +40,10 @@ pub(super) enum Load {
 
 impl Load {
     pub(super) fn reload(handle: &NodeHandle, by: String) -> Self {
-        let view_before = Some(handle.view.load_full()).filter(|view| view.len() <= KEPT_MAX);
+        let view_before = Some(handle.view_owned()).filter(|view| view.len() <= KEPT_MAX);
         Self::Reload {
             by,
-            before: handle.applied.running.load_full(),
+            before: handle.applied().running_owned(),
             view_before,
         }
     }
@@ -56,17 +56,17 @@ impl Load {
         view: &View,
         sections: &SectionsByName,
     ) {
-        let running = handle.applied.running.load();
+        let running = handle.applied().running();
         if !running.has_file {
             return;
         }
 
-        let subject = Subject::new("file", &handle.identity.name);
+        let subject = Subject::new("file", &handle.identity().name);
         let fingerprint = Value::from(fingerprint(&running.file));
         let mut entry = LoggedChange::default();
         match self {
             Self::Start => {
-                let items = handle.items.load();
+                let items = handle.items();
                 let logged_version = items
                     .latest_change(subject)
                     .and_then(|latest| items.version(latest.id));

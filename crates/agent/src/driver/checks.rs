@@ -16,7 +16,7 @@ impl Driver {
     pub(super) fn finished(&mut self, batch: Vec<Finished>) {
         for mut finished in batch {
             self.handle
-                .meters
+                .meters()
                 .lag
                 .observe(finished.started.since(finished.check.due));
 

@@ -249,9 +249,9 @@ impl Worker {
         let sink = &*message.sink;
         let count = message.items.len();
         let (result, why) = crate::handle::deliveries::result_of(answer);
-        self.handle.meters.alerted(sink, result);
-        let deliveries = &self.handle.applied.deliveries;
-        deliveries.record(&message.sink, self.handle.clock.wall(), why);
+        self.handle.meters().alerted(sink, result);
+        let deliveries = self.handle.applied().deliveries();
+        deliveries.record(&message.sink, self.handle.clock().wall(), why);
 
         match why {
             None => {
@@ -288,8 +288,8 @@ impl Worker {
     /// that is due has been delivered.
     fn call_switches(self: &Arc<Self>, now: Instant, calls: &mut BTreeMap<Arc<str>, Call>) {
         let config = self.config.load();
-        let board = self.handle.board.load();
-        let is_healthy = board.is_delivered() && self.handle.is_ready();
+        let alert_status = self.handle.alert_status();
+        let is_healthy = alert_status.is_delivered() && self.handle.is_ready();
         calls.retain(|name, _| config.sinks.iter().any(|way| way.sink.name == *name));
 
         for way in &config.sinks {
@@ -297,12 +297,15 @@ impl Worker {
                 continue;
             };
 
-            let status = board.sinks.iter().find(|sink| sink.name == way.sink.name);
+            let status = alert_status
+                .sinks
+                .iter()
+                .find(|sink| sink.name == way.sink.name);
             let is_healthy = is_healthy && status.is_some_and(|status| !status.is_avoided);
             let is_mine = status.is_some_and(|status| {
                 let sender = status.sender.as_deref();
-                self.handle.view.load().cluster_view().is_none()
-                    || sender == Some(&*self.handle.identity.name)
+                self.handle.view().cluster_view().is_none()
+                    || sender == Some(&*self.handle.identity().name)
             });
 
             let last = calls.get_mut(&way.sink.name);
@@ -315,7 +318,7 @@ impl Worker {
 
     fn call_switch(self: &Arc<Self>, sink: &str, now: Instant) -> Call {
         let (reply, result) = oneshot::channel();
-        let message = test_message(sink, self.handle.clock.wall());
+        let message = test_message(sink, self.handle.clock().wall());
         let is_test = false;
         self.deliver(
             message,

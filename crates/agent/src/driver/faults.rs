@@ -81,7 +81,7 @@ impl Driver {
 
     /// On a full disk the store file may still have room, while the history file cannot grow.
     fn history_error(&mut self) -> Option<String> {
-        let totals = self.handle.history.totals();
+        let totals = self.handle.history().totals();
         if totals.unwritten == 0 {
             self.faults.history_failures = totals.failures;
         }
@@ -92,9 +92,9 @@ impl Driver {
     /// The errors of the lists that this node is responsible for, or that no node can read. `None`
     /// if there are none so far, but a list has not been tried yet.
     fn discovery_errors(&self) -> Option<Vec<String>> {
-        let applied = &self.handle.applied;
-        let items = applied.items.load();
-        let lists = applied.lists.load();
+        let applied = self.handle.applied();
+        let items = applied.items();
+        let lists = applied.lists();
         let outcomes = applied.list_errors();
 
         let mut all = BTreeMap::new();
@@ -123,7 +123,7 @@ impl Driver {
     /// The result of a finished test of the secret files. Starts the next test when it is due.
     fn secret_errors(&mut self) -> Option<Vec<String>> {
         let faults = &mut self.faults;
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         if let Some(test) = faults.secret_test.take_if(|test| test.is_finished()) {
             return test.join().ok();
         }

@@ -7,7 +7,7 @@ use super::Driver;
 impl Driver {
     /// Empties the inbox. Unlike other writes, heartbeats count even while the disk fails.
     pub(super) fn take_heartbeats(&mut self) {
-        for (target, waiting) in self.handle.heartbeats.take() {
+        for (target, waiting) in self.handle.heartbeats().take() {
             for (heartbeat, reply) in waiting {
                 let target = target.clone();
                 let heartbeat = Box::new(heartbeat);
@@ -18,7 +18,7 @@ impl Driver {
 
     /// Reports connections that the API has refused since the last call.
     pub(super) fn report_refusals(&mut self) {
-        let refused = self.handle.meters.api_refused.get();
+        let refused = self.handle.meters().api_refused.get();
         if std::mem::replace(&mut self.api_refused, refused) != refused {
             self.feed(Input::RequestsRefused);
         }

@@ -2,8 +2,6 @@
 //!
 //! Nothing here waits: results that the history thread cannot take are dropped and counted.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use base::{Duration, Slot, Time, Wall};
 use health::MemberState;
 use health::{CheckResult, Input, MemberView, Recorder, Row};
@@ -33,10 +31,10 @@ impl Driver {
     /// Gives all targets away. The node leaves once peers have their history, or after [`DRAIN`].
     pub(super) fn drain_and_leave(&mut self) {
         self.is_leaving = true;
-        self.handle.ready.store(false, Relaxed);
+        self.handle.set_ready(false);
         self.history
             .leaving_since
-            .get_or_insert(self.handle.clock.now());
+            .get_or_insert(self.handle.clock().now());
         self.last_request.0 += 1;
         self.feed(Input::Drain(self.last_request));
     }
@@ -58,7 +56,7 @@ impl Driver {
 
         // A draining node keeps only targets that no other node can take, as in a one-node zone.
         let is_drained =
-            |member: &MemberView| member.name == self.handle.identity.name && member.is_draining;
+            |member: &MemberView| member.name == self.handle.identity().name && member.is_draining;
         live.clone().any(is_drained) || live.all(|member| member.is_draining)
     }
 
@@ -70,17 +68,17 @@ impl Driver {
 
         if self.is_drain_final() && !self.history.has_left {
             self.history.has_left = true;
-            self.handle.history.leave();
+            self.handle.history().leave();
         }
 
-        let remaining = DRAIN.saturating_sub(self.handle.clock.now().since(since));
-        if !self.handle.history.is_handed_over() {
+        let remaining = DRAIN.saturating_sub(self.handle.clock().now().since(since));
+        if !self.handle.history().is_handed_over() {
             if !remaining.is_zero() {
                 return;
             }
             tracing::warn!(
                 event = "history_handover_timeout",
-                backlog = self.handle.history.totals().backlog,
+                backlog = self.handle.history().totals().backlog,
                 "handing over the history timed out; keep this data directory until roundsman_history_backlog is 0 on the other nodes"
             );
         }
@@ -107,7 +105,7 @@ impl Driver {
 
     /// Passes what was collected to the history thread.
     pub(super) fn hand_over(&mut self) {
-        let wall = self.handle.clock.wall();
+        let wall = self.handle.clock().wall();
         let recorder = &mut self.history.recorder;
         recorder.follow_owners(&self.node, wall, |row| self.handle.is_maintained(row, wall));
         self.send_notes();
@@ -115,9 +113,9 @@ impl Driver {
     }
 
     pub(super) fn find_next_window(&mut self) {
-        let wall = self.handle.clock.wall();
-        let board = self.handle.board.load();
-        let windows = board
+        let wall = self.handle.clock().wall();
+        let alert_status = self.handle.alert_status();
+        let windows = alert_status
             .quiet
             .windows
             .iter()
@@ -126,7 +124,7 @@ impl Driver {
     }
 
     fn send_notes(&mut self) {
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         let is_due = now.since(self.history.at) >= FLUSH_INTERVAL || self.history.is_due;
         if !is_due && !self.history.recorder.is_due(NOTES) {
             return;
@@ -137,7 +135,7 @@ impl Driver {
         self.find_next_window();
 
         // Incidents expire with the ledger's months, which a wrong clock cannot erase.
-        let expired = self.handle.history.totals().incidents_expired_before;
+        let expired = self.handle.history().totals().incidents_expired_before;
         let previous = std::mem::replace(&mut self.history.expired_before, expired);
         if previous != expired
             && let Some(before) = expired
@@ -145,8 +143,8 @@ impl Driver {
             self.feed(Input::Expire(before));
         }
 
-        if let Err(refused) = self.handle.history.note(self.history.recorder.take()) {
-            self.handle.meters.history_dropped.add(1);
+        if let Err(refused) = self.handle.history().note(self.history.recorder.take()) {
+            self.handle.meters().history_dropped.add(1);
             self.history.recorder.put_back(refused);
         }
     }

@@ -14,8 +14,8 @@ impl Driver {
         self.measure_origins();
 
         let totals = self.node.totals();
-        self.shortage.observe(self.handle.clock.now(), &totals);
-        let meters = &self.handle.meters;
+        self.shortage.observe(self.handle.clock().now(), &totals);
+        let meters = self.handle.meters();
         meters.skipped.set(totals.skipped);
         meters.queue_in_flight.set(u64::from(totals.in_flight));
         meters.queue_waiting.set(totals.waiting as u64);
@@ -27,7 +27,7 @@ impl Driver {
         }
 
         self.count_ignored();
-        if let Some(log) = &self.handle.log {
+        if let Some(log) = self.handle.log() {
             meters.log_dropped.set(log.dropped());
         }
 
@@ -40,9 +40,9 @@ impl Driver {
 
     fn measure_origins(&mut self) {
         let usage = self.node.origin_usage();
-        self.handle.meters.store_origins.set(usage.count as u64);
+        self.handle.meters().store_origins.set(usage.count as u64);
 
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         let dropped = self.node.dropped().origins;
         self.dropped_at_limit.observe(now, dropped, usage);
     }
@@ -51,7 +51,7 @@ impl Driver {
     pub(super) fn count_dropped(&mut self) {
         let dropped = self.node.dropped();
         let before = std::mem::replace(&mut self.dropped, dropped);
-        let lane = self.handle.meters.traffic.of(Way::Datagram);
+        let lane = self.handle.meters().traffic.of(Way::Datagram);
         lane.dropped(Reason::Version)
             .add(dropped.too_new - before.too_new);
         lane.dropped(Reason::Malformed)
@@ -72,7 +72,7 @@ impl Driver {
             dropped.origins,
         ];
 
-        let reasons = IGNORED.into_iter().zip(&self.handle.meters.ignored);
+        let reasons = IGNORED.into_iter().zip(&self.handle.meters().ignored);
         for ((reason, meter), count) in reasons.zip(counts) {
             if meter.get() == 0 && count > 0 {
                 tracing::warn!(

@@ -18,13 +18,13 @@ impl Driver {
         for target in self.node.targets_set_aside() {
             names.add("targets", target.title());
         }
-        for (section, name) in self.sections.yielding(&self.handle.items.load()) {
+        for (section, name) in self.sections.yielding(&self.handle.items()) {
             names.add(plural(section), name);
         }
 
         let warnings = Vec::from_iter(names.lines().map(|list| warning(&list)));
-        let published = &self.handle.applied.missing_secrets;
-        let before = published.swap(Arc::new(warnings.clone()));
+        let applied = self.handle.applied();
+        let before = applied.replace_missing_secrets(Arc::new(warnings.clone()));
         for warning in warnings.iter().filter(|warning| !before.contains(warning)) {
             tracing::warn!(event = "config_warning", "{}", warning.for_log());
         }

@@ -1,7 +1,6 @@
 //! Executes the node's outputs.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use base::{Duration, Slot};
 use health::{ApiItem, Batch, Cause, CheckResult, Event, Input, ItemId, Output, Write};
@@ -33,9 +32,9 @@ impl Driver {
                 if !self.is_leaving
                     && let Some(cluster_view) = view.cluster_view()
                 {
-                    self.handle.ready.store(cluster_view.is_ready, Relaxed);
+                    self.handle.set_ready(cluster_view.is_ready);
                 }
-                self.handle.view.store(view);
+                self.handle.publish_view(view);
             }
             Output::Send(to, way, bytes) => {
                 // The transport is already closed during shutdown.
@@ -46,12 +45,12 @@ impl Driver {
             Output::Log(log_event) => notices::log(&log_event),
             Output::Alert(message) => self.alert(message),
             Output::Connect(dial) => self.test_connection(*dial),
-            Output::Paths(paths) => self.handle.paths.store(Arc::new(paths)),
+            Output::Paths(paths) => self.handle.publish_paths(Arc::new(paths)),
             Output::Heartbeat(check, outcome) => {
                 self.complete_locally(check, *outcome, Duration::ZERO)
             }
             Output::Warned(target, warnings) => self.handle.set_warnings(target, warnings),
-            Output::AlertStatus(board) => self.handle.board.store(board),
+            Output::AlertStatus(alert_status) => self.handle.publish_alert_status(alert_status),
             Output::Refused { name, at } => {
                 self.exit_reason
                     .get_or_insert(ExitReason::Refused { name, at });
@@ -65,11 +64,11 @@ impl Driver {
                 self.history.recorder.transition(&event);
             }
             Output::Overall(slot, result) => {
-                self.record_check(slot, self.handle.clock.wall(), result, Duration::ZERO);
+                self.record_check(slot, self.handle.clock().wall(), result, Duration::ZERO);
             }
             Output::RestoredEvents(version, events) => {
                 self.handle
-                    .events
+                    .events()
                     .restore(version.origin, version.seq, events)
             }
             Output::Define(slot, definition, source) => {
@@ -83,12 +82,12 @@ impl Driver {
             Output::Undefine(slot) => {
                 self.history.recorder.undefine(slot);
                 self.undefine(slot);
-                self.handle.statistics.forget(slot);
+                self.handle.statistics().forget(slot);
                 self.workers.forget(slot);
             }
             Output::Answer(request, answer) => self.reply(request, answer),
             Output::RecentResultsWanted(query, slot) => {
-                let results = self.handle.statistics.results(slot);
+                let results = self.handle.statistics().results(slot);
                 self.feed(Input::RecentResults(query, Box::new(results)));
             }
             Output::StatsResponse(request, result) => {
@@ -99,11 +98,11 @@ impl Driver {
             // Each `receive` handles the message and returns `true` if it is of its own kind.
             Output::Posted(from, bytes) if latency::receive(&self.handle, &from, &bytes) => {}
             Output::Posted(from, bytes) if links::receive(&self.handle, &from, &bytes) => {}
-            Output::Posted(from, bytes) => self.handle.history.receive(from, bytes),
+            Output::Posted(from, bytes) => self.handle.history().receive(from, bytes),
             Output::Loaded(diff) => {
                 // A clustered node is ready only once it has also caught up with its peers.
                 if self.cluster.is_none() && !self.is_leaving {
-                    self.handle.ready.store(true, Relaxed);
+                    self.handle.set_ready(true);
                 }
                 self.loaded(*diff);
             }
@@ -122,7 +121,7 @@ impl Driver {
             writes: writes.len(),
         });
         self.unsynced_since
-            .get_or_insert_with(|| self.handle.clock.now());
+            .get_or_insert_with(|| self.handle.clock().now());
 
         self.disk.write(batch, writes);
         // A client may be waiting for this write.
@@ -134,12 +133,12 @@ impl Driver {
     /// Counts, logs, records and publishes a target's change of state.
     fn publish_event(&mut self, event: Event) {
         self.handle
-            .meters
+            .meters()
             .transitions_to(event.transition.to)
             .add(1);
         notices::transition(&event);
         self.history.recorder.transition(&event);
-        self.handle.events.push(event);
+        self.handle.events().push(event);
     }
 
     /// Publishes a change to an item from the API. `None` means that it was deleted.
@@ -150,13 +149,13 @@ impl Driver {
             self.sections.invalidate();
         }
 
-        let items = self.handle.items.load().with(id, item);
-        self.handle.items.store(items.into());
+        let items = self.handle.items().with(id, item);
+        self.handle.publish_items(items.into());
     }
 
     /// Records the current result, as the node has judged it, in the statistics and the history.
     fn judged(&mut self, slot: Slot, result: CheckResult) {
-        self.handle.meters.judged(result);
+        self.handle.meters().judged(result);
         let finished = self
             .current_result
             .as_ref()
@@ -164,11 +163,11 @@ impl Driver {
 
         let at = finished.finished;
         let outcome = &finished.outcome;
-        let wall = self.handle.clock.wall_at(at);
+        let wall = self.handle.clock().wall_at(at);
         // A result that arrives after a stall is as old as its check.
         let checked = at.min(finished.started + finished.timeout);
         self.handle
-            .statistics
+            .statistics()
             .record(slot, checked, wall, result, outcome);
 
         let took = outcome.phases.total();

@@ -66,7 +66,7 @@ impl Driver {
             old.name == definition.name && old.probe == definition.probe
         });
         if !is_same_probe {
-            self.handle.statistics.clear(slot);
+            self.handle.statistics().clear(slot);
         }
         self.workers.forget(slot);
 
@@ -91,7 +91,7 @@ impl Driver {
         for check in self.held_checks.remove(&slot).unwrap_or_default() {
             self.probe(check);
         }
-        self.handle.liveness.count();
+        self.handle.liveness_monitor().count();
     }
 
     /// Removes a target. Its held checks end as inconclusive.
@@ -155,7 +155,7 @@ impl Driver {
 
     /// Completes a check in this turn, without a worker.
     pub(super) fn complete_locally(&mut self, check: Check, outcome: Outcome, timeout: Duration) {
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         self.completed_locally.push(Finished {
             check,
             started: now,

@@ -91,7 +91,7 @@ impl FileRead {
     /// Why a valid config cannot take effect: a member is too old for it, or its names conflict
     /// with those in effect. A forced reload overrides only the latter.
     fn obstacle(&self, config: &Config) -> Option<String> {
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         if let Err(error) = compat::require_config(&view, config) {
             return Some(error);
         }
@@ -119,7 +119,7 @@ impl Driver {
     /// Reads the config file on a separate thread, so that a large file delays no check.
     pub(super) fn reload(&mut self, cause: Cause) {
         if cause != Cause::Wanted {
-            self.handle.supervisor.reloads();
+            self.handle.supervisor().reloads();
         }
         self.cause = Some(strongest(self.cause, cause));
 
@@ -138,7 +138,7 @@ impl Driver {
     /// Completes a reload at once, with the built-in config in place of a file.
     fn reload_without_file(&mut self, cause: Cause) {
         let is_admin = true;
-        if let Some(instructions) = self.handle.config_source.instructions(is_admin)
+        if let Some(instructions) = self.handle.config_source().instructions(is_admin)
             && cause != Cause::Wanted
         {
             tracing::warn!(event = "reload_without_config", "{instructions}");
@@ -170,8 +170,8 @@ impl Driver {
             tracing::error!(event = "config_reload_failed", %error, "cannot start a thread to reload the config");
             self.is_reading = false;
             self.has_reload_failed = true;
-            self.handle.meters.reload_ok.set(0);
-            self.handle.supervisor.has_reloaded();
+            self.handle.meters().reload_ok.set(0);
+            self.handle.supervisor().has_reloaded();
             self.report_load(&[unread]);
         }
     }
@@ -188,7 +188,7 @@ impl Driver {
 
         let cause = self.cause.take().unwrap_or_default();
         let Some(outcome) = outcome else {
-            return self.handle.supervisor.has_reloaded();
+            return self.handle.supervisor().has_reloaded();
         };
         if cause == Cause::Wanted {
             if let Ok(read) = outcome {
@@ -223,7 +223,7 @@ impl Driver {
         self.load_sections(LocalFile::of(&config));
         self.rekey(config.cluster.keyring);
         if self.config_path.is_some() {
-            self.handle.settings.store(Arc::new(settings));
+            self.handle.publish_settings(Arc::new(settings));
             self.guard = guard(&self.handle);
             self.apply_node_settings();
         }
@@ -246,8 +246,8 @@ impl Driver {
             "the config was not reloaded; the previous config stays in effect"
         );
 
-        self.handle.meters.reload_ok.set(0);
-        self.handle.supervisor.has_reloaded();
+        self.handle.meters().reload_ok.set(0);
+        self.handle.supervisor().has_reloaded();
         self.report_load(errors);
         for reply in self.reloading.drain(..) {
             let _ = reply.send(Err(errors.to_vec()));
@@ -258,8 +258,8 @@ impl Driver {
     pub(super) fn load(&mut self, file: File, clients: Vec<ReloadReply>, logged: Option<Load>) {
         let count = file.targets.as_ref().map_or(0, health::Targets::count);
         self.handle
-            .liveness
-            .extend_deadline(self.handle.clock.now(), count);
+            .liveness_monitor()
+            .extend_deadline(self.handle.clock().now(), count);
         self.loads.push_back(PendingLoad { clients, logged });
         self.feed(Input::Load(file));
     }
@@ -275,8 +275,11 @@ impl Driver {
         if self.config_path.is_none() {
             return;
         }
-        let keys = self.fixed.pending(&self.handle.identity, config).join(", ");
-        let meter = &self.handle.meters.restart_required;
+        let keys = self
+            .fixed
+            .pending(self.handle.identity(), config)
+            .join(", ");
+        let meter = &self.handle.meters().restart_required;
         meter.set(u64::from(!keys.is_empty()));
         if !keys.is_empty() {
             tracing::warn!(
@@ -314,14 +317,14 @@ impl Driver {
         self.report_missing_secrets();
         diff.sections = self.sections.changes();
 
-        let meters = &self.handle.meters;
+        let meters = self.handle.meters();
         meters.reload_ok.set(u64::from(!self.has_reload_failed));
         if self.loads.is_empty() {
-            self.handle.supervisor.has_reloaded();
+            self.handle.supervisor().has_reloaded();
         }
         meters
             .reloaded_at
-            .set(u64::try_from(self.handle.clock.wall().0 / 1_000).unwrap_or(0));
+            .set(u64::try_from(self.handle.clock().wall().0 / 1_000).unwrap_or(0));
 
         log_diff(&diff);
         self.respond(diff, clients, logged);
@@ -336,7 +339,7 @@ impl Driver {
         let standalone_zone = self
             .cluster
             .is_none()
-            .then(|| Arc::clone(&self.handle.identity.zone));
+            .then(|| Arc::clone(&self.handle.identity().zone));
 
         let respond = move || {
             if let Some(zone) = standalone_zone {

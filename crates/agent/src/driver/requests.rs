@@ -138,7 +138,10 @@ impl Driver {
     pub(super) fn reply(&mut self, request: Request, answer: Answer) {
         // The write may not be on disk. Dropping the reply signals to the client that it is unconfirmed.
         let is_failing = self.disk.state().is_failing.load(Relaxed);
-        self.handle.meters.store_failing.set(u64::from(is_failing));
+        self.handle
+            .meters()
+            .store_failing
+            .set(u64::from(is_failing));
         if is_failing {
             self.waiting.remove(&request);
             return;

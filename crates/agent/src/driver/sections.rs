@@ -293,15 +293,15 @@ impl Sections {
 
     /// This node's action for each item; `None` until all are resolved.
     fn assign(&self, handle: &NodeHandle, is_member: bool) -> Option<Assignment> {
-        let settings = handle.settings.load();
+        let settings = handle.settings();
         let machine = Machine {
-            node: Arc::clone(&handle.identity.name),
+            node: Arc::clone(&handle.identity().name),
             is_member,
             daemons: settings.daemons.clone(),
         };
 
         let mut all = Assignment::default();
-        let stored = handle.items.load();
+        let stored = handle.items();
         let in_effect = self
             .all()
             .filter(|(kind, _, item)| !self.yields(kind, item, &stored));
@@ -312,7 +312,7 @@ impl Sections {
                 section,
                 item,
                 &machine,
-                &handle.identity.zone,
+                &handle.identity().zone,
             )?;
         }
 
@@ -450,7 +450,7 @@ impl Driver {
     }
 
     fn publish_running(&self) {
-        self.handle.applied.running.store(Arc::new(Running {
+        self.handle.applied().publish_running(Arc::new(Running {
             file: Arc::clone(&self.sections.local.file),
             has_file: self.config_path.is_some(),
             fixed: self.fixed.clone(),
@@ -461,14 +461,14 @@ impl Driver {
 
     /// Passes changed sections on to alerting and discovery.
     pub(super) fn apply_sections(&mut self) {
-        let published = self.handle.applied.running.load().targets_written;
+        let published = self.handle.applied().running().targets_written;
         if self.sections.is_changed || published != self.node.targets_written() {
             self.publish_running();
         }
 
         let sections = &mut self.sections;
-        let applied = &self.handle.applied;
-        sections.resolve(self.handle.clock.now());
+        let applied = self.handle.applied();
+        sections.resolve(self.handle.clock().now());
         if sections.unreadable != *applied.unreadable() {
             sections.unreadable.clone_from(&applied.unreadable());
             sections.is_changed = true;
@@ -489,15 +489,15 @@ impl Driver {
 
     /// Publishes what this node does with each item, and informs alerting and the node.
     fn apply_assignment(&mut self, assignment: Assignment) {
-        let applied = &self.handle.applied;
+        let applied = self.handle.applied();
         for ((section, name), now) in &assignment.items {
             let before = applied.get(section, name);
-            let source = &self.handle.config_source;
+            let source = self.handle.config_source();
             log_availability(source, section, name, before, now);
         }
-        applied.items.store(Arc::new(assignment.items));
-        if **applied.lists.load() != assignment.lists {
-            applied.lists.store(Arc::new(assignment.lists));
+        applied.publish_items(Arc::new(assignment.items));
+        if **applied.lists() != assignment.lists {
+            applied.publish_lists(Arc::new(assignment.lists));
         }
 
         self.take_alerting(assignment.alerting, assignment.elsewhere);

@@ -21,17 +21,17 @@ impl Driver {
 
         self.history.is_due = true;
         self.hand_over();
-        self.handle.history.stop();
+        self.handle.history().stop();
 
         if let Some(transport) = self.cluster.take() {
             // Give the leave message time to go out.
             transport.close(Duration::from_millis(300));
         }
 
-        let end = self.handle.clock.now() + FLUSH;
+        let end = self.handle.clock().now() + FLUSH;
         while self.synced < self.last_batch || self.node.is_notifying() {
             self.disk.expedite();
-            match messages.recv_timeout(end.since(self.handle.clock.now())) {
+            match messages.recv_timeout(end.since(self.handle.clock().now())) {
                 Ok(Message::Persisted(batch)) => {
                     self.synced = batch;
                     self.feed(Input::Persisted(batch));

@@ -140,7 +140,7 @@ impl Driver {
 
     fn report_unreadable_records(&self) {
         let unreadable = self.node.totals().unreadable;
-        self.handle.meters.store_unreadable.set(unreadable);
+        self.handle.meters().store_unreadable.set(unreadable);
         if unreadable > 0 {
             tracing::warn!(
                 target: LOG_TARGET,

@@ -26,7 +26,7 @@ impl Driver {
     }
 
     fn sinks_too_new(&self) -> Option<String> {
-        let running = self.handle.applied.running.load();
+        let running = self.handle.applied().running();
         let sinks = &running.sections.get(ALERTS)?.items;
         compat::require_sinks(self.node.view(), sinks).err()
     }
@@ -34,7 +34,7 @@ impl Driver {
     /// Reports such features if they exist anyway: after a downgrade, or from the file at startup.
     pub(super) fn report_too_new(&mut self) {
         let older = || compat::lacking(self.node.view(), Feature::Target(health::WIRE)).next();
-        if self.handle.clock.now() < self.too_new_at || older().is_none() {
+        if self.handle.clock().now() < self.too_new_at || older().is_none() {
             return;
         }
 
@@ -61,7 +61,7 @@ impl Driver {
     }
 
     pub(super) fn log_too_new(&mut self, error: &str) {
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         if now >= self.too_new_at {
             self.too_new_at = now + LOG_EVERY;
             tracing::error!(event = "member_too_old", "{error}");

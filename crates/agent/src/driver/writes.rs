@@ -24,7 +24,7 @@ impl Driver {
     pub(super) fn persisted(&mut self, batch: Batch) {
         self.synced = self.synced.max(batch);
         let has_unsynced = self.synced < self.last_batch;
-        self.unsynced_since = has_unsynced.then(|| self.handle.clock.now());
+        self.unsynced_since = has_unsynced.then(|| self.handle.clock().now());
     }
 
     /// Whether the disk has a batch that the node has not been informed of.
@@ -55,7 +55,7 @@ impl Driver {
 
     /// Treats the writes of a hanging disk as done, so that it cannot hide outages from readers.
     pub(super) fn check_disk(&mut self) {
-        let now = self.handle.clock.now();
+        let now = self.handle.clock().now();
         let previous_check = std::mem::replace(&mut self.disk_checked_at, now);
         if now.since(previous_check) > DISK_TIMEOUT {
             // This thread was busy, so the disk's confirmation may be waiting in its queue.

@@ -10,6 +10,7 @@ use discovery::config::{Discovery, FOUND_BY};
 use health::{Definition, Private};
 use notify::{MaintenanceWindow, SinkConfig};
 
+use super::Loaded;
 use super::bulletins::Subscriptions;
 use super::deliveries::Deliveries;
 use super::running::Running;
@@ -20,19 +21,15 @@ type ItemKey = (Arc<str>, Arc<str>);
 /// The state that the driver shares with discovery and the API.
 #[derive(Debug, Default)]
 pub struct Applied {
-    pub items: ArcSwap<BTreeMap<ItemKey, Availability>>,
-    pub(crate) lists: ArcSwap<Lists>,
-    pub windows: ArcSwap<Vec<MaintenanceWindow>>,
-    /// The sinks that this node can use.
-    pub sinks: ArcSwap<Vec<SinkConfig>>,
-    /// `None` until the sections have been applied.
-    pub subscriptions: ArcSwapOption<Subscriptions>,
-    pub running: ArcSwap<Running>,
-    /// The warnings about the config file that was loaded last.
-    pub config_warnings: ArcSwap<Vec<Private>>,
-    /// The warnings about the items of files that yield to those of the API.
-    pub(crate) missing_secrets: ArcSwap<Vec<Private>>,
-    pub deliveries: Deliveries,
+    items: ArcSwap<BTreeMap<ItemKey, Availability>>,
+    lists: ArcSwap<Lists>,
+    windows: ArcSwap<Vec<MaintenanceWindow>>,
+    sinks: ArcSwap<Vec<SinkConfig>>,
+    subscriptions: ArcSwapOption<Subscriptions>,
+    running: ArcSwap<Running>,
+    config_warnings: ArcSwap<Vec<Private>>,
+    missing_secrets: ArcSwap<Vec<Private>>,
+    deliveries: Deliveries,
     unreadable: Mutex<BTreeMap<Arc<str>, String>>,
     list_errors: Mutex<BTreeMap<Arc<str>, Option<String>>>,
 }
@@ -65,11 +62,115 @@ pub fn found_by(definition: &Definition) -> Option<&str> {
 }
 
 impl Applied {
+    /// Returns which nodes can use each item.
+    pub fn items(&self) -> Loaded<BTreeMap<ItemKey, Availability>> {
+        self.items.load()
+    }
+
+    /// Replaces the availability of all items.
+    pub(crate) fn publish_items(&self, items: Arc<BTreeMap<ItemKey, Availability>>) {
+        self.items.store(items);
+    }
+
+    /// Returns the discovery sources in effect.
+    pub(crate) fn lists(&self) -> Loaded<Lists> {
+        self.lists.load()
+    }
+
+    /// Like [`Self::lists`], for a value that is kept.
+    pub(crate) fn lists_owned(&self) -> Arc<Lists> {
+        self.lists.load_full()
+    }
+
+    /// Replaces the discovery sources.
+    pub(crate) fn publish_lists(&self, lists: Arc<Lists>) {
+        self.lists.store(lists);
+    }
+
+    /// Returns the maintenance windows in effect.
+    pub fn windows(&self) -> Loaded<Vec<MaintenanceWindow>> {
+        self.windows.load()
+    }
+
+    /// Like [`Self::windows`], for a value that is kept.
+    pub fn windows_owned(&self) -> Arc<Vec<MaintenanceWindow>> {
+        self.windows.load_full()
+    }
+
+    /// Replaces the maintenance windows.
+    pub(crate) fn publish_windows(&self, windows: Arc<Vec<MaintenanceWindow>>) {
+        self.windows.store(windows);
+    }
+
+    /// Returns the sinks that this node can use.
+    pub fn sinks(&self) -> Loaded<Vec<SinkConfig>> {
+        self.sinks.load()
+    }
+
+    /// Like [`Self::sinks`], for a value that is kept.
+    pub(crate) fn sinks_owned(&self) -> Arc<Vec<SinkConfig>> {
+        self.sinks.load_full()
+    }
+
+    /// Replaces the usable sinks.
+    pub(crate) fn publish_sinks(&self, sinks: Arc<Vec<SinkConfig>>) {
+        self.sinks.store(sinks);
+    }
+
+    /// Returns the config that the node runs with.
+    pub fn running(&self) -> Loaded<Running> {
+        self.running.load()
+    }
+
+    /// Like [`Self::running`], for a value that is kept.
+    pub fn running_owned(&self) -> Arc<Running> {
+        self.running.load_full()
+    }
+
+    /// Replaces the running config.
+    pub(crate) fn publish_running(&self, running: Arc<Running>) {
+        self.running.store(running);
+    }
+
+    /// Returns the warnings about the config file that was loaded last.
+    pub(super) fn config_warnings(&self) -> Loaded<Vec<Private>> {
+        self.config_warnings.load()
+    }
+
+    /// Replaces the warnings about the config file.
+    pub(super) fn publish_config_warnings(&self, config_warnings: Arc<Vec<Private>>) {
+        self.config_warnings.store(config_warnings);
+    }
+
+    /// Returns the warnings about the items of files that yield to those of the API.
+    pub(super) fn missing_secrets(&self) -> Loaded<Vec<Private>> {
+        self.missing_secrets.load()
+    }
+
+    /// Replaces the warnings about missing secrets, and returns the previous ones.
+    pub(crate) fn replace_missing_secrets(&self, warnings: Arc<Vec<Private>>) -> Arc<Vec<Private>> {
+        self.missing_secrets.swap(warnings)
+    }
+
+    /// Returns when this node applied each subscription, or `None` until the sections have been
+    /// applied.
+    pub fn subscriptions(&self) -> Option<Arc<Subscriptions>> {
+        self.subscriptions.load_full()
+    }
+
+    /// Replaces the subscriptions.
+    pub(super) fn publish_subscriptions(&self, subscriptions: Arc<Subscriptions>) {
+        self.subscriptions.store(Some(subscriptions));
+    }
+
+    /// Returns this node's attempts to deliver to each sink.
+    pub const fn deliveries(&self) -> &Deliveries {
+        &self.deliveries
+    }
+
+    /// Returns which nodes can use one item.
     pub fn get(&self, section: &str, name: &str) -> Option<Availability> {
-        self.items
-            .load()
-            .get(&(section.into(), name.into()))
-            .cloned()
+        self.items().get(&(section.into(), name.into())).cloned()
     }
 
     /// For each list that discovery has considered: why this node, which is responsible for it,

@@ -51,7 +51,7 @@ impl Subscriber {
 impl NodeHandle {
     /// Notes the exact start of new subscriptions, which separates the backlog from the news.
     pub(crate) fn note_subscriptions(&self) {
-        let before = self.applied.subscriptions.load_full();
+        let before = self.applied.subscriptions();
         let mut all = Subscriptions::new();
         for page in self.pages() {
             for sink in &page.notify {
@@ -62,19 +62,19 @@ impl NodeHandle {
                 all.insert(subscriber, began.unwrap_or_else(|| self.clock.wall()));
             }
         }
-        self.applied.subscriptions.store(Some(Arc::new(all)));
+        self.applied.publish_subscriptions(Arc::new(all));
     }
 
     /// The stored record of a subscriber.
     pub fn bulletin_record(&self, subscriber: &Subscriber) -> Option<Record> {
-        let items = self.items.load();
+        let items = self.items();
         let text = items.get(SECTION, &subscriber.item())?.settings.as_str()?;
         Record::decode(&STANDARD.decode(text).ok()?).ok()
     }
 
     /// The records of the pages that notify a sink.
     pub fn bulletin_records(&self, sink: &str) -> Vec<Record> {
-        let all = self.applied.subscriptions.load_full().unwrap_or_default();
+        let all = self.applied.subscriptions().unwrap_or_default();
         let own = all.keys().filter(|it| *it.sink == *sink);
         own.filter_map(|it| self.bulletin_record(it)).collect()
     }
@@ -102,7 +102,7 @@ impl NodeHandle {
         bulletin: &Bulletin,
         reached: Vec<u64>,
     ) -> Answer {
-        let sinks = self.applied.sinks.load_full();
+        let sinks = self.applied.sinks_owned();
         let Some(way) = sinks.iter().find(|it| it.sink.name == subscriber.sink) else {
             return Answer::Refused("the sink is no longer configured".into());
         };

@@ -220,7 +220,7 @@ impl NodeHandle {
 
     /// Replaces the version of the newest entry of a subject, and does not wait.
     pub(crate) fn queue_version(&self, subject: Subject, version: &Value) {
-        let items = self.items.load();
+        let items = self.items();
         let version = version.to_string();
         let latest = items.latest_change(subject);
         if let Some(latest) = latest.filter(|it| items.version(it.id) != Some(&version)) {
@@ -247,7 +247,7 @@ impl NodeHandle {
         entry: LoggedChange,
         version: Option<&Value>,
     ) -> Vec<Write> {
-        let items = self.items.load();
+        let items = self.items();
         let at = self.clock.wall();
 
         // The entries of one subject stay in order, whatever the clocks of their nodes say.

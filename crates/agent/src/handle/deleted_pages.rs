@@ -29,8 +29,8 @@ pub(crate) fn writes(
     handle: &NodeHandle,
     is_deleted: impl Fn(&str) -> bool,
 ) -> Vec<(ItemId, Option<Arc<ApiItem>>)> {
-    let view = handle.view.load();
-    let items = handle.items.load();
+    let view = handle.view();
+    let items = handle.items();
     let mut deleted = BTreeSet::new();
     for notice in view.notices.iter() {
         let pages = notice.pages().iter().filter(|page| is_deleted(page));
@@ -45,8 +45,8 @@ pub(crate) fn writes(
         let ids = Vec::from_iter(own.map(|it| Value::from(&*it.id)));
         let item = (!ids.is_empty()).then(|| ApiItem {
             content: Value::from(ids).to_string().into_bytes().into(),
-            by: Arc::clone(&handle.identity.name),
-            at: handle.clock.wall(),
+            by: Arc::clone(&handle.identity().name),
+            at: handle.clock().wall(),
         });
         let section = SECTION.into();
         let name = Arc::clone(page);

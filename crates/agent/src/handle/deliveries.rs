@@ -59,11 +59,11 @@ pub(crate) fn result_of(answer: &Answer) -> (&'static str, Option<&Arc<str>>) {
 impl NodeHandle {
     /// Whether any sink receives alerts. One that only serves a status page does not.
     pub fn has_sink_for_alerts(&self) -> bool {
-        let board = self.board.load();
-        let usable = self.applied.sinks.load();
+        let alert_status = self.alert_status();
+        let usable = self.applied.sinks();
         let without = usable.iter().map(|it| &it.sink);
         let without = without.filter(|it| !it.subscriptions.has_alerts());
-        (board.sinks.iter()).any(|sink| without.clone().all(|it| it.name != sink.name))
+        (alert_status.sinks.iter()).any(|sink| without.clone().all(|it| it.name != sink.name))
     }
 
     /// The sender of a notification that is sent now.
@@ -77,6 +77,6 @@ impl NodeHandle {
 
     /// The address rules for sinks from the API.
     pub fn sink_guard(&self) -> Guard {
-        Guard::opening(self.settings.load().allow_targets.clone())
+        Guard::opening(self.settings().allow_targets.clone())
     }
 }

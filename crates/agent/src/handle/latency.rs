@@ -75,14 +75,14 @@ fn key(name: &str) -> u64 {
 }
 
 fn measured_here(handle: &NodeHandle, row: &Row) -> Option<Duration> {
-    Some(handle.statistics.last(row.slot)?.latency)
+    Some(handle.statistics().last(row.slot)?.latency)
 }
 
 /// The last latency of `row` that this node knows. With `each`, that of the slowest fresh zone.
 pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
     if row.is_overall() {
-        let view = handle.view.load();
-        let now = handle.clock.now();
+        let view = handle.view();
+        let now = handle.clock().now();
         let zones = view.zone_rows(row).map(|(_, row)| row);
         let fresh = zones.filter(|row| !handle.is_stale(row, now));
         return fresh.filter_map(|row| last_known(handle, row)).max();
@@ -104,13 +104,13 @@ pub fn last_known(handle: &NodeHandle, row: &Row) -> Option<Duration> {
 /// The last results of `row` that this node knows. With `each`, those of its fresh zones combined.
 pub fn recent(handle: &NodeHandle, row: &Row) -> Recent {
     if row.is_overall() {
-        let view = handle.view.load();
-        let now = handle.clock.now();
+        let view = handle.view();
+        let now = handle.clock().now();
         let zones = view.zone_rows(row).map(|(_, row)| row);
         let fresh = zones.filter(|row| !handle.is_stale(row, now));
         return fresh.fold(Recent::default(), |all, row| all.merge(recent(handle, row)));
     }
-    let records = handle.statistics.recent(row.slot);
+    let records = handle.statistics().recent(row.slot);
     if !records.is_empty() {
         return Recent::of(&records);
     }
@@ -133,7 +133,7 @@ pub fn expiry(handle: &NodeHandle, row: &Row) -> Option<Expiry> {
             _ => Expiry::certificate(at),
         })
     };
-    handle.statistics.expiry(row.slot).or_else(cached)
+    handle.statistics().expiry(row.slot).or_else(cached)
 }
 
 /// Updates the latencies of `rows` from their owners, waiting for at most `timeout`.
@@ -153,7 +153,7 @@ pub async fn refresh(handle: &NodeHandle, view: &View, rows: &[&Row], timeout: D
 
     let deadline = Instant::now() + timeout;
     let mut retry_at = Instant::now();
-    let began = handle.clock.now();
+    let began = handle.clock().now();
     loop {
         let updated = handle.latencies.updated.notified();
         let mut missing = missing(handle, view, &probed, began);
@@ -202,7 +202,7 @@ fn missing<'a>(
         // the order.
         let nodes = 1 + usize::from(entry.micros.is_none());
         for (rank, node) in view.owners(row.slot).take(nodes).enumerate() {
-            if *node != handle.identity.name && entry.expires[rank] <= now {
+            if *node != handle.identity().name && entry.expires[rank] <= now {
                 missing.entry((node, rank)).or_default().push(row.name());
             }
         }
@@ -253,7 +253,7 @@ fn respond(
     mut rest: Reader<'_>,
 ) -> Result<(), DecodeError> {
     let wants_results = matches!(rest.field()?, Some((RESULTS, _)));
-    let view = handle.view.load();
+    let view = handle.view();
     let mut entries = Writer::new();
     let mut expiries = Writer::new();
     let mut results = Writer::new();
@@ -265,7 +265,8 @@ fn respond(
         let reading = row.map(|row| handle.reading(row)).unwrap_or_default();
         if wants_results {
             let row = row.filter(|_| reading.last.is_some());
-            results.number(row.map_or(0, |row| Recent::of(&handle.statistics.recent(row.slot)).0));
+            results
+                .number(row.map_or(0, |row| Recent::of(&handle.statistics().recent(row.slot)).0));
         }
 
         let latency = reading.last.map(|last| last.latency);
@@ -308,12 +309,12 @@ fn store(
     }
 
     let rank = usize::from(response.number()? > 0);
-    let expires = handle.clock.now() + MAX_AGE;
+    let expires = handle.clock().now() + MAX_AGE;
     let mut cache = handle.latencies.lock();
     cache.timed_out.remove(from);
 
     // This bounds the entries of deleted targets.
-    let view = handle.view.load();
+    let view = handle.view();
     if cache.entries.len() > (view.len() + view.zone_checks(None).len()) * 2 + 1_000 {
         cache.entries.clear();
         cache.expiries.clear();
@@ -340,7 +341,7 @@ fn store(
         entry.expires[rank] = if entry.micros.is_some() {
             expires
         } else {
-            handle.clock.now()
+            handle.clock().now()
         };
     }
 

@@ -50,7 +50,7 @@ impl MemberLink {
             return None;
         }
 
-        let link = handle.meters.traffic.link(member_view.address)?;
+        let link = handle.meters().traffic.link(member_view.address)?;
         let via = match link.route {
             Route::Relay(address) => {
                 let mut members = cluster_view.members.iter();
@@ -136,7 +136,7 @@ pub async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Re
         let _ = tokio::time::timeout(TIMEOUT, responses).await;
     }
     let mut cache = links.lock();
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     cache.reports.retain(|_, (at, _)| now.since(*at) < MAX_AGE);
     let reports = cache.reports.iter();
     let reports = reports.map(|(pair, (_, reach))| (pair.clone(), reach.clone()));
@@ -148,7 +148,7 @@ pub async fn all(handle: &NodeHandle, cluster: &ClusterView) -> HashMap<Pair, Re
 /// Returns `false` if the last round of requests is recent.
 fn request(handle: &NodeHandle, cluster: &ClusterView) -> bool {
     let mut cache = handle.peer_links.lock();
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     if cache.requested.is_some_and(|at| now.since(at) < INTERVAL) {
         return false;
     }
@@ -173,7 +173,7 @@ pub(crate) fn receive(handle: &NodeHandle, from: &Arc<str>, bytes: &[u8]) -> boo
     let Ok(Some((tag @ (REQUEST | RESPONSE), content))) = Reader::new(bytes).field() else {
         return false;
     };
-    let view = handle.view.load();
+    let view = handle.view();
     match view.cluster_view() {
         Some(cluster) if tag == REQUEST => respond(handle, cluster, from),
         // The links in the rest of a malformed response stay unknown.
@@ -210,7 +210,7 @@ fn store(
     mut r: Reader<'_>,
 ) -> Result<(), DecodeError> {
     let mut cache = handle.peer_links.lock();
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     while !r.is_empty() {
         let name = r.text()?;
         let transport = r.number()?;

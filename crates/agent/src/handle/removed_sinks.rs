@@ -10,8 +10,8 @@ use super::NodeHandle;
 
 /// One warning for each such sink. `config` must not be in effect yet.
 pub(super) fn warnings(handle: &NodeHandle, config: &Config) -> Vec<String> {
-    let running = handle.applied.running.load_full();
-    let items = handle.items.load_full();
+    let running = handle.applied().running_owned();
+    let items = handle.items_owned();
     let stays = |name: &str| {
         let mut sinks = config.shared.items(ALERTS).iter();
         sinks.any(|sink| *sink.name == *name) || items.get(ALERTS, name).is_some()
@@ -22,7 +22,7 @@ pub(super) fn warnings(handle: &NodeHandle, config: &Config) -> Vec<String> {
         .into_iter()
         .flat_map(|it| &it.items);
     let removed = Vec::from_iter(current.map(|sink| &sink.name).filter(|name| !stays(name)));
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     // A member's file without sinks usually leaves them to other files.
     let is_left_to_others = config.alerting.sinks.is_empty() && view.cluster_view().is_some();
     if removed.is_empty() || is_left_to_others {

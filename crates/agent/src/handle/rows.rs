@@ -19,12 +19,12 @@ impl NodeHandle {
     #[must_use]
     pub fn checked_at(&self, row: &Row, now: Time) -> Option<Time> {
         if !self.is_checked_here(row) {
-            return self.view.load().freshness(row, now)?.checked;
+            return self.view().freshness(row, now)?.checked;
         }
         if !row.is_overall() {
             return self.statistics.checked_at(row.slot);
         }
-        let view = self.view.load();
+        let view = self.view();
         let zones = view.zone_rows(row);
         zones.filter_map(|(_, row)| self.checked_at(row, now)).max()
     }
@@ -42,20 +42,20 @@ impl NodeHandle {
     /// Whether this node owns `row`. Only the owner's statistics describe the target.
     #[must_use]
     pub fn is_checked_here(&self, row: &Row) -> bool {
-        Recency::new(&self.view.load(), self, Time::ZERO).is_checked_here(row)
+        Recency::new(&self.view(), self, Time::ZERO).is_checked_here(row)
     }
 
     /// Whether an active maintenance window covers `row`.
     #[must_use]
     pub fn is_maintained(&self, row: &Row, now: Wall) -> bool {
-        let board = self.board.load();
-        let windows = board.quiet.windows.iter();
+        let alert_status = self.alert_status();
+        let windows = alert_status.quiet.windows.iter();
         let mut open = windows.filter(|window| window.is_active(now)).peekable();
         if open.peek().is_none() {
             return false;
         }
         // Windows select a per-zone check by the name of its target.
-        let view = self.view.load();
+        let view = self.view();
         let target = row.zone().and_then(|_| view.get(split_zone(row.name()).0));
         let subject = target
             .unwrap_or(row)
@@ -68,26 +68,26 @@ impl NodeHandle {
     /// Whether `row` has no recent result.
     #[must_use]
     pub fn is_stale(&self, row: &Row, now: Time) -> bool {
-        Recency::new(&self.view.load(), self, now).is_stale(row)
+        Recency::new(&self.view(), self, now).is_stale(row)
     }
 
     /// The state to show and to count for `row`, which is `unknown` instead of a stale `up`.
     #[must_use]
     pub fn state(&self, row: &Row, now: Time) -> State {
-        Recency::new(&self.view.load(), self, now).state(row)
+        Recency::new(&self.view(), self, now).state(row)
     }
 
     /// The status of `row` with the state of [`Self::state`].
     #[must_use]
     pub fn status(&self, row: &Row, now: Time) -> Status {
-        Recency::new(&self.view.load(), self, now).status(row)
+        Recency::new(&self.view(), self, now).status(row)
     }
 
     /// Counts the targets of the current view. The cost grows with the changes since the last call.
     #[must_use]
     pub fn overview(&self) -> Overview {
         let mut census = self.census.lock().expect("the lock is not poisoned");
-        census.update(&self.view.load_full(), self, self.clock.now())
+        census.update(&self.view_owned(), self, self.clock.now())
     }
 }
 

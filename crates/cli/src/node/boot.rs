@@ -53,7 +53,7 @@ impl Boot {
         }
         self.handle.report_config_warnings(&self.config);
 
-        let address = self.handle.identity.address;
+        let address = self.handle.identity().address;
         let data_dir = self.options.data_dir();
         let is_first_start = !disk::path_in(&data_dir).exists();
         let (store, records) = disk::open(&data_dir)?;
@@ -63,9 +63,7 @@ impl Boot {
         }
 
         service::edits::import::spool::prepare(&self.handle, &data_dir);
-        self.handle
-            .awaits_peers
-            .store(is_member, std::sync::atomic::Ordering::Relaxed);
+        self.handle.set_awaits_peers(is_member);
         self.runtime
             .spawn(service::reports::compat::keep_converting(Arc::clone(
                 &self.handle,
@@ -90,7 +88,7 @@ impl Boot {
         let file = self.config.take_file(health::Cause::Requested);
         let driver = self.driver(file, (transport, urgent, own), (store, records))?;
         tracing::info!(target: "roundsman_agent::run::boot", event = "node_started",
-            node = &*self.handle.identity.name,
+            node = &*self.handle.identity().name,
             page = format!("{}/", self.handle.page()),
             targets = count,
             data = %data_dir.display(),
@@ -131,7 +129,7 @@ impl Boot {
     }
 
     fn read(&mut self, rest: &DeferredTargets) -> Result<Config, RunError> {
-        let liveness = &self.handle.liveness;
+        let liveness = self.handle.liveness_monitor();
         liveness.expect(rest.targets_expected());
         tracing::info!(
             target: "roundsman_agent::run::boot", event = "config_loading",
@@ -157,7 +155,7 @@ impl Boot {
             in_flight_max: limits.in_flight,
             calendar: health::Calendar(config_reader::cron::runs_around),
             patterns: health::alerting::Patterns(notify::pattern_matches),
-            fresh_origin: Origin(entropy(handle.clock)),
+            fresh_origin: Origin(entropy(handle.clock())),
             cluster: self.cluster_config(own),
             probes: probes::PROBE_KINDS,
             release: env!("CARGO_PKG_VERSION"),
@@ -170,7 +168,7 @@ impl Boot {
         let from_disk = queue.clone();
         let sink = move |finished| drop(to_driver.send(Message::Finished(finished)));
         let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-        let workers = Workers::start(cores, &shared, handle.clock, limits.idle, sink)
+        let workers = Workers::start(cores, &shared, handle.clock(), limits.idle, sink)
             .map_err(cannot_start("the probe workers"))?;
         let disk = Disk::start(store, move |batch| {
             drop(from_disk.send(Message::Persisted(batch)))
@@ -194,19 +192,19 @@ impl Boot {
         agent::discover::start(handle).map_err(cannot_start("the discovery thread"))?;
 
         let to_driver = queue.clone();
-        let seed = entropy(handle.clock);
+        let seed = entropy(handle.clock());
         // A message that a full queue drops is repeated in the next period or by the requester.
         let post = move |to, bytes| drop(to_driver.try_send(Message::Post(to, bytes)));
         let data_dir = self.options.data_dir();
         let context: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
-        let history = &handle.history;
+        let history = handle.history();
         // Every target's first result causes an event.
         let has_run = records
             .iter()
             .any(|it| matches!(it.key, health::Key::Event(_)));
         let started = history.start(
             (&data_dir, has_run),
-            handle.clock,
+            handle.clock(),
             context,
             (seed, Box::new(post)),
         );
@@ -242,12 +240,12 @@ impl Boot {
     /// The node's cluster settings. Without a cluster address, it runs alone.
     fn cluster_config(&self, own: Option<OwnAddress>) -> ClusterConfig {
         let config = &self.config;
-        let clock = self.handle.clock;
+        let clock = self.handle.clock();
         let join = &config.cluster.join;
         ClusterConfig {
             name: Arc::clone(&config.node.name),
             is_alone: own.is_none(),
-            address: own.map_or(self.handle.identity.address, |own| own.advertised),
+            address: own.map_or(self.handle.identity().address, |own| own.advertised),
             zone: Arc::clone(&config.node.zone),
             weight: u16::try_from(config.node.weight).unwrap_or(u16::MAX),
             join: own.map_or_else(Vec::new, |own| join::known(join, own)),
@@ -304,13 +302,13 @@ fn transport(
         listen: address::listen(listen)?,
         label: config.cluster.label.clone(),
         keyring: config.cluster.keyring.clone(),
-        traffic: Arc::clone(&handle.meters.traffic),
+        traffic: Arc::clone(&handle.meters().traffic),
         has_router: true,
     };
 
     let queue = queue.clone();
     let urgent = Arc::clone(urgent);
-    let clock = handle.clock;
+    let clock = handle.clock();
     let sink = move |arrival: Arrival| {
         if health::packet::is_urgent(&arrival.bytes) {
             urgent.push(clock.now(), arrival);
@@ -334,7 +332,7 @@ fn transport(
 
 /// The only target of a node without a config: its own health endpoint.
 fn self_check(handle: &NodeHandle) -> Arc<Definition> {
-    let address = handle.identity.address;
+    let address = handle.identity().address;
     Arc::new(Definition {
         interval: Duration::from_secs(2),
         timeout: Duration::from_secs(1),

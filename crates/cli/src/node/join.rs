@@ -98,11 +98,7 @@ pub(super) fn start(
                     }
                 });
 
-                let seen = handle
-                    .view
-                    .load()
-                    .cluster_view()
-                    .map(|it| it.seen_of_known().0);
+                let seen = handle.view().cluster_view().map(|it| it.seen_of_known().0);
                 let has_peers = seen.is_some_and(|seen| seen > 1);
                 tokio::time::sleep(if has_peers { with_peers } else { WHILE_ALONE }).await;
             }

@@ -37,7 +37,7 @@ pub(super) async fn watch(
     let mut diagnoses = JoinSet::new();
     loop {
         tokio::time::sleep(UPDATE_EVERY).await;
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let Some(cluster_view) = view.cluster_view() else {
             continue;
         };
@@ -46,7 +46,7 @@ pub(super) async fn watch(
             monitor.diagnosed(address, cause);
         }
 
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let joining = monitor.update(now, &entries.borrow(), &Members::of(cluster_view));
         for address in monitor.due(now) {
             let sender = sender.clone();
@@ -54,7 +54,7 @@ pub(super) async fn watch(
         }
 
         monitor.log(now, &joining);
-        handle.joining.store(Arc::new(joining));
+        handle.publish_joining(Arc::new(joining));
     }
 }
 

@@ -22,7 +22,7 @@ const COPY_TIMEOUT: Duration = Duration::from_mins(5);
 /// A slow start extends its timeout. Watchdog pings depend on the event loop, so that a stalled
 /// node is restarted.
 pub(super) async fn watch(handle: Arc<NodeHandle>) {
-    let supervisor = &handle.supervisor;
+    let supervisor = handle.supervisor();
     if !supervisor.is_connected() {
         return;
     }
@@ -32,9 +32,9 @@ pub(super) async fn watch(handle: Arc<NodeHandle>) {
     let mut running_since = None;
     loop {
         let mut liveness = handle.liveness();
-        if !is_ready && liveness == Liveness::Running && !handle.history.is_ready() {
-            let now = handle.clock.now();
-            let view = handle.view.load();
+        if !is_ready && liveness == Liveness::Running && !handle.history().is_ready() {
+            let now = handle.clock().now();
+            let view = handle.view();
             let has_peers = view
                 .cluster_view()
                 .map(|cluster_view| cluster_view.seen_of_known().0 > 1);
@@ -84,7 +84,7 @@ fn state_message(liveness: Liveness, is_ready: bool) -> String {
 
 /// The one-line status that `systemctl status` shows.
 fn status(handle: &NodeHandle, liveness: Liveness) -> String {
-    if let Some(status) = handle.supervisor.stopping_status() {
+    if let Some(status) = handle.supervisor().stopping_status() {
         return status.to_owned();
     }
     match liveness {
@@ -99,7 +99,7 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
         Liveness::Running => {}
     }
 
-    let view = handle.view.load();
+    let view = handle.view();
     let counts = handle.overview().counts;
     let targets = match counts.total() {
         1 => "1 target".to_owned(),
@@ -113,7 +113,7 @@ fn status(handle: &NodeHandle, liveness: Liveness) -> String {
         let (seen, known) = cluster_view.seen_of_known();
         line += &format!("; {seen} of {known} nodes");
     }
-    if handle.meters.reload_ok.get() == 0 {
+    if handle.meters().reload_ok.get() == 0 {
         line += "; the config file has errors, so the previous config stays in effect";
     }
     line

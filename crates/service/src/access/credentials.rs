@@ -42,20 +42,20 @@ fn allows_generated(declaration: Declaration) -> bool {
 fn is_declared(handle: &NodeHandle, items: &ApiItems, condition: fn(Declaration) -> bool) -> bool {
     let mut others = DECLARATIONS
         .items(items)
-        .filter(|(name, _)| **name != handle.identity.name);
-    handle.view.load().cluster_view().is_some() && others.any(|(_, it)| condition(read(it)))
+        .filter(|(name, _)| **name != handle.identity().name);
+    handle.view().cluster_view().is_some() && others.any(|(_, it)| condition(read(it)))
 }
 
 /// Whether the config of this node or of another member is known to have a credential.
 pub(super) fn are_configured(handle: &NodeHandle, items: &ApiItems) -> bool {
-    handle.settings.load().has_credentials()
+    handle.settings().has_credentials()
         || is_declared(handle, items, |it| it.configured == Some(true))
 }
 
 /// A member that runs an older release, and so may have credentials without declaring them. The declaration
 /// of a newer member may merely be late, which must not end any session.
 fn undeclared(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
-    let view = handle.view.load();
+    let view = handle.view();
     let cluster = view.cluster_view()?;
     let member = lacking(&view, Feature::Declarations).find(|it| {
         let is_starting = it.state == MemberState::Alive && it.is_draining;
@@ -71,7 +71,7 @@ fn is_inherited(items: &ApiItems) -> bool {
 
 /// Why this node refuses its generated token, or `None` if it accepts it.
 pub(super) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'static str> {
-    if !handle.settings.load().allows_generated_token() {
+    if !handle.settings().allows_generated_token() {
         return Some("an API token in the config disables the generated token");
     }
     if is_declared(handle, items, |it| !allows_generated(it)) {
@@ -85,8 +85,8 @@ pub(super) fn why_disabled(handle: &NodeHandle, items: &ApiItems) -> Option<&'st
 
 /// Whether a link or `owner` may be created. Both outlast the start of a member, so that must have declared too.
 pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
-    let view = handle.view.load();
-    let items = handle.items.load();
+    let view = handle.view();
+    let items = handle.items();
     let are_declared = view.cluster_view().is_none_or(|cluster| {
         let mut others = cluster.members.iter().filter(|it| it.name != cluster.me);
         others.all(|it| DECLARATIONS.has(&items, &it.name))
@@ -97,15 +97,15 @@ pub(super) fn allow_owner(handle: &NodeHandle) -> bool {
 /// Updates the declarations, and revokes `owner` if it must not be valid, because older members would accept
 /// it. The next call repeats a write that fails.
 pub(super) async fn reconcile(handle: &NodeHandle) {
-    let items = handle.items.load_full();
-    let name = &*handle.identity.name;
-    let settings = handle.settings.load_full();
+    let items = handle.items_owned();
+    let name = &*handle.identity().name;
+    let settings = handle.settings_owned();
     let configured = settings.has_credentials();
     let allows = settings.allows_generated_token();
     let declared = DECLARATIONS.get(&items, name);
     let is_accurate = declared
         .is_some_and(|it| it.configured == Some(configured) && allows_generated(it) == allows);
-    let me = (handle.view.load().members().iter())
+    let me = (handle.view().members().iter())
         .find(|it| *it.name == *name)
         .cloned();
 
@@ -137,13 +137,13 @@ async fn declare(handle: &NodeHandle, items: &ApiItems, node: &str, declaration:
     if let Some(former) = surplus(handle, items) {
         withdraw(handle, &former).await;
     }
-    let by = &*handle.identity.name;
+    let by = &*handle.identity().name;
     drop(DECLARATIONS.put(handle, node, declaration, by).await);
 }
 
 /// The former member whose declaration makes room, in a cluster whose nodes keep changing their names.
 fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
-    let view = handle.view.load();
+    let view = handle.view();
     let members = &view.cluster_view()?.members;
     let former = DECLARATIONS
         .items(items)
@@ -154,6 +154,6 @@ fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
 
 /// Deletes the declaration of a former member. Returns whether it had one.
 pub async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
-    let exists = DECLARATIONS.has(&handle.items.load(), node);
+    let exists = DECLARATIONS.has(&handle.items(), node);
     exists && DECLARATIONS.delete(handle, node).await.is_ok()
 }

@@ -5,7 +5,6 @@ use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use agent::handle::NodeHandle;
 use agent::telemetry::liveness::Liveness;
@@ -38,7 +37,7 @@ const DECLARE_EVERY: Duration = Duration::from_millis(500);
 const WARN_AFTER: Duration = Duration::from_secs(2);
 
 fn is_missing(handle: &NodeHandle) -> bool {
-    handle.generated_token.get().is_none() && handle.settings.load().allows_generated_token()
+    handle.generated_token().is_none() && handle.settings().allows_generated_token()
 }
 
 /// Reads the token, or creates it. The store must be open, because its lock also covers this file.
@@ -94,9 +93,7 @@ pub fn start(
     is_first_start: bool,
 ) {
     if is_missing(handle) {
-        handle
-            .generated_token
-            .get_or_init(|| load_or_create(data_dir));
+        handle.init_generated_token(|| load_or_create(data_dir));
     }
     runtime.spawn(watch_write_access(Arc::clone(handle), data_dir.to_owned()));
     runtime.spawn(keep_declared(Arc::clone(handle)));
@@ -105,7 +102,7 @@ pub fn start(
     runtime.spawn(async move {
         until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
         wait(READY_WITHIN, || handle.is_ready()).await;
-        handle.awaits_peers.store(false, Relaxed);
+        handle.set_awaits_peers(false);
         // A log that is kept or collected has more readers than the node has administrators.
         announce(&handle, is_first_start || io::stderr().is_terminal()).await;
     });
@@ -122,7 +119,7 @@ async fn keep_declared(handle: Arc<NodeHandle>) {
 /// Loads the token once a reload allows it, and warns whenever the node is left without an administrator.
 async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
     until(|| !matches!(handle.liveness(), Liveness::Loading(..))).await;
-    until(|| !handle.awaits_peers.load(Relaxed)).await;
+    until(|| !handle.awaits_peers()).await;
 
     let mut logged = None;
     let mut last_access = Instant::now();
@@ -131,7 +128,7 @@ async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
             let data_dir = data_dir.clone();
             if let Ok(token) = tokio::task::spawn_blocking(move || load_or_create(&data_dir)).await
             {
-                handle.generated_token.get_or_init(|| token);
+                handle.init_generated_token(|| token);
             }
         }
 
@@ -140,7 +137,7 @@ async fn watch_write_access(handle: Arc<NodeHandle>, data_dir: PathBuf) {
             &Vec::from_iter(tokens.all()),
             tokens.settings.oidc.as_deref(),
         );
-        let why = credentials::why_disabled(&handle, &handle.items.load());
+        let why = credentials::why_disabled(&handle, &handle.items());
         if let (Some(warning), Some(why)) = (warning, why) {
             let is_certain =
                 !tokens.settings.allows_generated_token() || last_access.elapsed() >= WARN_AFTER;
@@ -170,7 +167,7 @@ async fn wait(limit: Duration, is_done: impl Fn() -> bool) {
 /// Members that start together take turns, because a second `owner` would void the first one's links.
 async fn wait_for_turn(handle: &NodeHandle) {
     let exists = || owner(handle).is_some();
-    let rank = handle.view.load().cluster_view().map_or(0, |cluster| {
+    let rank = handle.view().cluster_view().map_or(0, |cluster| {
         let members = cluster.members.iter();
         let earlier = members.filter(|it| it.state == MemberState::Alive && it.name < cluster.me);
         earlier.take(3).count()
@@ -181,7 +178,7 @@ async fn wait_for_turn(handle: &NodeHandle) {
 }
 
 fn has_peer(handle: &NodeHandle) -> bool {
-    let view = handle.view.load();
+    let view = handle.view();
     view.cluster_view().is_some_and(|cluster| {
         let mut members = cluster.members.iter();
         members.any(|it| it.state == MemberState::Alive && it.name != cluster.me)
@@ -189,13 +186,13 @@ fn has_peer(handle: &NodeHandle) -> bool {
 }
 
 async fn announce(handle: &NodeHandle, may_log_link: bool) {
-    if handle.generated_token.get().is_none() {
+    if handle.generated_token().is_none() {
         return;
     }
 
-    let are_configured = || credentials::are_configured(handle, &handle.items.load());
+    let are_configured = || credentials::are_configured(handle, &handle.items());
     // A node that is alone may join a cluster later, and its `owner` could end that cluster's sessions.
-    if may_log_link && !are_configured() && handle.view.load().cluster_view().is_some() {
+    if may_log_link && !are_configured() && handle.view().cluster_view().is_some() {
         wait(FIRST_PEER, || owner(handle).is_some() || has_peer(handle)).await;
     }
 
@@ -210,7 +207,7 @@ async fn announce(handle: &NodeHandle, may_log_link: bool) {
     let Some(token) = generated() else {
         return tracing::info!(
             target: "roundsman_agent::run::token", event = "generated_token_disabled",
-            remedy = handle.config_source.instructions(true),
+            remedy = handle.config_source().instructions(true),
             "the generated token is disabled, because a member has an API token in its config or runs an \
              older release; configure the cluster's credentials on this node too"
         );

@@ -59,7 +59,7 @@ impl Kind {
 
 /// Creates a link. `origin` is where the client has reached this node, such as `https://host`, if that is known.
 pub fn issue(handle: &NodeHandle, token: &Token, kind: Kind, origin: Option<&str>) -> SignInLink {
-    let expiry = (handle.clock.wall().0 + kind.lifetime_ms()) / 1_000;
+    let expiry = (handle.clock().wall().0 + kind.lifetime_ms()) / 1_000;
     let claim = format!("{expiry}.{}", URL_SAFE_NO_PAD.encode(random::<12>()));
     let base = base_url(handle, origin);
     let path = kind.name();
@@ -73,7 +73,7 @@ pub fn issue(handle: &NodeHandle, token: &Token, kind: Kind, origin: Option<&str
 
 /// The public address, or else the address at which the client has reached this node.
 fn base_url(handle: &NodeHandle, origin: Option<&str>) -> String {
-    let address = handle.identity.address;
+    let address = handle.identity().address;
     match origin {
         _ if handle.url().is_some() => handle.page().to_string(),
         Some(origin) => origin.to_owned(),
@@ -87,7 +87,7 @@ fn base_url(handle: &NodeHandle, origin: Option<&str>) -> String {
 
 /// The scheme that this node serves.
 pub fn scheme(handle: &NodeHandle) -> &'static str {
-    let settings = handle.settings.load();
+    let settings = handle.settings();
     settings.secured.as_ref().map_or("http", |_| "https")
 }
 
@@ -121,7 +121,7 @@ impl Link {
         }
         let link = Self::signed(&Tokens::of(handle), kind, code)
             .ok_or_else(|| Error::malformed("this link is incomplete or was revoked"))?;
-        let left = link.expiry.0.saturating_sub(handle.clock.wall().0);
+        let left = link.expiry.0.saturating_sub(handle.clock().wall().0);
         if !(1..=kind.lifetime_ms() + SKEW_MS).contains(&left) {
             return Err(Error::new(ErrorKind::Expired, "this link has expired"));
         }
@@ -148,8 +148,8 @@ impl Link {
 
     fn reject_used(&self, handle: &NodeHandle) -> Result<(), Error> {
         let used = || Error::new(ErrorKind::Expired, "this link has already been used");
-        let items = handle.items.load();
-        let now = handle.clock.wall();
+        let items = handle.items();
+        let now = handle.clock().wall();
         // A double-click discards the first response with its session, and may reach another node.
         let record = USED_LINKS.item(&items, &self.nonce);
         let record = record.filter(|it| {
@@ -167,7 +167,7 @@ impl Link {
         self.reject_used(handle)?;
         delete_expired(handle).await;
 
-        let items = handle.items.load_full();
+        let items = handle.items_owned();
         let name = &token.name;
         if USED_LINKS
             .items(&items)
@@ -199,8 +199,8 @@ fn form() -> String {
 /// The deletions run concurrently, because each waits for another node. The next use repeats those
 /// that fail.
 async fn delete_expired(handle: &Arc<NodeHandle>) {
-    let items = handle.items.load_full();
-    let now = handle.clock.wall();
+    let items = handle.items_owned();
+    let now = handle.clock().wall();
     let mut deletions = JoinSet::new();
     for (nonce, item) in USED_LINKS.items(&items) {
         if USED_LINKS

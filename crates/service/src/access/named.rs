@@ -68,7 +68,7 @@ pub(crate) async fn insert(
 
 /// The token [`OWNER`], if it exists.
 pub(super) fn owner(handle: &NodeHandle) -> Option<Token> {
-    decode(&OWNER.into(), TOKENS.item(&handle.items.load(), OWNER)?)
+    decode(&OWNER.into(), TOKENS.item(&handle.items(), OWNER)?)
 }
 
 /// The token with which a browser signs in for `token`. That is `token` itself, except that

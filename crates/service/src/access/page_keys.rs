@@ -14,7 +14,7 @@ static OWN_KEY: LazyLock<Secret> = LazyLock::new(fresh_secret);
 
 /// The keys with which a valid cookie may be signed.
 pub fn all(handle: &NodeHandle) -> Vec<hmac::Key> {
-    let items = handle.items.load();
+    let items = handle.items();
     let stored = PAGE_KEYS
         .items(&items)
         .filter_map(|(_, item)| PAGE_KEYS.read(item));
@@ -26,9 +26,9 @@ pub fn all(handle: &NodeHandle) -> Vec<hmac::Key> {
 
 /// The key for a new cookie. The first visitor with a right password makes this node replicate its own.
 pub async fn for_signing(handle: &NodeHandle) -> hmac::Key {
-    if PAGE_KEYS.items(&handle.items.load()).next().is_none() {
+    if PAGE_KEYS.items(&handle.items()).next().is_none() {
         let key = OWN_KEY.expose().to_owned();
-        let node = &*handle.identity.name;
+        let node = &*handle.identity().name;
         // If the disk is full, the cookie works on this node, and the next visitor tries again.
         drop(PAGE_KEYS.put(handle, node, PageKey { key }, node).await);
     }

@@ -39,13 +39,13 @@ pub async fn wait_while(handle: &NodeHandle, is_undecided: fn(&NodeHandle) -> bo
 
 /// Logs a warning whenever reads have become open to other machines without `api.read: open`.
 pub(super) async fn watch(handle: Arc<NodeHandle>) {
-    let Some(warning) = config::open_reads_warning(handle.identity.address) else {
+    let Some(warning) = config::open_reads_warning(handle.identity().address) else {
         return;
     };
     let mut was_open = false;
     loop {
         if !handle.are_reads_undecided() {
-            let is_open = !handle.are_reads_closed() && !handle.settings.load().is_read_open;
+            let is_open = !handle.are_reads_closed() && !handle.settings().is_read_open;
             if is_open && !was_open {
                 let page = format!("{}/access", handle.page());
                 tracing::warn!(target: "roundsman_web::api::access::reads", event = "reads_open", page, "{warning}");

@@ -34,9 +34,9 @@ pub struct Tokens {
 impl Tokens {
     /// The credentials that are valid now.
     pub fn of(handle: &NodeHandle) -> Self {
-        let settings = handle.settings.load_full();
-        let generated = handle.generated_token.get();
-        let items = handle.items.load_full();
+        let settings = handle.settings_owned();
+        let generated = handle.generated_token();
+        let items = handle.items_owned();
         let exists = generated.is_some() || TOKENS.has(&items, OWNER);
         let is_allowed = exists && why_disabled(handle, &items).is_none();
         let has_owner = is_allowed && !are_configured(handle, &items);

@@ -35,7 +35,7 @@ pub fn parse_key(text: &str) -> Option<u64> {
 
 /// Whether a target, a member or a zone has this name.
 pub fn exists(handle: &NodeHandle, name: &str) -> bool {
-    let view = handle.view.load();
+    let view = handle.view();
     view.get(name).is_some()
         || view
             .members()
@@ -45,10 +45,10 @@ pub fn exists(handle: &NodeHandle, name: &str) -> bool {
 
 /// The error for a name that has nothing to acknowledge.
 pub fn no_alert(handle: &NodeHandle, name: &str) -> Error {
-    let row = handle.view.load().get(name).map(health::Row::open);
+    let row = handle.view().get(name).map(health::Row::open);
     match row {
         Some(row) => {
-            let state = handle.state(&row, handle.clock.now()).name();
+            let state = handle.state(&row, handle.clock().now()).name();
             Error::conflict(format!(
                 "'{}' is {state}: there is no outage to acknowledge",
                 row.title()
@@ -94,18 +94,22 @@ pub async fn find(handle: &NodeHandle, query: AlertQuery) -> Result<OpenAlerts, 
 }
 
 fn outage_in_view(handle: &NodeHandle, name: &str) -> Option<OpenAlert> {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let subject = handle
-        .view
-        .load()
+        .view()
         .get(name)?
         .open()
         .subject(now, probes::PROBE_KINDS);
     let mut alert = OpenAlert::of(&Arc::new(subject), Kind::Outage, now)?;
-    let board = handle.board.load();
-    alert.is_acknowledged = board.quiet.silences.values().any(|it| {
+    let alert_status = handle.alert_status();
+    alert.is_acknowledged = alert_status.quiet.silences.values().any(|it| {
         matches!(it.kind, Quieting::Acknowledgement(_))
-            && it.covers(&alert.subject, Kind::Outage, now, board.quiet.patterns)
+            && it.covers(
+                &alert.subject,
+                Kind::Outage,
+                now,
+                alert_status.quiet.patterns,
+            )
     });
     Some(alert)
 }
@@ -117,7 +121,7 @@ pub async fn acknowledge(
     by: &str,
     why: &str,
 ) -> Result<Vec<String>, Error> {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let mut ids = Vec::new();
     let mut silences = Vec::new();
     for alert in alerts {

@@ -60,8 +60,8 @@ pub async fn find(
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let found = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        let items = handle.items.load_full();
-        let view = handle.view.load_full();
+        let items = handle.items_owned();
+        let view = handle.view_owned();
         let is_wanted = |entry: &LoggedChange| {
             let names = entry.changes.iter().filter_map(|it| it.name.as_deref());
             let names = names.flat_map(|name| [name, view.title_of(name)]);

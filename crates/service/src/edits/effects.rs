@@ -148,7 +148,7 @@ pub(crate) async fn of_filters(
         return Vec::new();
     }
 
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let comparison = move || sentences(&compare(&before, &after, unedited(&view)));
     let warnings = tokio::task::spawn_blocking(comparison).await;
     warnings.expect("a comparison does not panic")
@@ -217,7 +217,7 @@ impl Review {
             return Self { warnings, offers };
         }
 
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let search = move || offers::find(&view, &stored, &compared);
         let offers = tokio::task::spawn_blocking(search).await;
         Self {

@@ -39,7 +39,7 @@ impl Editor {
         compat::require(handle, Feature::Exclusions, "excluding an outage")?;
 
         self.delete_expired().await?;
-        let items = handle.items.load_full();
+        let items = handle.items_owned();
         let old = stored(&items, incident).pop();
         if old.is_none() && EXCLUSIONS.items(&items).count() >= EXCLUSIONS.limit {
             let detail = format!(
@@ -67,7 +67,7 @@ impl Editor {
 
     /// Counts an excluded outage again. It is no error if the outage already counts.
     pub async fn count_again(&self, incident: &Incident) -> Result<(), Error> {
-        let items = self.handle().items.load_full();
+        let items = self.handle().items_owned();
         for (name, _, exclusion) in stored(&items, incident) {
             EXCLUSIONS.delete(self.handle(), name).await?;
             self.log(incident, Some(&exclusion.reason), None).await;
@@ -77,8 +77,8 @@ impl Editor {
 
     async fn delete_expired(&self) -> Result<(), Error> {
         let handle = self.handle();
-        let items = handle.items.load_full();
-        let Some(kept_from) = handle.history.totals().expired_before else {
+        let items = handle.items_owned();
+        let Some(kept_from) = handle.history().totals().expired_before else {
             return Ok(());
         };
         for (name, item) in EXCLUSIONS.items(&items) {

@@ -63,7 +63,7 @@ fn export(handle: &NodeHandle, has_secrets: bool) -> String {
             _ => yaml::write::block(&json!({ section: items })),
         }));
     }
-    parts.push(export.targets(&handle.view.load_full()));
+    parts.push(export.targets(&handle.view_owned()));
     let body = parts.join("\n");
 
     let mut lines = vec![FIRST_LINE.to_owned(), PURPOSE.to_owned()];
@@ -99,8 +99,8 @@ fn warnings(text: &str) -> Vec<String> {
 impl Export<'_> {
     /// The sections of this node that affect its checks and its readers.
     fn settings(&mut self) -> Vec<String> {
-        let own = self.handle.settings.load();
-        let running = self.handle.applied.running.load();
+        let own = self.handle.settings();
+        let running = self.handle.applied().running();
         let read = if self.handle.are_reads_closed() {
             Some("tokens")
         } else {
@@ -149,7 +149,7 @@ impl Export<'_> {
 
     /// The public address. That of a file may have the login of a proxy.
     fn url(&mut self) -> Option<String> {
-        match &self.handle.settings.load().url_with_login {
+        match &self.handle.settings().url_with_login {
             Some(url) if self.secrets.is_literal => return Some(url.expose().to_owned()),
             Some(_) => self.omitted.push("the login in 'api.url'".to_owned()),
             None => {}
@@ -160,8 +160,8 @@ impl Export<'_> {
 
     /// The items of a section, by name. Of two with the same name, it has the one in effect.
     fn items(&mut self, section: &'static str) -> Vec<Value> {
-        let running = self.handle.applied.running.load();
-        let stored = self.handle.items.load();
+        let running = self.handle.applied().running();
+        let stored = self.handle.items();
         let mut all = std::collections::BTreeMap::new();
 
         for (name, item) in stored.section(section) {
@@ -209,8 +209,8 @@ impl Export<'_> {
     /// A logo from a file can be too large for the key `logo`.
     fn with_logo(&mut self, mut page: Value) -> Value {
         let is_missing = page["logo"].is_null() && page["logo_file"].is_null();
-        if is_missing && self.handle.status_page.load().logo.is_some() {
-            let outline = &self.handle.applied.running.load().file.outline;
+        if is_missing && self.handle.status_page().logo.is_some() {
+            let outline = &self.handle.applied().running().file.outline;
             match outline.section(STATUS_PAGE).get("logo_file") {
                 Some(path) => page["logo_file"] = path.clone(),
                 None => (self.omitted).push("the logo, whose file is on another node".to_owned()),
@@ -222,7 +222,7 @@ impl Export<'_> {
     /// The section `targets`. Its items are written one at a time, because there can be a million.
     fn targets(&mut self, view: &View) -> String {
         let mut text = String::new();
-        let has_file = self.handle.applied.running.load().has_file;
+        let has_file = self.handle.applied().running().has_file;
         for row in view.rows(None) {
             let definition = row.definition();
             // A node without a file checks its own address, which is no part of the setup.

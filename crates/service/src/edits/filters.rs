@@ -60,7 +60,7 @@ impl Ticks {
 
         let name = Arc::clone(&sink.name);
         let filter = Filter::of_sink(sink);
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let ticks = tokio::task::spawn_blocking(move || Self::find(&view, &filter, &name));
         ticks.await.expect("a comparison does not panic")
     }
@@ -179,7 +179,7 @@ impl Editor {
 
         let gone = || Error::conflict(format!("{filter} no longer exists; try again"));
         let (section, name) = filter.item().ok_or_else(gone)?;
-        let stored = self.handle().items.load().get(section.key, name).cloned();
+        let stored = self.handle().items().get(section.key, name).cloned();
         let mut settings = stored.ok_or_else(gone)?.settings.clone();
 
         let labels = matchers.iter().map(|it| (&*it.name, values_of(it)));

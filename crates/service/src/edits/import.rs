@@ -235,7 +235,7 @@ impl Run {
             ..
         } = item;
         let previewed = self.previewed.entry(section.key).or_default();
-        if *previewed + self.handle.items.load().section(section.key).count() >= section.limit {
+        if *previewed + self.handle.items().section(section.key).count() >= section.limit {
             return Err(format!("there are too many (limit: {})", section.limit).into());
         }
         if settings.to_string().len() > ApiItem::CONTENT_MAX {

@@ -49,7 +49,7 @@ impl Editor {
         } = self.admit(section, name, settings).await?;
         settings.as_object_mut().and_then(|it| it.remove("name"));
 
-        let stored = handle.items.load_full();
+        let stored = handle.items_owned();
         let others = stored
             .section(section.key)
             .filter(|(other, _)| ***other != *name);
@@ -100,7 +100,7 @@ impl Editor {
         mut settings: Value,
     ) -> Result<Admitted, Error> {
         let handle = self.handle();
-        titles::resolve_settings(&handle.view.load(), section.key, &mut settings);
+        titles::resolve_settings(&handle.view(), section.key, &mut settings);
 
         let mut warnings = Vec::new();
         match section.kind {
@@ -112,7 +112,7 @@ impl Editor {
             ItemKind::Settings => settings = settings::admit(handle, &settings)?,
             ItemKind::Window => {
                 if let Resolved::Window(window) = resolve(section, name, &settings)? {
-                    windows::admit(&window, handle.clock.wall())?;
+                    windows::admit(&window, handle.clock().wall())?;
                     windows::make_room(handle, &window, section.limit).await?;
                 }
             }
@@ -125,7 +125,7 @@ impl Editor {
                             .as_ref()
                             .map(|_| LOGIN_WARNING.to_owned()),
                     );
-                    titles::resolve_services(&handle.view.load(), &page, &mut settings);
+                    titles::resolve_services(&handle.view(), &page, &mut settings);
                 }
             }
         }
@@ -136,7 +136,7 @@ impl Editor {
     pub async fn delete_item(&self, section: Section, name: &str) -> Result<(), Error> {
         let handle = self.handle();
         let by = self.by();
-        let stored = handle.items.load_full();
+        let stored = handle.items_owned();
         if store(handle, section.key, name, None).await? == Answer::NotFound {
             section.reject_from_file(handle, name)?;
             return Err(section.not_found(name));

@@ -17,7 +17,7 @@ impl Editor {
     pub async fn set_note(&self, incident: &Incident, text: &str) -> Result<(), Error> {
         let handle = self.handle();
         let by = self.by();
-        let items = handle.items.load_full();
+        let items = handle.items_owned();
 
         let text = text.trim();
         if text.chars().count() > CHARACTERS_MAX {

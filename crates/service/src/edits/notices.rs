@@ -82,7 +82,13 @@ pub fn validate(
     });
 
     let is_resolved = progress == Some(Progress::Resolved);
-    let times = times::validate(draft, notice, is_resolved, handle.clock.wall(), &mut errors);
+    let times = times::validate(
+        draft,
+        notice,
+        is_resolved,
+        handle.clock().wall(),
+        &mut errors,
+    );
 
     let pages = pages(draft, handle, notice).unwrap_or_else(|error| {
         errors.push(("pages", error));
@@ -162,10 +168,10 @@ fn services_error(
         ));
     }
 
-    let view = handle.view.load();
+    let view = handle.view();
     let mut unknown = names.clone();
     let all = handle.pages();
-    let items = handle.items.load();
+    let items = handle.items();
     let is_shown = |page: &str| notice.map_or(pages.contains(&page), |it| is_on(&items, page, it));
     let shown = all.iter().filter(|page| is_shown(page.id()));
     for page in shown {
@@ -188,7 +194,7 @@ fn services_error(
 
 /// The notice with this ID.
 pub fn find(handle: &NodeHandle, id: &str) -> Result<Notice, Error> {
-    let view = handle.view.load();
+    let view = handle.view();
     let notice = view.notices.iter().find(|notice| *notice.id == *id);
     notice.cloned().ok_or_else(|| not_found(id))
 }
@@ -212,11 +218,11 @@ async fn record_services(handle: &Arc<NodeHandle>) {
     }
     let handle = Arc::clone(handle);
     let record = async move {
-        while !handle.history.totals().is_ready {
+        while !handle.history().totals().is_ready {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        let view = handle.view.load_full();
-        spawn_blocking(move || names::record(&handle, &view, handle.pages(), handle.clock.wall()))
+        let view = handle.view_owned();
+        spawn_blocking(move || names::record(&handle, &view, handle.pages(), handle.clock().wall()))
             .await
     };
     drop(tokio::time::timeout(WAIT_MAX, record).await);

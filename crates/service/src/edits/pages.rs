@@ -17,7 +17,7 @@ use crate::published::{Place, listing};
 
 /// Replaces `***` with the stored password, so that a client can send back what it has read.
 pub fn restore_password(handle: &NodeHandle, (section, name): (&str, &str), settings: &mut Value) {
-    let items = handle.items.load();
+    let items = handle.items();
     let stored = items.get(section, name);
     if let Some(password) = stored.and_then(|it| it.settings.get("password"))
         && settings["password"] == HIDDEN
@@ -37,7 +37,7 @@ pub(super) fn admit(handle: &NodeHandle, author: &Author, page: &StatusPage) -> 
     let items = NAMED_PAGES.list(handle).into_iter();
     let mut others = items.map(|it| StatusPage::unavailable(&it.name, &it.settings.into()));
     let url = handle.url();
-    let default = handle.status_page.load();
+    let default = handle.status_page();
     let error = match page.name {
         None => others
             .find_map(|it| it.displacement(None, page))
@@ -79,7 +79,7 @@ pub(super) fn displaced_by(handle: &NodeHandle, url: &str) -> Option<String> {
     let items = NAMED_PAGES.list(handle).into_iter();
     let default = StatusPage::default();
     let named = items.map(|it| Arc::new(StatusPage::unavailable(&it.name, &it.settings.into())));
-    let mut pages = named.chain([handle.status_page.load_full()]);
+    let mut pages = named.chain([handle.status_page_owned()]);
     let found = pages.find(|it| it.displacement(Some(url), &default).is_some());
     found.map(|it| it.id().to_owned())
 }
@@ -92,7 +92,7 @@ pub(super) async fn restore_places(editor: &Editor, places: &[&Place]) -> Vec<St
     for key @ (section, name) in
         BTreeSet::from_iter(places.iter().map(|it| (&it.section, &it.page)))
     {
-        let item = handle.items.load().get(section, name).cloned();
+        let item = handle.items().get(section, name).cloned();
         let Some((item, Some(Ok(Resolved::Page(page))))) =
             item.as_ref().map(|it| (it, &it.resolved))
         else {
@@ -159,7 +159,7 @@ impl Editor {
         sink["alerts"] = false.into();
         self.put_item(SINKS, name, sink).await?;
 
-        let stored = handle.items.load().get(section.key, item).cloned();
+        let stored = handle.items().get(section.key, item).cloned();
         let mut settings = stored.map_or_else(|| serde_json::json!({}), |it| it.settings.clone());
         let mut names = match settings["notify"].take() {
             Value::Null => Vec::new(),

@@ -53,17 +53,17 @@ pub async fn pause(
         ));
     }
 
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     if let Some(selector) = selectors.iter().find(|of| rows(&view, of).next().is_none()) {
         return Err(no_match(selector));
     }
 
-    let since = handle.clock.wall();
+    let since = handle.clock().wall();
     let until = duration.map(|it| Wall(since.0.saturating_add_unsigned(it.as_secs() * 1_000)));
     let pause = Box::new(Pause {
         since,
         until,
-        node: Arc::clone(&handle.identity.name),
+        node: Arc::clone(&handle.identity().name),
         by: by.into(),
         comment: comment.into(),
         except: BTreeSet::new(),
@@ -121,7 +121,7 @@ impl Editor {
     /// Pausing and then resuming must leave a target as it was. So labels change no definition, and neither does a
     /// name that has a pause of its own.
     pub async fn resume(&self, selectors: &[Selector], role: Role) -> Result<PauseResult, Error> {
-        let view = self.handle().view.load_full();
+        let view = self.handle().view_owned();
         let with_pause = BTreeSet::from_iter(view.pauses().iter().map(|(of, _)| of));
         let mut without_pause = selectors.to_vec();
         without_pause.retain(|of| !with_pause.contains(of));
@@ -145,7 +145,7 @@ impl Editor {
         role: Role,
     ) -> Result<PauseResult, Error> {
         let handle = self.handle();
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         // A pause outlives its target, and can then still be removed.
         let is_known = |of: &Selector| {
             rows(&view, of).next().is_some() || view.pauses().iter().any(|(own, _)| own == of)
@@ -166,7 +166,7 @@ impl Editor {
         tracing::info!(target: "roundsman_agent::web::api::pauses", event = "targets_resumed", targets, by = self.by(), "targets resumed");
 
         let mut result = outcome(handle, selectors, version).await;
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         result.still_paused = Some(
             still_paused(&view, selectors, role)
                 .take(LISTED_MAX)
@@ -183,7 +183,7 @@ impl Editor {
     ) -> Result<Option<Version>, Error> {
         let mut results = Vec::new();
         for batch in selectors.chunks(WRITES_MAX) {
-            let view = self.handle().view.load_full();
+            let view = self.handle().view_owned();
             let mut writes = JoinSet::new();
             for selector in batch {
                 if let Selector::Name(name) = selector
@@ -234,7 +234,7 @@ async fn end_pauses(
 
 /// Removes the pause of a deleted target, which a new target of that name would inherit.
 pub(super) async fn forget(handle: &NodeHandle, name: &str) {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let selector = Selector::Name(name.into());
     if view.get(name).is_none() && view.pauses().iter().any(|(of, _)| *of == selector) {
         // After an error the pause stays listed, and `resume` still removes it.
@@ -246,12 +246,12 @@ pub(super) async fn forget(handle: &NodeHandle, name: &str) {
 
 /// Waits briefly until the selected targets show their new state, and counts them.
 async fn outcome(handle: &NodeHandle, selectors: &[Selector], version: Version) -> PauseResult {
-    let deadline = handle.clock.now() + STATE_WAIT;
-    let view = handle.view.load_full();
+    let deadline = handle.clock().now() + STATE_WAIT;
+    let view = handle.view_owned();
     let sample = Vec::from_iter(selected(&view, selectors).take(LISTED_MAX).map(Row::name));
     let is_settled = |row: &Row| row.is_paused() == (row.state() == health::State::Paused);
-    let is_shown = |name: &&str| handle.view.load().get(name).is_none_or(is_settled);
-    while !sample.iter().all(is_shown) && handle.clock.now() < deadline {
+    let is_shown = |name: &&str| handle.view().get(name).is_none_or(is_settled);
+    while !sample.iter().all(is_shown) && handle.clock().now() < deadline {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     PauseResult {

@@ -37,15 +37,15 @@ fn subject(entry: &LoggedChange) -> (&str, &str, bool) {
 /// Whether the item of an entry exists now.
 pub fn exists(handle: &NodeHandle, entry: &LoggedChange) -> bool {
     match subject(entry) {
-        (TARGETS, name, _) => handle.view.load().get(name).is_some(),
-        (section, name, _) => handle.items.load().get(section, name).is_some(),
+        (TARGETS, name, _) => handle.view().get(name).is_some(),
+        (section, name, _) => handle.items().get(section, name).is_some(),
     }
 }
 
 /// The deletions of the same action as the entry `id` that have not been undone, newest first. There are none
 /// if the action did more than delete, as when a window is renamed.
 pub fn deletions(handle: &NodeHandle, id: &str) -> Vec<LoggedChange> {
-    let items = handle.items.load();
+    let items = handle.items();
     let Some(by) = items.change(id).map(|it| &it.item.by) else {
         return Vec::new();
     };
@@ -61,8 +61,8 @@ pub fn deletions(handle: &NodeHandle, id: &str) -> Vec<LoggedChange> {
 
 /// What Undo offers to `by`: the [`deletions`] of their latest one, if that is recent.
 pub fn offered(handle: &NodeHandle, by: &str) -> Vec<LoggedChange> {
-    let items = handle.items.load();
-    let since = handle.clock.wall().0 - OFFERED_FOR;
+    let items = handle.items();
+    let since = handle.clock().wall().0 - OFFERED_FOR;
     let recent =
         items.changes(|it| it.item.at.0 >= since && it.is_deletion() && *it.item.by == *by);
     recent
@@ -76,7 +76,7 @@ pub async fn one(
     caller: &Principal,
     id: &str,
 ) -> Result<(LoggedChange, Vec<String>), Error> {
-    let items = editor.handle.items.load_full();
+    let items = editor.handle.items_owned();
     let entry = items.change(id).map(|it| read(&items, it));
     let entry = entry.filter(|it| caller.may(reader(it))).ok_or_else(|| {
         Error::not_found(format!(
@@ -143,7 +143,7 @@ pub async fn all(
 }
 
 fn version(handle: &NodeHandle, caller: &Principal, entry: &LoggedChange) -> Result<Value, Error> {
-    let items = handle.items.load();
+    let items = handle.items();
     let role = writer(entry);
     let (section, name, is_deletion) = subject(entry);
     let is_known = entry.restorable && (section == TARGETS || Section::named(section).is_some());
@@ -193,11 +193,7 @@ async fn item(
         .as_object_mut()
         .and_then(|it| it.remove(SHOWN_NOTICES));
     let saved = editor.put_item_with_effect(section, name, version).await?;
-    let withdrawn = handle
-        .items
-        .load()
-        .get(deleted_pages::SECTION, name)
-        .cloned();
+    let withdrawn = handle.items().get(deleted_pages::SECTION, name).cloned();
     if let (Some(Value::Array(shown)), Some(withdrawn)) = (shown, withdrawn) {
         let ids = withdrawn.settings.as_array().into_iter().flatten();
         let others = Value::from_iter(ids.filter(|it| !shown.contains(it)).cloned());
@@ -218,7 +214,7 @@ async fn target(
     let definition =
         probes::target::parse_target(name, settings, &|_| None).map_err(Error::refused)?;
     // The usual advice, to choose another name, does not apply here.
-    titles::admit(&handle.view.load(), &definition).map_err(|_| {
+    titles::admit(&handle.view(), &definition).map_err(|_| {
         Error::conflict(format!(
             "another target now has the name of '{}'; rename or delete that one first",
             definition.title()
@@ -239,7 +235,7 @@ async fn target(
 
     editor.define_with_any_sinks(definition).await?;
 
-    let now = handle.clock.wall().0;
+    let now = handle.clock().wall().0;
     let Some((until, comment)) = pause.filter(|it| it.0.is_none_or(|until| until > now + 1_000))
     else {
         return Ok(warnings);

@@ -23,14 +23,14 @@ const URL_MAX: usize = 1_000;
 
 /// The keys that were set through the API.
 pub fn stored(handle: &NodeHandle) -> Map<String, Value> {
-    let items = handle.items.load();
+    let items = handle.items();
     let item = items.get(SETTINGS.key, NAME);
     (item.and_then(|it| it.settings.as_object().cloned())).unwrap_or_default()
 }
 
 /// Whether this node's config file sets `key`.
 pub fn is_in_file(handle: &NodeHandle, key: &str) -> bool {
-    let file = handle.settings.load();
+    let file = handle.settings();
     key == READ && file.sets_read() || key == URL && file.url.is_some()
 }
 

@@ -37,12 +37,12 @@ pub fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
         return false;
     };
     if !scope.follows_status() {
-        return handle.board.load().lapsed.contains(&silence.id);
+        return handle.alert_status().lapsed.contains(&silence.id);
     }
-    let view = handle.view.load();
+    let view = handle.view();
     let row = view.get(&scope.alert.name);
     row.is_none_or(|row| {
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let subject = row.open().subject(now, probes::PROBE_KINDS);
         !silence.covers(&subject, Kind::Outage, now, Patterns::default())
     })
@@ -97,7 +97,7 @@ pub async fn silence_target(
     let posted = PostedSilence {
         id: None,
         matchers: vec![api::Matcher::equal("target", name)],
-        starts_at: time(handle.clock.wall()),
+        starts_at: time(handle.clock().wall()),
         ends_at: time(until),
         created_by: by.to_owned(),
         comment: why.to_owned(),
@@ -136,7 +136,7 @@ pub async fn silence_targets(
     let posted = PostedSilence {
         id: None,
         matchers: vec![api::Matcher::from(&matcher)],
-        starts_at: time(handle.clock.wall()),
+        starts_at: time(handle.clock().wall()),
         ends_at: time(until),
         created_by: by.to_owned(),
         comment: String::new(),
@@ -166,7 +166,7 @@ fn literal(text: &str) -> String {
 
 /// The number of targets that the silence currently matches.
 fn covered(handle: &NodeHandle, silence: &Silence) -> usize {
-    let view = handle.view.load();
+    let view = handle.view();
     let patterns = Patterns(notify::pattern_matches);
     let is_for = |row: &health::Row| {
         let target = row.open().definition;
@@ -207,7 +207,7 @@ async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Error> 
     let request = |reply| NodeRequest::Silence(silences, reply);
     handle.call(request).await?;
     for _ in 0..100 {
-        let stored = handle.board.load().quiet.silences.get(&*id).cloned();
+        let stored = handle.alert_status().quiet.silences.get(&*id).cloned();
         if stored.is_some_and(|silence| silence.updated >= updated) {
             break;
         }
@@ -217,7 +217,7 @@ async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Error> 
 }
 
 fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error> {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let time = |key: &str, text: &str| {
         let wrong = || {
             Error::malformed(format!(
@@ -242,7 +242,7 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
     }
 
     let matchers = posted.matchers.into_iter().map(Matcher::from);
-    let of = Vec::from_iter(matchers.map(|it| with_names(&handle.view.load(), it)));
+    let of = Vec::from_iter(matchers.map(|it| with_names(&handle.view(), it)));
     if of.iter().any(|m| m.name.is_empty()) {
         return Err(Error::malformed("a matcher needs a label name"));
     }
@@ -263,17 +263,17 @@ fn silence(handle: &NodeHandle, posted: PostedSilence) -> Result<Silence, Error>
         ));
     }
 
-    let board = handle.board.load();
+    let alert_status = handle.alert_status();
     let id = match posted.id.filter(|id| !id.is_empty()) {
         None => {
             let values = Vec::from_iter(of.iter().map(|it| &*it.value));
             derived_id(&format!("silence {}", values.join("\n")))
         }
-        Some(id) if board.quiet.silences.contains_key(&*id) => id.into(),
+        Some(id) if alert_status.quiet.silences.contains_key(&*id) => id.into(),
         Some(id) => return Err(Error::not_found(format!("there is no silence '{id}'"))),
     };
 
-    let others = board
+    let others = alert_status
         .quiet
         .silences
         .values()
@@ -309,15 +309,15 @@ fn is_too_long(posted: &PostedSilence) -> bool {
 
 /// The silence with this ID.
 pub fn find(handle: &NodeHandle, id: &str) -> Result<Arc<Silence>, Error> {
-    let board = handle.board.load();
-    let silence = board.quiet.silences.get(id).cloned();
+    let alert_status = handle.alert_status();
+    let silence = alert_status.quiet.silences.get(id).cloned();
     silence.ok_or_else(|| Error::not_found(format!("there is no silence '{id}'")))
 }
 
 /// Ends a silence now. It stays readable for a few days.
 pub async fn expire(handle: &NodeHandle, id: &str, by: &str) -> Result<(), Error> {
     let silence = find(handle, id)?;
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let ended = Silence {
         until: silence.until.min(now),
         updated: now,

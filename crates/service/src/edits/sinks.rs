@@ -26,7 +26,7 @@ pub async fn parse(
     name: &str,
     node: Node<'static>,
 ) -> Result<(SinkConfig, Value), Vec<ConfigError>> {
-    let stored = handle.items.load().get(ALERTS, name).cloned();
+    let stored = handle.items().get(ALERTS, name).cloned();
     let name = name.to_owned();
     let validate = move || {
         let stored = stored.as_ref().map(|it| &it.settings);

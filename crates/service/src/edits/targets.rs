@@ -35,10 +35,10 @@ pub async fn put(
     };
 
     let handle = &service.handle;
-    let mut definition = parse(&handle.view.load(), name, body, &keys)?;
+    let mut definition = parse(&handle.view(), name, body, &keys)?;
     // A client that does not know `notify` must not cut a target off from its sinks.
     if keys.get("notify").is_none() {
-        definition = match handle.view.load().get(name) {
+        definition = match handle.view().get(name) {
             Some(current) => definition.with_notify(current.definition().notify().to_vec()),
             None => definition.with_notify(Routing::of(handle).defaults()),
         };
@@ -50,7 +50,7 @@ pub async fn put(
 
 /// What replacing the present target with `new` would detach or attach.
 pub(super) fn effect(handle: &NodeHandle, new: &Definition) -> Vec<String> {
-    let Some(old) = handle.view.load().get(&new.name).map(Row::definition) else {
+    let Some(old) = handle.view().get(&new.name).map(Row::definition) else {
         return Vec::new();
     };
 
@@ -116,10 +116,10 @@ impl Editor {
         reject_reserved_label(&definition)?;
         reject_program(&definition).map_err(|error| Error::refused(vec![error]))?;
         reject_discovered(handle, name)?;
-        titles::admit(&handle.view.load(), &definition)?;
-        titles::resolve_dependencies(&handle.view.load(), &mut definition);
+        titles::admit(&handle.view(), &definition)?;
+        titles::resolve_dependencies(&handle.view(), &mut definition);
 
-        let old = handle.view.load().get(name).map(Row::definition);
+        let old = handle.view().get(name).map(Row::definition);
         assign_node(handle, &mut definition);
         let answer = handle
             .put(definition.clone())
@@ -150,16 +150,16 @@ pub(super) fn assign_node(handle: &NodeHandle, definition: &mut Definition) {
     if definition.from.is_some() || !probes::needs_node(&definition.probe) {
         return;
     }
-    let view = handle.view.load();
+    let view = handle.view();
     let old = view.get(&definition.name).and_then(Row::locations);
     let old = old.filter(|from| from.node().is_some() && view.cluster_view().is_some());
-    definition.from = Some(old.unwrap_or_else(|| Locations::on_node(&handle.identity.name)));
+    definition.from = Some(old.unwrap_or_else(|| Locations::on_node(&handle.identity().name)));
 }
 
 /// Rejects a newly named sink that would receive nothing. The name of a deleted sink may stay, so that
 /// undoing the deletion restores its alerts.
 fn reject_unknown_sinks(handle: &NodeHandle, new: &Definition) -> Result<(), Error> {
-    let old = handle.view.load().get(&new.name).map(Row::definition);
+    let old = handle.view().get(&new.name).map(Row::definition);
     let known = old.as_deref().map(Definition::notify).unwrap_or_default();
     let mut added = new.notify().iter().filter(|name| !known.contains(name));
     match added.find(|name| !can_be_named(handle, name)) {
@@ -186,7 +186,7 @@ pub fn reject_reserved_label(definition: &Definition) -> Result<(), Error> {
 
 /// Rejects a change to a discovered target, which the next discovery run would undo.
 pub fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Error> {
-    let definition = handle.view.load().get(name).map(Row::definition);
+    let definition = handle.view().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
         Some(list) => Err(Error::conflict(format!(
@@ -203,7 +203,7 @@ impl Editor {
         reject_discovered(handle, name)?;
 
         // The view does not have the API's definition of a target that the file overrides.
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let row = view.get(name).filter(|it| it.source == Source::Api);
         let old = row.map(Row::definition);
         let old = old
@@ -227,7 +227,7 @@ impl Editor {
                 }
 
                 pauses::forget(handle, name).await;
-                if handle.view.load().get(name).is_none() {
+                if handle.view().get(name).is_none() {
                     pages::drop_entries(self, name).await?;
                 }
                 Ok(version)

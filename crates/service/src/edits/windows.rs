@@ -41,8 +41,8 @@ pub(super) async fn make_room(
     new: &MaintenanceWindow,
     limit: usize,
 ) -> Result<(), Error> {
-    let now = handle.clock.wall();
-    let stored = handle.items.load_full();
+    let now = handle.clock().wall();
+    let stored = handle.items_owned();
     let others = Vec::from_iter(stored.section(MAINTENANCE).filter(|it| *it.0 != new.name));
     let ends = others
         .iter()
@@ -66,8 +66,8 @@ impl Editor {
     pub async fn end_window(&self, name: &str) -> Result<(), Error> {
         let handle = self.handle();
         let by = self.by();
-        let now = handle.clock.wall();
-        let stored = handle.items.load_full();
+        let now = handle.clock().wall();
+        let stored = handle.items_owned();
         let source = WINDOWS.get(handle, name)?.source;
         let is_in_progress = |item: &&Arc<StoredItem>| {
             let period = window_of(item).and_then(MaintenanceWindow::once);

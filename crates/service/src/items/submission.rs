@@ -81,14 +81,14 @@ impl Submission {
     pub async fn recorded(self, handle: &NodeHandle) -> Option<String> {
         let claim = self.claim_name();
         let record = self.name();
-        let has = |name: &str| SUBMITTED_FORMS.has(&handle.items.load(), name);
+        let has = |name: &str| SUBMITTED_FORMS.has(&handle.items(), name);
         let outcome = async {
             while has(&claim) && !has(&record) {
                 tokio::time::sleep(CLAIM_POLL).await;
             }
         };
         let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
-        SUBMITTED_FORMS.get(&handle.items.load(), &record)?.next
+        SUBMITTED_FORMS.get(&handle.items(), &record)?.next
     }
 
     /// Records that this submission has taken effect. A failure only weakens the protection.
@@ -112,8 +112,8 @@ impl Submission {
 
 /// Makes room for a record. The next submission repeats the deletions that fail.
 fn delete_oldest(handle: &Arc<NodeHandle>) {
-    let items = handle.items.load_full();
-    let now = handle.clock.wall();
+    let items = handle.items_owned();
+    let now = handle.clock().wall();
     let mut all = Vec::from_iter(SUBMITTED_FORMS.items(&items));
     all.sort_by_key(|(_, item)| item.at);
     let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - FORM_AGE_MAX_MS);

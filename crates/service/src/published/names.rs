@@ -59,7 +59,7 @@ pub(crate) fn record(handle: &NodeHandle, view: &View, pages: Vec<Arc<StatusPage
     {
         let lineup = lineup(listed(view, &page));
         let is_writer = handle
-            .history
+            .history()
             .with_ledger(move |it| it.list_services(page.id(), &lineup, since));
         if !is_writer.unwrap_or(false) {
             return;
@@ -75,9 +75,9 @@ impl Names {
 
     /// `listed` has the targets that `page` shows, each with its public name.
     pub fn new(handle: &NodeHandle, page: &StatusPage, listed: &[(&str, &Row)]) -> Self {
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let lineup = lineup(listed.iter().copied());
-        let roster = handle.history.roster(page.id()).with(&lineup, now);
+        let roster = handle.history().roster(page.id()).with(&lineup, now);
         Self::with_roster(roster, lineup, listed, now)
     }
 
@@ -89,12 +89,12 @@ impl Names {
         row: &Row,
     ) -> Self {
         let listed = [(service, row)];
-        let roster = handle.history.roster(page.id());
+        let roster = handle.history().roster(page.id());
         Self::with_roster(
             roster,
             lineup(listed.into_iter()),
             &listed,
-            handle.clock.wall(),
+            handle.clock().wall(),
         )
     }
 

@@ -67,15 +67,15 @@ pub fn of_page<'a>(
 
 /// The worst impact of the open notices about a target's service on the default page.
 pub fn impact_on(handle: &NodeHandle, row: &Row) -> Impact {
-    let page = handle.status_page.load();
-    let view = handle.view.load();
+    let page = handle.status_page();
+    let view = handle.view();
     let open = &view.notices[..view.notices.partition_point(Notice::is_open)];
     let has_impact = open.iter().any(|it| it.impact() != Impact::None);
     let Some(service) = public_name(&page, row).filter(|_| has_impact) else {
         return Impact::None;
     };
     let names = Names::recorded(handle, &page, service, row);
-    let own = of_page(open, &page, &handle.items.load(), &names).into_iter();
+    let own = of_page(open, &page, &handle.items(), &names).into_iter();
     let impacts = own
         .filter(|it| it.affects_all() || it.services.contains(&service))
         .map(|it| it.notice.impact());

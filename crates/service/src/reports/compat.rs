@@ -81,7 +81,7 @@ impl<'a> Conversion<'a> {
         span: Span,
         range: Span,
     ) -> Result<Option<Self>, Error> {
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let kept = Span {
             from: plan::kept_from(now),
             until: now.0,
@@ -97,7 +97,7 @@ impl<'a> Conversion<'a> {
 
         let plan = Plan::new(Plan::new(needed, now).extent().within(span), now);
         let extent = plan.extent().widened(SLACK);
-        let windows = handle.applied.windows.load_full();
+        let windows = handle.applied().windows_owned();
         let others = pending.iter().filter(|(other, _)| !other.is_empty());
         let older = others.fold(span, |all, (other, _)| Span {
             from: all.from.min(other.from),
@@ -121,7 +121,7 @@ impl<'a> Conversion<'a> {
         rows: &[&Row],
         mut take: impl FnMut(Record),
     ) -> Result<(Vec<Arc<str>>, bool), Error> {
-        let latest = self.handle.view.load_full();
+        let latest = self.handle.view_owned();
         let mut silent = Vec::new();
         let mut is_lacking = false;
 
@@ -141,7 +141,7 @@ impl<'a> Conversion<'a> {
             let response = Handle::current().block_on(response);
             silent.extend(response.silent);
 
-            let now = self.handle.clock.wall();
+            let now = self.handle.clock().wall();
             let ledger = self.read_ledger(rows)?;
             for (row, history) in rows.iter().zip(&response.histories) {
                 is_lacking |= self.lacks_history(row, history);
@@ -172,7 +172,7 @@ impl<'a> Conversion<'a> {
         }
 
         let mut extent = self.plan.extent();
-        extent.until = extent.until.min(self.handle.clock.wall().0);
+        extent.until = extent.until.min(self.handle.clock().wall().0);
         let shared = Vec::from_iter(Spans::from_iter([self.older]).outside(extent));
         if let Some((first, last)) = shared.first().zip(shared.last()) {
             let range = Span {
@@ -180,7 +180,7 @@ impl<'a> Conversion<'a> {
                 until: last.until,
             };
             self.handle
-                .history
+                .history()
                 .read(range, &mut timelines)
                 .map_err(unreadable)?;
         }
@@ -199,7 +199,7 @@ impl<'a> Conversion<'a> {
         let incidents = self.incidents_of(row, read_at);
         let checked_at = row.status().recent.first().map(|transition| transition.at);
         let lag_ms = 2 * row.pace().0.as_millis() as i64;
-        let started = self.handle.clock.wall_at(Time::ZERO);
+        let started = self.handle.clock().wall_at(Time::ZERO);
 
         let recorded = Recorded {
             older: self.older,
@@ -272,12 +272,12 @@ fn outages_in_status(row: &Row, now: Wall) -> Vec<Span> {
 
 /// Converts older releases' history whenever there is some, and this node is the first.
 pub async fn keep_converting(handle: Arc<NodeHandle>) {
-    let started = handle.clock.now();
+    let started = handle.clock().now();
     loop {
         // Right after an upgrade, the conversion should precede any edit of the targets.
-        let is_starting = handle.clock.now().since(started) < Duration::from_mins(1);
+        let is_starting = handle.clock().now().since(started) < Duration::from_mins(1);
         tokio::time::sleep(LOOK_EVERY / if is_starting { 20 } else { 1 }).await;
-        if !handle.is_ready() || !handle.history.totals().has_older {
+        if !handle.is_ready() || !handle.history().totals().has_older {
             continue;
         }
         let handle = Arc::clone(&handle);
@@ -295,14 +295,14 @@ pub async fn keep_converting(handle: Arc<NodeHandle>) {
 
 fn convert_all(handle: &NodeHandle) -> Result<(), Error> {
     let status: Status = handle
-        .history
+        .history()
         .with_ledger(|it| it.status())
         .map_err(unreadable)?;
-    if !status.is_first || !status.silent.is_empty() || !handle.history.is_ready() {
+    if !status.is_first || !status.silent.is_empty() || !handle.history().is_ready() {
         return Ok(());
     }
 
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let (zones, targets): (Vec<&Row>, Vec<&Row>) =
         view.all_rows().partition(|it| it.zone().is_some());
     convert_rows(
@@ -330,7 +330,7 @@ fn convert_rows(
     older: &[(Span, Option<Wall>)],
     done: fn(Wall) -> Record,
 ) -> Result<bool, Error> {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let ended = older.iter().filter(|(span, _)| span.until <= now.0);
     let (spans, keys): (Vec<Span>, Vec<Wall>) = ended.filter_map(|it| Some((it.0, it.1?))).unzip();
     if keys.is_empty() {
@@ -338,10 +338,10 @@ fn convert_rows(
     }
 
     let store = |records| {
-        let stored = handle.history.with_ledger(|it| it.add_converted(records));
+        let stored = handle.history().with_ledger(|it| it.add_converted(records));
         stored.map_err(unreadable)
     };
-    let deadline = handle.clock.now() + WAIT_FOR_ABSENT;
+    let deadline = handle.clock().now() + WAIT_FOR_ABSENT;
     for span in Spans::from_iter(spans).parts() {
         if let Some(mut conversion) = Conversion::new((handle, view), older, span, span)? {
             for rows in rows.chunks(BATCH) {
@@ -366,7 +366,7 @@ fn by_month(
 ) -> Result<Option<BTreeMap<Month, Vec<Record>>>, Error> {
     let handle = conversion.handle;
     let end = conversion.plan.range.until;
-    let is_first = || handle.history.with_ledger(|it| it.status().is_first);
+    let is_first = || handle.history().with_ledger(|it| it.status().is_first);
 
     while handle.is_ready() && is_first().map_err(unreadable)? {
         let mut months: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
@@ -382,13 +382,13 @@ fn by_month(
         })?;
 
         // After a full stop, the replicas of some targets may not have started yet.
-        let view = handle.view.load_full();
-        let totals = handle.history.totals();
+        let view = handle.view_owned();
+        let totals = handle.history().totals();
         let is_doubtful = !silent.is_empty()
             || is_lacking && view.cluster_view().is_some()
             || totals.incoming > 0
             || totals.clock_offset_ms != 0;
-        if !is_doubtful || handle.clock.now() >= deadline {
+        if !is_doubtful || handle.clock().now() >= deadline {
             return Ok(Some(months));
         }
         std::thread::sleep(LOOK_EVERY);

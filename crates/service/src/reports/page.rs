@@ -22,8 +22,8 @@ pub(super) fn compute(
     request: &Request,
     page: &StatusPage,
 ) -> Result<Report, Error> {
-    let view = handle.view.load_full();
-    let now = handle.clock.wall();
+    let view = handle.view_owned();
+    let now = handle.clock().wall();
 
     let names = Names::read(handle, &view, page);
     let services = names.members(request.range);
@@ -55,7 +55,7 @@ pub(super) fn compute(
         }
     }
 
-    let items = handle.items.load();
+    let items = handle.items();
     let mut notices = of_page(&view.notices, page, &items, &names);
     notices.retain(|it| {
         let from = it.notice.started().0;

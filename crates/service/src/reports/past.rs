@@ -51,7 +51,7 @@ impl Past {
         let rows = Vec::from_iter(names.iter().filter_map(|name| view.find(name)));
         names.iter().for_each(|name| timelines.include(name));
         rows.iter().for_each(|row| timelines.describe(row));
-        let Ok(status) = handle.history.read(range, &mut timelines) else {
+        let Ok(status) = handle.history().read(range, &mut timelines) else {
             return Self::unreadable(handle);
         };
 
@@ -59,13 +59,15 @@ impl Past {
         let converted =
             Conversion::add_pending(handle, view, &status, range, &rows, &mut timelines);
         // If this node's clock is wrong, so is the range.
-        if converted.is_err() || timelines.is_full() || handle.history.totals().clock_offset_ms != 0
+        if converted.is_err()
+            || timelines.is_full()
+            || handle.history().totals().clock_offset_ms != 0
         {
-            silent.insert(Arc::clone(&handle.identity.name));
+            silent.insert(Arc::clone(&handle.identity().name));
         }
         silent.extend(converted.into_iter().flatten());
 
-        let exclusions = Exclusions::of(&handle.items.load());
+        let exclusions = Exclusions::of(&handle.items());
         Self {
             timelines,
             status,
@@ -76,7 +78,7 @@ impl Past {
 
     fn unreadable(handle: &NodeHandle) -> Self {
         Self {
-            silent: [Arc::clone(&handle.identity.name)].into(),
+            silent: [Arc::clone(&handle.identity().name)].into(),
             ..Self::default()
         }
     }

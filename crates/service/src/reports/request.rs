@@ -85,8 +85,8 @@ impl Request {
         default: DefaultMonth,
         handle: &NodeHandle,
     ) -> Result<Self, Error> {
-        let view = handle.view.load_full();
-        let now = handle.clock.wall();
+        let view = handle.view_owned();
+        let now = handle.clock().wall();
         let page = page(query, handle)?;
 
         let expected = "a time zone such as Europe/Berlin";

@@ -56,7 +56,7 @@ pub async fn read<'a>(
     windows: &[Duration],
     times: ResponseTimes,
 ) -> (Vec<Histories<'a>>, BTreeSet<Arc<str>>) {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let slices = Vec::from_iter(windows.iter().map(|over| slice(*over, now)));
     let from = slices
         .iter()

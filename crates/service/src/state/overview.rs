@@ -30,15 +30,15 @@ pub(super) struct OverviewCache(Mutex<Option<(Arc<Overview>, Time)>>);
 impl OverviewCache {
     pub(crate) fn get(&self, handle: &NodeHandle, freshness: Freshness) -> Arc<Overview> {
         let mut cached = self.0.lock().expect("the lock is not poisoned");
-        let view = handle.view.load_full();
-        let now = handle.clock.now();
+        let view = handle.view_owned();
+        let now = handle.clock().now();
         if let Some((last, at)) = cached.as_ref()
             && freshness.allows(&last.view, &view, now.since(*at))
         {
             return Arc::clone(last);
         }
         let made = Arc::new(handle.overview());
-        *cached = Some((Arc::clone(&made), handle.clock.now()));
+        *cached = Some((Arc::clone(&made), handle.clock().now()));
         made
     }
 }

@@ -123,7 +123,7 @@ impl Months {
             };
         }
 
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let from = self.calendar.0.first().map_or(0, |(_, start)| start.0);
         let range = Span {
             from,
@@ -132,7 +132,7 @@ impl Months {
         let members = names.members(range);
         let max_age =
             MAX_AGE_PER_TARGET * members.values().map(BTreeMap::len).sum::<usize>() as u32;
-        let exclusions = Exclusions::of(&handle.items.load());
+        let exclusions = Exclusions::of(&handle.items());
 
         let mut old = std::mem::take(&mut self.services);
         let mut due = Vec::new();
@@ -164,7 +164,7 @@ impl Months {
                 due.iter()
                     .flat_map(|(_, targets, ..)| targets.keys().cloned()),
             );
-            let until = handle.clock.wall().0;
+            let until = handle.clock().wall().0;
             let past = Past::read_blocking(&handle, &view, &targets, Span { from, until });
             Vec::from_iter(
                 due.into_iter()

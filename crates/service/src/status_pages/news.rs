@@ -41,8 +41,8 @@ pub fn announcements(
     (quiet, services): (&Quiet, &Services<'_>),
     now: Wall,
 ) -> Vec<Announcement> {
-    let items = handle.items.load();
-    let windows = handle.applied.windows.load();
+    let items = handle.items();
+    let windows = handle.applied().windows();
     let next = Period::next(quiet, now).filter(Period::is_announced);
     let next = Vec::from_iter(next);
 
@@ -153,10 +153,10 @@ pub(super) struct PageNews {
 
 impl PageNews {
     pub(crate) fn of(handle: &NodeHandle, page: &Arc<StatusPage>) -> Self {
-        let view = handle.view.load_full();
-        let items = handle.items.load_full();
-        let now = handle.clock.wall();
-        let quiet = Arc::clone(&handle.board.load().quiet);
+        let view = handle.view_owned();
+        let items = handle.items_owned();
+        let now = handle.clock().wall();
+        let quiet = Arc::clone(&handle.alert_status().quiet);
 
         let is_recent = |it: &&Arc<Update>| now.0 - it.at.0 <= AGE_MAX_MS;
         let mut own = view
@@ -277,8 +277,8 @@ impl PageNews {
 
 /// A window that this node cannot read would look cancelled.
 fn reads_all_windows(handle: &NodeHandle) -> bool {
-    let of_files = handle.applied.items.load();
-    let of_api = handle.items.load();
+    let of_files = handle.applied().items();
+    let of_api = handle.items();
     let is_skipped =
         (of_files.iter()).any(|(key, it)| *key.0 == *MAINTENANCE && it.error.is_some());
     !is_skipped && (of_api.section(MAINTENANCE)).all(|it| matches!(it.1.resolved, Some(Ok(_))))

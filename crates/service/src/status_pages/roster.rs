@@ -31,15 +31,15 @@ struct Compared {
 pub async fn record_services(handle: Arc<NodeHandle>) {
     let mut last = Compared::default();
     let mut pause = LOOK_EVERY;
-    while !*handle.stopping.borrow() {
+    while !handle.is_stopping() {
         tokio::time::sleep(pause).await;
         // A change has happened at some time during the pause, and a new target must not lose its first results.
         let since = Wall(
-            handle.clock.wall().0 - std::mem::replace(&mut pause, LOOK_EVERY).as_millis() as i64,
+            handle.clock().wall().0 - std::mem::replace(&mut pause, LOOK_EVERY).as_millis() as i64,
         );
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let pages = handle.pages();
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
 
         let is_same = last.placement.is_same(view.placement())
             && pages
@@ -62,7 +62,7 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
         let record = move || {
             for page in deleted {
                 let written = own
-                    .history
+                    .history()
                     .with_ledger(move |it| it.delete_page(page.id(), since));
                 if written.is_err() {
                     return;
@@ -74,6 +74,6 @@ pub async fn record_services(handle: Arc<NodeHandle>) {
             return;
         }
 
-        pause = (handle.clock.now().since(now) * PAUSE_FACTOR).clamp(LOOK_EVERY, PAUSE_MAX);
+        pause = (handle.clock().now().since(now) * PAUSE_FACTOR).clamp(LOOK_EVERY, PAUSE_MAX);
     }
 }

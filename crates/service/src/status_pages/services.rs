@@ -137,7 +137,7 @@ pub fn services<'a>(
     page: &'a StatusPage,
     wall: Wall,
 ) -> Services<'a> {
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     let mut services = Services::new();
     for row in view.rows(None) {
         let Some(name) = public_name(page, row) else {

@@ -35,8 +35,8 @@ type Delivery = (Subscriber, Bulletin, Vec<u64>);
 pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
     let mut driver = Driver::new(Arc::clone(&handle));
     let mut deliveries = JoinSet::new();
-    while !*handle.stopping.borrow() {
-        let began = handle.clock.now();
+    while !handle.is_stopping() {
+        let began = handle.clock().now();
         let look = spawn_blocking(move || {
             let due = driver.look();
             (driver, due)
@@ -54,7 +54,7 @@ pub async fn notify_subscribers(handle: Arc<NodeHandle>) {
             });
         }
 
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let deadlines = driver.running.values().filter_map(Subscription::deadline);
         let wait = deadlines.fold(now + LOOK_EVERY, Time::min).since(now);
         let pause = (now.since(began) * PAUSE_FACTOR).min(PAUSE_MAX);
@@ -95,7 +95,7 @@ impl Driver {
         let handle = Arc::clone(&self.handle);
         let mut due = Vec::new();
         let is_informed = handle.is_ready() && !handle.is_syncing();
-        let all = handle.applied.subscriptions.load_full();
+        let all = handle.applied().subscriptions();
         let Some(all) = all.filter(|_| is_informed) else {
             return due;
         };
@@ -103,10 +103,10 @@ impl Driver {
         for page in handle.pages().iter().filter(|it| !it.notify.is_empty()) {
             let news = PageNews::of(&handle, page);
             for (subscriber, began) in all.iter().filter(|it| *it.0.page == *page.id()) {
-                let new = || Subscription::new(Arc::clone(&handle.identity.name), *began);
+                let new = || Subscription::new(Arc::clone(&handle.identity().name), *began);
                 let subscription = self.running.entry(subscriber.clone()).or_insert_with(new);
                 let seen = snapshot(&handle, subscriber, &news);
-                subscription.handle(handle.clock.now(), Input::Seen(seen.into()));
+                subscription.handle(handle.clock().now(), Input::Seen(seen.into()));
                 for (bulletin, reached) in drain(&handle, subscriber, subscription, Some(&news)) {
                     self.busy.insert(subscriber.clone());
                     due.push((subscriber.clone(), bulletin, reached));
@@ -119,7 +119,7 @@ impl Driver {
     fn answered(&mut self, subscriber: &Subscriber, answer: Answer) {
         self.busy.remove(subscriber);
         if let Some(subscription) = self.running.get_mut(subscriber) {
-            let clock = &self.handle.clock;
+            let clock = self.handle.clock();
             subscription.handle(clock.now(), Input::Answered(clock.wall(), answer));
             drain(&self.handle, subscriber, subscription, None);
         }
@@ -143,14 +143,14 @@ impl Driver {
             is_kept
         });
 
-        if handle.clock.now() >= self.sweep_at {
-            let items = handle.items.load();
+        if handle.clock().now() >= self.sweep_at {
+            let items = handle.items();
             let stored = items.section(SECTION).filter_map(|it| Subscriber::of(it.0));
             let orphans = BTreeSet::from_iter(stored.filter(has_ended));
             for orphan in orphans.intersection(&self.orphans) {
                 handle.queue_bulletin_record(orphan, None);
             }
-            (self.orphans, self.sweep_at) = (orphans, handle.clock.now() + SWEEP_EVERY);
+            (self.orphans, self.sweep_at) = (orphans, handle.clock().now() + SWEEP_EVERY);
         }
     }
 }
@@ -176,9 +176,9 @@ fn drain(
 }
 
 fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Snapshot {
-    let view = handle.view.load();
-    let sinks = handle.applied.sinks.load();
-    let able = handle.applied.get(ALERTS, &subscriber.sink);
+    let view = handle.view();
+    let sinks = handle.applied().sinks();
+    let able = handle.applied().get(ALERTS, &subscriber.sink);
     let members = view.members().iter().filter(|it| {
         matches!(it.state, MemberState::Alive | MemberState::Suspect)
             && !it.is_draining
@@ -187,11 +187,11 @@ fn snapshot(handle: &NodeHandle, subscriber: &Subscriber, news: &PageNews) -> Sn
     let mut nodes = Vec::from_iter(members.map(|it| Arc::clone(&it.name)));
     nodes.sort_unstable();
     if nodes.is_empty() {
-        nodes.push(Arc::clone(&handle.identity.name));
+        nodes.push(Arc::clone(&handle.identity().name));
     }
 
     // Peers would not learn of a delivery that cannot be stored.
-    let can_record = handle.meters.store_failing.get() == 0;
+    let can_record = handle.meters().store_failing.get() == 0;
     let sink = sinks.iter().find(|it| it.sink.name == subscriber.sink);
     Snapshot {
         is_unsettled: handle.is_unsettled(),

@@ -30,7 +30,7 @@ pub fn closed_sinks(
         let sink = Some(filter_of(&item.name, &item.settings.into())).filter(&selects)?;
         Some((
             item.name,
-            time(sink.hours?.closed_until(handle.clock.wall())?),
+            time(sink.hours?.closed_until(handle.clock().wall())?),
         ))
     };
     SINKS.list(handle).into_iter().filter_map(closed).collect()
@@ -88,7 +88,7 @@ fn moment(at: Wall, zone: Option<&str>) -> String {
 
 /// A target's warnings, which are independent of its state.
 pub fn warnings(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Vec<api::Warning> {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let mut all = Vec::new();
     let mut add = |kind: Kind, text: String| {
         all.push(api::Warning {
@@ -147,26 +147,26 @@ pub fn is_flapping(handle: &NodeHandle, row: &health::Row) -> bool {
     if !row.may_flap() || row.state() == health::State::Paused {
         return false;
     }
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     now.0.saturating_sub(row.since().0) < FLAPS_FOR.as_millis() as i64
         && flaps(&row.status().recent, now).is_some()
 }
 
 /// Why a target's alerts are currently suppressed, if they are.
 pub fn quiet(handle: &NodeHandle, row: &OpenRow, audience: Audience) -> Option<Suppression> {
-    let now = handle.clock.wall();
-    let board = handle.board.load();
-    if !row.status.is_outage() && !board.quiet.is_any_active(now) {
+    let now = handle.clock().wall();
+    let alert_status = handle.alert_status();
+    if !row.status.is_outage() && !alert_status.quiet.is_any_active(now) {
         return None;
     }
     let subject = row.subject(now, probes::PROBE_KINDS);
     let acknowledgement = || {
-        board.quiet.silences.values().find(|it| {
+        alert_status.quiet.silences.values().find(|it| {
             scope_on(handle, it, row.name())
                 .is_some_and(|scope| scope.alert.kind.incident() == Kind::Outage)
         })
     };
-    match board
+    match alert_status
         .quiet
         .over(&subject, Kind::Outage, now)
         .or_else(acknowledgement)
@@ -189,7 +189,7 @@ pub fn suppression_label(quiet: &Suppression) -> &'static str {
 /// Describes the suppression of an outage whose dependency is also down.
 fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<Suppression> {
     subject.incident(Kind::Outage)?;
-    let view = handle.view.load();
+    let view = handle.view();
     let mut parents = subject.depends_on.iter().filter_map(|name| view.get(name));
 
     let is_in_cycle = |parent: &health::Row| {
@@ -222,10 +222,10 @@ fn dependency(handle: &NodeHandle, row: &OpenRow, subject: &Subject) -> Option<S
 
 /// The scope of `silence`, if it acknowledges an open alert of this target that its status does not show.
 pub fn scope_on(handle: &NodeHandle, silence: &Silence, target: &str) -> Option<Scope> {
-    if *silence.of.first()?.value != *target || silence.until <= handle.clock.wall() {
+    if *silence.of.first()?.value != *target || silence.until <= handle.clock().wall() {
         return None;
     }
     let scope =
         Scope::of(silence).filter(|it| !it.follows_status() && it.alert.kind.is_of_target())?;
-    (!handle.board.load().lapsed.contains(&silence.id)).then_some(scope)
+    (!handle.alert_status().lapsed.contains(&silence.id)).then_some(scope)
 }

@@ -20,8 +20,8 @@ pub struct Choice {
 /// The containers of `daemon` on `node`, sorted by name. Empty text stands for the default daemon and
 /// for this node. The error says why there is no list.
 pub async fn choices(handle: &NodeHandle, node: &str, daemon: &str) -> Result<Vec<Choice>, String> {
-    let is_member = handle.view.load().cluster_view().is_some();
-    if is_member && !node.is_empty() && *node != *handle.identity.name {
+    let is_member = handle.view().cluster_view().is_some();
+    if is_member && !node.is_empty() && *node != *handle.identity().name {
         return Err(format!(
             "only the web UI of node {node} can list its containers"
         ));
@@ -31,7 +31,7 @@ pub async fn choices(handle: &NodeHandle, node: &str, daemon: &str) -> Result<Ve
     } else {
         daemon
     };
-    let address = handle.settings.load().daemons.get(daemon)?.clone();
+    let address = handle.settings().daemons.get(daemon)?.clone();
     let listed = Client::new(address).list(TIMEOUT).await?;
     let choices = listed.iter().filter_map(|container| {
         Some(Choice {

@@ -48,7 +48,7 @@ impl Change {
 /// The transitions of `row`, oldest first: the eight that its status carries, and those before
 /// that the event log still holds without a gap.
 pub fn transitions(handle: &NodeHandle, row: &OpenRow) -> Vec<Change> {
-    let log = handle.events.after(None).events;
+    let log = handle.events().after(None).events;
     let mine: Vec<_> = log.iter().filter(|e| *e.target == *row.name()).collect();
     let detail = |wanted: &Transition| {
         let found = mine.iter().find(|e| e.transition == *wanted);
@@ -99,9 +99,7 @@ pub async fn restore_messages(service: &Service, name: &str, changes: &mut [Chan
     let permit = Arc::clone(&service.searches).acquire_owned().await;
     let search = tokio::task::spawn_blocking(move || {
         let _permit = permit;
-        handle
-            .journal()
-            .incidents(&handle.view.load_full(), &selection)
+        handle.journal().incidents(&handle.view_owned(), &selection)
     });
     let incidents = search.await.unwrap_or_default();
 
@@ -204,7 +202,7 @@ impl TargetDetails {
         result: OwnerStatsResult,
         audience: Audience,
     ) -> Option<Self> {
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let row = &view.find(name)?.open();
         // An overall row is not probed, so it has neither results nor counters.
         let owner_stats = result.as_ref().ok().filter(|_| !row.is_overall());
@@ -214,7 +212,7 @@ impl TargetDetails {
         Some(Self {
             row: row.clone(),
             expires_soon: warnings.iter().any(|it| matches!(it, Warning::Expiry(..))),
-            shown: handle.status(row, handle.clock.now()),
+            shown: handle.status(row, handle.clock().now()),
             reading: results.map(Reading::from).unwrap_or_default(),
             recent: results.map_or_else(Vec::new, |results| results.recent.clone()),
             counters: owner_stats.map(|owner_stats| owner_stats.explanation),
@@ -226,14 +224,14 @@ impl TargetDetails {
             accusations: accusations(handle, row),
             by: match &result {
                 Ok(owner_stats) if owner_stats.by.is_empty() => {
-                    Ok(handle.identity.name.to_string())
+                    Ok(handle.identity().name.to_string())
                 }
                 Ok(owner_stats) => Ok(owner_stats.by.to_string()),
                 Err(why) => Err(why.clone()),
             },
             changes: transitions(handle, row),
-            now: handle.clock.now(),
-            wall: handle.clock.wall(),
+            now: handle.clock().now(),
+            wall: handle.clock().wall(),
             audience,
         })
     }
@@ -463,7 +461,7 @@ pub struct Accusation {
 /// The reports about nodes in the target's ownership order and about members that are not alive.
 /// Either can explain a change of owner.
 fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
-    let view = handle.view.load();
+    let view = handle.view();
     let Some(cluster_view) = view.cluster_view() else {
         return Vec::new();
     };
@@ -481,7 +479,7 @@ fn accusations(handle: &NodeHandle, row: &OpenRow) -> Vec<Accusation> {
             is_back: is_alive(&accusation.member),
             member: Arc::clone(&accusation.member),
             by: Arc::clone(&accusation.by),
-            at: handle.clock.wall_at(accusation.at),
+            at: handle.clock().wall_at(accusation.at),
         })
         .collect()
 }

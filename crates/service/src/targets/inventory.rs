@@ -52,10 +52,10 @@ impl InventoryCache {
     /// A recent inventory. The more targets there are, the older it may be.
     pub async fn get(&self, handle: &Arc<NodeHandle>) -> Arc<Inventory> {
         let mut last = Arc::clone(&self.last).lock_owned().await;
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let max_age = MAX_AGE_PER_TARGET * view.len().saturating_sub(ALWAYS_CURRENT) as u32;
         let is_recent =
-            |inventory: &&Arc<Inventory>| handle.clock.now().since(inventory.at) < max_age;
+            |inventory: &&Arc<Inventory>| handle.clock().now().since(inventory.at) < max_age;
         if let Some(inventory) = last.as_ref().filter(is_recent) {
             return Arc::clone(inventory);
         }
@@ -91,7 +91,7 @@ impl Inventory {
         let warned = names.iter().filter_map(|name| view.get(name));
         let warned = warned.chain(flapping).filter(|row| row.zone().is_none());
 
-        let is_failing = |row: &&Row| match handle.statistics.last(row.slot) {
+        let is_failing = |row: &&Row| match handle.statistics().last(row.slot) {
             Some(last) => matches!(last.result, CheckResult::Failed(_)),
             // The results that other nodes have reported are kept by name, so they cost more.
             None => {
@@ -110,7 +110,7 @@ impl Inventory {
                 .collect(),
             terms: unchanged.map_or_else(|| terms(view), |last| Arc::clone(&last.terms)),
             placement: view.placement().clone(),
-            at: handle.clock.now(),
+            at: handle.clock().now(),
         }
     }
 }

@@ -19,7 +19,7 @@ impl Routing {
     pub fn of(handle: &NodeHandle) -> Self {
         let mut sinks = Vec::from_iter(SINKS.list(handle).into_iter().filter_map(alerted));
         sinks.sort_by_cached_key(|sink| sink.name.to_lowercase());
-        if let Some(defaults) = &handle.settings.load().defaults {
+        if let Some(defaults) = &handle.settings().defaults {
             for sink in &mut sinks {
                 sink.is_default |= defaults.notify().contains(&sink.name);
             }

@@ -135,12 +135,12 @@ impl Search {
 
 /// Like [`error_of`], but cheap for the many targets that pass their checks.
 fn error(handle: &NodeHandle, row: &Row, audience: Audience) -> Option<String> {
-    let last = handle.statistics.last(row.slot);
+    let last = handle.statistics().last(row.slot);
     let is_well = matches!(row.state(), State::Up | State::Paused)
         && !last.is_some_and(|last| matches!(last.result, CheckResult::Failed(_)))
         && !row.is_overall()
         && row.probe_tag() != Push::TAG;
-    (!is_well).then(|| error_of(row, &handle.statistics.read(row.slot), audience))?
+    (!is_well).then(|| error_of(row, &handle.statistics().read(row.slot), audience))?
 }
 
 /// Whether `lower` occurs in a label as it is shown: "team=web".

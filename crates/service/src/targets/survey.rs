@@ -53,7 +53,7 @@ impl SurveyCache {
 impl Survey {
     fn take(handle: &NodeHandle, filters: Vec<Sink>) -> Self {
         let started = Instant::now();
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let mut counts = Vec::from_iter(filters.into_iter().map(|it| (it, 0)));
         let is_complete = counts.is_empty()
             || view.rows(None).all(|row| {

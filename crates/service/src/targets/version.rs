@@ -13,6 +13,6 @@ pub fn token(handle: &NodeHandle, version: Version) -> String {
 
 /// Four hex digits derived from the cluster's label, if it has one.
 pub fn fingerprint(handle: &NodeHandle) -> Option<String> {
-    let label = &handle.identity.label;
+    let label = &handle.identity().label;
     (!label.is_empty()).then(|| format!("{:04x}", hash64(label.as_bytes()) & 0xffff))
 }

@@ -20,7 +20,7 @@ pub(super) fn all(
     now: Time,
     audience: Audience,
 ) -> Option<Vec<Zone>> {
-    let view = row.is_overall().then(|| handle.view.load())?;
+    let view = row.is_overall().then(|| handle.view())?;
     let zones = view.zone_rows(row).map(|(zone, row)| {
         let status = handle.status(row, now);
         Zone {

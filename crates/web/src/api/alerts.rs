@@ -28,19 +28,19 @@ pub(super) async fn board(
     Extension(audience): Extension<Audience>,
     _: NoQuery,
 ) -> JsonResult<Alerts> {
-    let board = app.handle.board.load();
-    let now = app.handle.clock.wall();
+    let alert_status = app.handle.alert_status();
+    let now = app.handle.clock().wall();
     let mut named: BTreeMap<&str, usize> = BTreeMap::new();
-    let windows = board.quiet.windows.iter().filter(|window| {
+    let windows = alert_status.quiet.windows.iter().filter(|window| {
         let count = named.entry(&window.id).or_default();
         *count += usize::from(window.until > now);
         window.until > now && *count <= OPENINGS
     });
-    let silences = board.quiet.silences.values();
+    let silences = alert_status.quiet.silences.values();
     let closed = closed_sinks(&app.handle, |_| true);
     let sink = |it: &Standing| sink(it, closed.get(&*it.name).cloned(), audience);
     Ok(Json(Alerts {
-        sinks: board.sinks.iter().map(sink).collect(),
+        sinks: alert_status.sinks.iter().map(sink).collect(),
         windows: windows
             .map(|window| suppression(window, audience))
             .collect(),

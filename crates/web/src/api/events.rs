@@ -62,7 +62,7 @@ pub(super) async fn stream(
     let handle = Arc::clone(&app.handle);
     // Read the position before responding, so that the client misses nothing after the headers.
     let is_new = after.is_none() && follows;
-    let position = after.or_else(|| is_new.then(|| handle.events.newest()));
+    let position = after.or_else(|| is_new.then(|| handle.events().newest()));
     tokio::spawn(async move {
         // An error only means that the client has disconnected.
         let _gone = send(&handle, &caller, (position, is_new), follows, &sender).await;
@@ -96,8 +96,8 @@ async fn send(
     follows: bool,
     reader: &mpsc::Sender<Bytes>,
 ) -> Sent {
-    let mut changed = handle.events.watch();
-    let mut stopping = handle.stopping.subscribe();
+    let mut changed = handle.events().watch();
+    let mut stopping = handle.watch_stopping();
     // Send the position now, so that a client without events can resume after a restart.
     let id = position.filter(|_| is_new).map(|id| format!("id: {id}\n"));
     let head = format!("retry: 2000\n{}\n", id.unwrap_or_default());
@@ -129,7 +129,7 @@ async fn catch_up(
     position: Option<Version>,
     reader: &mpsc::Sender<Bytes>,
 ) -> Result<Option<Version>, mpsc::error::SendError<Bytes>> {
-    let batch = handle.events.after(position);
+    let batch = handle.events().after(position);
     if batch.gap {
         let after = position.map(|id| id.to_string());
         let body = json!(EventGap {
@@ -155,7 +155,7 @@ async fn catch_up(
 }
 
 fn transition(handle: &NodeHandle, id: Version, event: &Event, audience: Audience) -> Bytes {
-    let view = handle.view.load();
+    let view = handle.view();
     let definition = view.get(&event.target).map(|row| row.definition());
     let definition = definition.as_deref();
     let change = Change {

@@ -36,9 +36,9 @@ pub(super) async fn exposition(
     Extension(zone_uptimes): Extension<Arc<UptimeCache>>,
 ) -> Response {
     let handle = &app.handle;
-    let per_target = handle.settings.load().metrics.per_target;
+    let per_target = handle.settings().metrics.per_target;
     let uptimes = if per_target {
-        zones::fetch(handle, &handle.view.load_full(), &zone_uptimes).await
+        zones::fetch(handle, &handle.view_owned(), &zone_uptimes).await
     } else {
         Uptimes::new()
     };
@@ -144,7 +144,7 @@ impl Iterator for Exposition {
         }
 
         let exports_unowned = self.exports_unowned();
-        let may_occur = (family.may_occur)(&self.scrape.handle.statistics);
+        let may_occur = (family.may_occur)(self.scrape.handle.statistics());
         let is_exported = |flags: Flags| {
             (flags.is_checked_here() || exports_unowned && flags.has_no_live_node())
                 && (may_occur || flags.is_overall())

@@ -34,8 +34,8 @@ pub(super) async fn summary(State(app): App, _: NoQuery) -> JsonResult<Summary> 
         stale: overview.stale,
         unconfirmed: overview.unconfirmed,
         groups: groups.collect(),
-        node: app.handle.identity.name.to_string(),
-        lag: lag(&app.handle.meters.lag),
+        node: app.handle.identity().name.to_string(),
+        lag: lag(&app.handle.meters().lag),
     }))
 }
 
@@ -66,8 +66,8 @@ fn lag(lag: &Lag) -> api::Lag {
 
 /// `GET /v1/members`.
 pub(super) async fn members(State(app): App, _: NoQuery) -> JsonResult<Members> {
-    let identity = &app.handle.identity;
-    let joining = app.handle.joining.load();
+    let identity = app.handle.identity();
+    let joining = app.handle.joining();
     let overview = app.overview(Freshness::ThisView);
     let joined = Some(!joining.is_alone);
 
@@ -138,7 +138,7 @@ pub(super) async fn config(
     Extension(audience): Extension<Audience>,
     _: NoQuery,
 ) -> JsonResult<ConfigItems> {
-    let items = app.handle.applied.items.load();
+    let items = app.handle.applied().items();
     let items = items.iter().map(|((section, name), item)| ConfigItem {
         section: section.to_string(),
         name: name.to_string(),

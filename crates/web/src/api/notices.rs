@@ -58,7 +58,7 @@ pub(super) async fn list(
     _: NoQuery,
 ) -> JsonResult<Notices> {
     let shows_authors = caller.reads_internal_notes();
-    let view = app.handle.view.load();
+    let view = app.handle.view();
     let items = view
         .notices
         .iter()

@@ -26,7 +26,7 @@ pub(super) async fn probe(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Response {
-    let settings = app.handle.settings.load_full();
+    let settings = app.handle.settings_owned();
     let Some(modules) = &settings.modules else {
         let detail = "/probe is disabled; set 'probe_modules' in the config".to_owned();
         return Problem::not_found(detail)
@@ -80,7 +80,7 @@ pub(super) async fn probe(
         Err(problem) => return (StatusCode::INTERNAL_SERVER_ERROR, problem).into_response(),
     };
 
-    let Some(found) = app.handle.exporter.probe(request).await else {
+    let Some(found) = app.handle.exporter().probe(request).await else {
         let busy = "too many probes are running";
         return (StatusCode::SERVICE_UNAVAILABLE, busy).into_response();
     };

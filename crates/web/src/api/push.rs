@@ -206,11 +206,7 @@ async fn receive(
 
         let (heartbeat, _) = report.heartbeat(query);
         // The rest of the body may still report a failure, so this must not end an outage.
-        let is_down = handle
-            .view
-            .load()
-            .get(name)
-            .is_some_and(|row| row.is_outage());
+        let is_down = handle.view().get(name).is_some_and(|row| row.is_outage());
         if heartbeat.is_well == is_well && !is_down {
             drop(handle.heartbeat(name, signal(heartbeat)));
         }
@@ -243,7 +239,7 @@ fn expected(
         !is_forged && Caller::of(&Tokens::of(handle), headers).may(Role::Read)
     };
 
-    let view = handle.view.load();
+    let view = handle.view();
     let row = view.get(name);
     let definition = row.map(|row| row.definition());
     let push = match definition

@@ -42,7 +42,7 @@ pub(super) async fn reload(
 
     let warnings = app.handle.config_warnings();
     let warnings = warnings.iter().filter_map(|it| it.show(query.audience()));
-    let source = &app.handle.config_source;
+    let source = app.handle.config_source();
     let no_file = (source.instructions(true)).filter(|_| matches!(source, ConfigSource::Flags(_)));
     let body = Reloaded {
         sections: sections.collect(),

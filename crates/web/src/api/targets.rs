@@ -43,11 +43,11 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
 
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let (rows, next) = page.of(handle, &view, &filter);
     latency::refresh(handle, &view, &rows, latency_timeout(&query)).await;
 
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
     let overview = app.overview(Freshness::Recent);
     let targets = view.len();
@@ -85,9 +85,9 @@ async fn wait_for_version(handle: &NodeHandle, query: &Parameters) -> Result<(),
         return Ok(());
     };
     let version = version::parse(handle, text)?;
-    let end = handle.clock.now() + within;
-    while handle.view.load().reach(version) != Reach::Shown {
-        let left = end.since(handle.clock.now());
+    let end = handle.clock().now() + within;
+    while handle.view().reach(version) != Reach::Shown {
+        let left = end.since(handle.clock().now());
         if left.is_zero() {
             return Err(version::late(handle, version, within));
         }
@@ -143,7 +143,7 @@ impl Page {
         view: &'a View,
         filter: &Filter,
     ) -> (Vec<&'a Row>, Option<String>) {
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let after = self.after.as_deref();
         // Stale targets are rare, and a scan would judge every other target on its way to them.
         let overview =
@@ -185,13 +185,13 @@ pub(super) async fn one(
     query.allow(&["min_version", "within"], &[])?;
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
     Ok(Json(targets::of(
         handle,
         &row.open(),
-        handle.clock.now(),
+        handle.clock().now(),
         query.audience(),
     ))
     .into_response())

@@ -19,9 +19,9 @@ pub(super) fn add(handle: &NodeHandle, caller: &Caller, mut response: Response) 
     let unknown = problem.unknown_target().map(str::to_owned);
     let hint = |remedy: Option<Remedy>| match &unknown {
         Some(_) if !caller.may(Role::Read) => None,
-        Some(name) => nearest(&handle.view.load(), name).map(suggestion),
+        Some(name) => nearest(&handle.view(), name).map(suggestion),
         None => handle
-            .config_source
+            .config_source()
             .advice(remedy?, caller.may(Role::Admin)),
     };
     let replacement = problem.with_hints(hint);

@@ -29,7 +29,7 @@ impl Scope {
         // After a redirect from another site, the origin may be `null`.
         let is_secure = match headers.get(header::ORIGIN).filter(|it| *it != "null") {
             Some(origin) => origin.as_bytes().starts_with(b"https://"),
-            None => handle.settings.load().secured.is_some() || has_https_address(handle, headers),
+            None => handle.settings().secured.is_some() || has_https_address(handle, headers),
         };
         let prefix = handle.prefix();
         let path = if prefix.is_empty() { "/" } else { &prefix };
@@ -75,7 +75,7 @@ fn has_https_address(handle: &NodeHandle, headers: &HeaderMap) -> bool {
         .strip_prefix("https://")
         .and_then(|it| it.split('/').next());
     host.is_some_and(|host| {
-        handle.settings.load().url.is_some()
+        handle.settings().url.is_some()
             || headers.contains_key("sec-fetch-site")
             || headers.get(header::HOST).is_some_and(|it| it == host)
     })

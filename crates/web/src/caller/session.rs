@@ -121,7 +121,7 @@ impl Session {
         let name = cookie_name(token);
         let seconds = lifetime.millis() / 1_000;
         let scope = Scope::of(handle, headers);
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let value = cookie_value(token, lifetime, scope.is_secure, now);
         scope.set(&name, &value, Some(seconds))
     }
@@ -135,7 +135,7 @@ impl Session {
     ) -> String {
         let token = signer(oidc);
         let seconds = oidc.session.as_secs();
-        let expiry = Wall(handle.clock.wall().0 + seconds.cast_signed() * 1_000);
+        let expiry = Wall(handle.clock().wall().0 + seconds.cast_signed() * 1_000);
         let content = format!("{}.{}", fresh_id(), user.encode());
         let value = seal(&token, "session", expiry, &content);
         let name = cookie_name(&token);
@@ -169,8 +169,8 @@ impl Session {
 
     /// The `Set-Cookie` value that extends the session, if that is due.
     pub(crate) fn renewal(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
-        let now = handle.clock.wall();
-        let lifetime = self.lifetime(handle.clock.wall());
+        let now = handle.clock().wall();
+        let lifetime = self.lifetime(handle.clock().wall());
         let is_due = now.0 + lifetime.millis() - self.expiry.0 >= RENEW_AFTER_MS;
         (is_due && !self.is_sso()).then(|| self.extended(now, Scope::of(handle, headers)))
     }
@@ -178,7 +178,7 @@ impl Session {
     /// The `Set-Cookie` value that keeps the session valid below any prefix.
     pub(crate) fn for_all_paths(&self, handle: &NodeHandle, headers: &HeaderMap) -> Option<String> {
         let scope = Scope::of(handle, headers).widened();
-        (!self.is_sso()).then(|| self.extended(handle.clock.wall(), scope))
+        (!self.is_sso()).then(|| self.extended(handle.clock().wall(), scope))
     }
 
     fn lifetime(&self, now: Wall) -> Lifetime {
@@ -204,9 +204,9 @@ impl Session {
     /// Whether the session still grants its user the same role. `None` without single sign-on.
     pub(crate) fn has_valid_user(&self, handle: &NodeHandle) -> Option<bool> {
         let user = self.user.as_ref()?;
-        let settings = handle.settings.load();
+        let settings = handle.settings();
         let token = settings.oidc.as_ref().and_then(|oidc| user.token(oidc));
-        Some(token.as_ref() == Some(&self.token) && handle.clock.wall().0 < self.expiry.0)
+        Some(token.as_ref() == Some(&self.token) && handle.clock().wall().0 < self.expiry.0)
     }
 
     /// The value that this session's forms must carry.
@@ -250,7 +250,7 @@ impl Sessions {
             return Vec::new();
         }
         let tokens = Tokens::of(handle);
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let session = |token: Token| {
             let name = cookie_name(&token);
             let values = cookies.iter().filter(|cookie| cookie.0 == name);

@@ -50,7 +50,7 @@ impl Login {
         let state = &self.state;
         let next = URL_SAFE_NO_PAD.encode(&self.next);
         let content = format!("{state}.{}.{}.{next}", self.nonce, self.verifier);
-        let expiry = Wall(handle.clock.wall().0 + LIFETIME_SECONDS * 1_000);
+        let expiry = Wall(handle.clock().wall().0 + LIFETIME_SECONDS * 1_000);
         let value = seal(&signer(oidc), PURPOSE, expiry, &content);
         let own = scope.set(
             &format!("{COOKIE_PREFIX}{state}"),
@@ -73,7 +73,7 @@ impl Login {
     ) -> Option<Self> {
         let (_, value) =
             cookies(headers).find(|it| it.0.strip_prefix(COOKIE_PREFIX) == Some(state))?;
-        let (_, content) = open(&signer(oidc), PURPOSE, value, handle.clock.wall())?;
+        let (_, content) = open(&signer(oidc), PURPOSE, value, handle.clock().wall())?;
         let [signed_state, nonce, verifier, next] = *Vec::from_iter(content.split('.')) else {
             return None;
         };

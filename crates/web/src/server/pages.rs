@@ -18,10 +18,10 @@ pub(super) fn resolve<B>(
     request: &Request<B>,
     is_public_listener: bool,
 ) -> Option<Visit> {
-    let named = handle.named_pages.load();
-    let default = handle.status_page.load();
+    let named = handle.named_pages();
+    let default = handle.status_page();
     let uri = request.uri();
-    let reserved = handle.reserved_pages.load();
+    let reserved = handle.reserved_pages();
     let mut known = named.iter().chain([&*default]).chain(reserved.iter());
     if let Some(page) = known.find(|page| is_for_host(page, request)) {
         let file = below(&page.path, uri.path()).unwrap_or_else(|| File::of(uri.path()));

@@ -37,7 +37,7 @@ pub(super) const fn permissions(role: Role) -> &'static str {
 /// `GET /access`.
 pub(super) async fn show(viewer: Viewer, query: Query) -> Response {
     let handle = &viewer.app.handle;
-    let settings = handle.settings.load();
+    let settings = handle.settings();
     let content = html! {
         div.access {
             header.page {

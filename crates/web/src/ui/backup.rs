@@ -39,7 +39,7 @@ pub(super) async fn show(viewer: Viewer) -> Response {
 fn backup(handle: &NodeHandle) -> Markup {
     let token_file = token_file(handle);
     let finds_token =
-        handle.settings.load().allows_generated_token() && handle.generated_token.get().is_some();
+        handle.settings().allows_generated_token() && handle.generated_token().is_some();
     html! {
         section.card #backup {
             h2 { "Backup" }
@@ -48,7 +48,7 @@ fn backup(handle: &NodeHandle) -> Markup {
                 " It does not have the config file, so keep a copy of that too."
             }
             p {
-                "To create one, run this on the machine or in the container of the node " b { (handle.identity.name) }
+                "To create one, run this on the machine or in the container of the node " b { (handle.identity().name) }
                 ", as its user or as root. The node keeps running."
                 @if token_file.is_none() && !finds_token {
                     " First set " code { "ROUNDSMAN_TOKEN" } " to a token with the role admin."
@@ -75,7 +75,7 @@ fn backup_command(handle: &NodeHandle, token_file: Option<&str>) -> String {
 }
 
 fn restore_command(handle: &NodeHandle) -> String {
-    let known = handle.upload_dir.get();
+    let known = handle.upload_dir();
     let directory = known.map_or_else(|| "DIR".to_owned(), |path| path_word(path));
     format!("roundsman restore {FILE} --data-dir {directory} --force")
 }
@@ -83,11 +83,11 @@ fn restore_command(handle: &NodeHandle) -> String {
 /// The address of the API on the node's own machine, unless it is the CLI's default.
 fn api_url(handle: &NodeHandle) -> Option<String> {
     // The certificate is valid for the node's name, but rarely for a loopback address.
-    if handle.settings.load().secured.is_some() {
+    if handle.settings().secured.is_some() {
         return Some(health::redact::url(&handle.page()).into_owned());
     }
 
-    let mut address = handle.identity.address;
+    let mut address = handle.identity().address;
     if address.ip().is_unspecified() {
         address.set_ip(match address {
             SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
@@ -99,7 +99,7 @@ fn api_url(handle: &NodeHandle) -> Option<String> {
 
 /// The path in `api.token_file`.
 fn token_file(handle: &NodeHandle) -> Option<String> {
-    let section = handle.applied.running.load().file.outline.section("api");
+    let section = handle.applied().running().file.outline.section("api");
     expand_env(section["token_file"].as_str()?).ok()
 }
 

@@ -122,7 +122,7 @@ fn row(viewer: &Viewer, entry: &LoggedChange, is_first: bool) -> Markup {
 
 /// "deleted the target Shop", with a link if there is a page for it.
 fn summary(viewer: &Viewer, change: &Change, title: Option<&str>) -> Markup {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let name = change.name.as_deref().unwrap_or_default();
     let row = view
         .get(name)

@@ -184,7 +184,7 @@ fn filter(query: &Parameters) -> Markup {
 }
 
 fn nothing(viewer: &Viewer, selection: &Selection) -> Markup {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let is_filtered = selection.since.or(selection.until).is_some()
         || selection.kind.is_some()
         || selection.after.is_some();

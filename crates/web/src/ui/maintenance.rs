@@ -55,10 +55,10 @@ fn card(id: &str, heading: &str, mut rows: impl Iterator<Item = Markup>, empty: 
 
 /// The next windows that cover a target and have not started yet, or nothing.
 pub(super) fn upcoming(handle: &NodeHandle, row: &OpenRow) -> Markup {
-    let board = handle.board.load();
-    let now = handle.clock.wall();
+    let alert_status = handle.alert_status();
+    let now = handle.clock().wall();
     let is_ahead = |period: &Period<'_>| period.from > now && period.covers(&row.definition);
-    let mut periods = Vec::from_iter(Period::next(&board.quiet, now).filter(is_ahead));
+    let mut periods = Vec::from_iter(Period::next(&alert_status.quiet, now).filter(is_ahead));
     periods.sort_by_key(|period| period.from);
     html! {
         @if !periods.is_empty() {

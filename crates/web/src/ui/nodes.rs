@@ -55,7 +55,7 @@ async fn clustered(handle: &NodeHandle, overview: &Overview, cluster: &ClusterVi
 
     let reports = links::all(handle, cluster).await;
     let (seen, known) = cluster.seen_of_known();
-    let joining = handle.joining.load_full();
+    let joining = handle.joining();
     html! {
         header.page {
             h1 { "Nodes" }
@@ -125,7 +125,7 @@ fn standalone(viewer: &Viewer, overview: &Overview) -> Markup {
         header.page {
             h1 { "Nodes" }
             p.quiet {
-                "The node " b { (handle.identity.name) } " runs alone and checks "
+                "The node " b { (handle.identity().name) } " runs alone and checks "
                 (format::count(overview.view.len(), "target")) "."
             }
         }

@@ -49,7 +49,7 @@ fn listed(handle: &NodeHandle, audience: Audience) -> Vec<Listed> {
     let describe = |item: api::Item| {
         let settings = Value::from(item.settings);
         let is_from_file = item.source == "file";
-        let applied = handle.applied.get(ALERTS, &item.name);
+        let applied = handle.applied().get(ALERTS, &item.name);
         let is_usable = applied.is_some_and(|it| !it.nodes.is_empty());
         Listed {
             kind: kind_of(&settings),
@@ -70,7 +70,7 @@ fn path(name: &str, action: &str) -> String {
 
 /// A sentence that says which sinks an outage of this target notifies.
 pub(super) fn recipients(handle: &NodeHandle, row: &OpenRow) -> Markup {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let mut sinks = listed(handle, Audience::Visitor);
     let can_tick = row.source == health::Source::Api
         && found_by(&row.definition).is_none()
@@ -248,7 +248,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
     let wanted = Vec::from_iter(states.iter().filter(|it| it.1).map(|it| it.0));
     html! {
         @match survey.count(filter) {
-            None => { "All targets (" (handle.view.load().len()) ")" }
+            None => { "All targets (" (handle.view().len()) ")" }
             Some(0) if survey.is_complete => span.unknown { "No target" },
             Some(count) => {
                 @if !survey.is_complete { "At least " }
@@ -257,7 +257,7 @@ fn scope(handle: &NodeHandle, sink: &Listed, survey: &Survey) -> Markup {
         }
         @for (at, matcher) in filter.of.iter().enumerate() {
             @if at == 0 { " with " } @else { " and " }
-            @let view = handle.view.load();
+            @let view = handle.view();
             @let values = listed_values(matcher);
             @let shown = values.iter().map(|it| if &*matcher.name == "target" { view.title_of(it) } else { it });
             code { (matcher.name) "=" (Vec::from_iter(shown).join("|")) }
@@ -281,9 +281,9 @@ fn state(
     audience: Audience,
 ) -> (Markup, Option<String>) {
     let name = &sink.filter.name;
-    let board = handle.board.load();
+    let alert_status = handle.alert_status();
 
-    let own = handle.applied.deliveries.of(name);
+    let own = handle.applied().deliveries().of(name);
     let records = handle.bulletin_records(name);
     let published = records.iter().filter_map(|it| it.delivered).max();
     let delivered = (own.delivered.max(published)).max(survey.notified.get(name).copied());
@@ -293,7 +293,7 @@ fn state(
         let why = why.show_error(audience);
         (since, format!("a status page's last message failed: {why}"))
     });
-    let standing = board.sinks.iter().find(|it| it.name == *name);
+    let standing = alert_status.sinks.iter().find(|it| it.name == *name);
     let pending = standing.and_then(|it| it.failure.as_ref().or(it.rejected.as_ref()));
     // The cluster forgets a failure once nothing is pending, although the sink may still be broken.
     let last = own.failure.filter(|it| Some(it.0) > delivered);
@@ -309,7 +309,7 @@ fn state(
     };
     let failing = failing.or(unpublished);
 
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let ago = |at: Wall| html! { (parts::ago(at, now)) " ago" };
     let sign = |look: &str, text: Markup| html! { p class={ "state " (look) } { (parts::shape(look)) span { (text) } } };
     let has_problem = sink.error.is_some() || failing.is_some();

@@ -167,7 +167,7 @@ fn neighbours(report: &Report, query: &Parameters) -> Markup {
 }
 
 fn form(viewer: &Viewer, query: &Parameters, has_error: bool) -> Markup {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let sample = Vec::from_iter(view.rows(None).take(SAMPLE));
     let by = query.get("by").unwrap_or("target");
     let labels = sample.iter().flat_map(|row| row.labels()).map(|it| it.0);

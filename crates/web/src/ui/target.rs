@@ -16,7 +16,7 @@ fn is_editable(row: &OpenRow) -> bool {
 
 fn origin(handle: &NodeHandle, row: &OpenRow) -> String {
     let is_built_in =
-        row.name() == SELF_CHECK && matches!(handle.config_source, ConfigSource::Flags(_));
+        row.name() == SELF_CHECK && matches!(handle.config_source(), ConfigSource::Flags(_));
     match (found_by(&row.definition), row.source) {
         (Some(list), _) => format!("discovered by {list}"),
         (None, Source::Api) => "added through the UI or API".to_owned(),

@@ -50,7 +50,7 @@ async fn accepts(router: &Router, key: &str) -> bool {
 async fn an_invited_user_of_any_role_signs_in_again_on_another_node_until_revoked() {
     for role in ["read", "operate", "admin"] {
         let ((first, router), (second, other)) = (node(private), node(private));
-        let replicate = || second.items.store(Arc::clone(&first.items.load()));
+        let replicate = || second.publish_items(Arc::clone(&first.items()));
         let token = json!({ "name": "b.en", "role": role }).to_string();
         call(&router, "POST", "/v1/tokens", &token).await;
         let link = call(&router, "POST", "/v1/sign-in-links", r#"{"name": "b.en"}"#).await;

@@ -10,11 +10,7 @@ use crate::browser::{browser, serve};
 use crate::{fake, maintenance};
 
 fn settings(handle: &NodeHandle) -> Value {
-    let item = handle
-        .items
-        .load()
-        .get("maintenance", "Maintenance")
-        .cloned();
+    let item = handle.items().get("maintenance", "Maintenance").cloned();
     item.expect("the window is stored").settings.clone()
 }
 

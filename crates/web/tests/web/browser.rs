@@ -242,7 +242,7 @@ fn the_first_outage_is_visible_on_a_phone_without_scrolling() {
     let Some(mut browser) = browser() else { return };
     let handle = fake::populated(30);
     user::configure(&handle, |_| {});
-    for row in handle.view.load_full().rows(None) {
+    for row in handle.view_owned().rows(None) {
         let group = format!("group {}", row.slot.0);
         fake::redefine(&handle, row.name(), |it| it.group = Some(group.into()));
     }

@@ -14,7 +14,7 @@ async fn a_change_keeps_secrets_and_other_settings_and_names_the_targets_of_the_
         "interval": "1m", "timeout": "20s", "group": "old", "labels": { "a": "1", "b": "2", "c": "3" },
     });
     put(&router, "/v1/targets/till", &target).await;
-    let current = || target_with_secrets(&handle.view.load().get("till").unwrap().definition());
+    let current = || target_with_secrets(&handle.view().get("till").unwrap().definition());
     let (ada, mut expected) = (User::sign_in(&router, "ada-token").await, current());
     let ticks = [("target:till", "on"), ("target:login-eu-0001", "on")];
     let form = ada.post("/selection/change", &ticks).await.text;

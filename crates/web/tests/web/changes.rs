@@ -58,10 +58,10 @@ async fn a_diff_hides_secrets_and_a_restore_brings_them_back() {
         write(&router, "POST", &restore_path(entry), &Value::Null).await;
     }
     assert_eq!(
-        handle.items.load().get("alerts", "mine").unwrap().settings,
+        handle.items().get("alerts", "mine").unwrap().settings,
         sink("first-secret")
     );
-    let restored = handle.view.load().get("mine").unwrap().definition();
+    let restored = handle.view().get("mine").unwrap().definition();
     assert!(
         probes::target::target_with_secrets(&restored)
             .to_string()
@@ -179,7 +179,7 @@ async fn a_selection_is_restored_as_a_whole_also_later_and_by_a_colleague() {
         303
     );
     assert_eq!(
-        ["a", "b", "c"].map(|it| handle.view.load().get(it).is_some()),
+        ["a", "b", "c"].map(|it| handle.view().get(it).is_some()),
         [true, true, false]
     );
 }
@@ -334,7 +334,7 @@ async fn the_log_is_bounded_and_an_import_or_edits_displace_no_deletion() {
                 .await;
         }
     }
-    let kept = handle.items.load().changes(|_| true).len();
+    let kept = handle.items().changes(|_| true).len();
     assert!((10_000..=10_241).contains(&kept), "{kept}");
     write(
         &router,

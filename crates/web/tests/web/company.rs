@@ -122,7 +122,7 @@ pub(crate) fn node() -> Arc<NodeHandle> {
             until: now,
         };
         let records = records(Profile::of(row.row()), range, &outages);
-        let added = handle.history.with_ledger(|it| it.add_converted(records));
+        let added = handle.history().with_ledger(|it| it.add_converted(records));
         added.expect("a ledger");
     }
     // All targets share the period in progress, so history must get their checks in the order of time.
@@ -130,7 +130,7 @@ pub(crate) fn node() -> Arc<NodeHandle> {
         Note::Seen(_, seen) => Some(seen.at),
         _ => None,
     });
-    assert!(handle.history.note(notes).is_ok());
+    assert!(handle.history().note(notes).is_ok());
     publish(&handle, page());
     post_notices(&handle, now);
     announce_maintenance(&handle, now);
@@ -292,15 +292,15 @@ fn announce_maintenance(handle: &Arc<NodeHandle>, now: i64) {
 fn add_sink(handle: &Arc<NodeHandle>) {
     let sink = json!({ "slack": "https://chat.example.com/hook" });
     put(handle, "/v1/sinks/on-call", &sink);
-    let mut board = AlertStatus::clone(&handle.board.load());
-    board.sinks.push(Standing {
+    let mut alert_status = AlertStatus::clone(&handle.alert_status());
+    alert_status.sinks.push(Standing {
         name: "on-call".into(),
         sender: None,
         failure: None,
         rejected: None,
         is_avoided: false,
     });
-    handle.board.store(Arc::new(board));
+    handle.publish_alert_status(Arc::new(alert_status));
 }
 
 fn post_notices(handle: &NodeHandle, now: i64) {
@@ -328,7 +328,7 @@ fn post_notices(handle: &NodeHandle, now: i64) {
             assert!(ledger.apply(Time::ZERO, at, change).is_ok());
         }
     }
-    let mut view = View::clone(&handle.view.load());
+    let mut view = View::clone(&handle.view());
     view.notices = ledger.list();
-    handle.view.store(Arc::new(view));
+    handle.publish_view(Arc::new(view));
 }

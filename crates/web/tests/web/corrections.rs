@@ -178,7 +178,7 @@ fn an_operator_previews_publishes_corrects_and_removes_an_update() {
     browser.fill("#text", "**Crads** fail <i>\n\n- Visa");
     browser.follow("[name=preview]");
     assert_eq!(browser.text("#preview strong"), "Crads");
-    assert!(handle.view.load().notices.is_empty());
+    assert!(handle.view().notices.is_empty());
     browser.follow("main button.primary");
 
     browser.fill("#text", "Wrong incident");

@@ -44,7 +44,7 @@ async fn forms_accept_seconds_and_bare_labels_but_the_api_does_not() {
         ("labels", "critical, team=pay"),
     ];
     assert_eq!(ada.post("/new-target", &fields).await.status, 303);
-    let target = handle.view.load().get("db").unwrap().definition();
+    let target = handle.view().get("db").unwrap().definition();
     assert_eq!(target.interval.as_secs(), 60);
     assert_eq!(target.labels[0], ("critical".into(), "true".into()));
     let strict = json!({ "tcp": "10.0.0.9:80", "interval": "60" });

@@ -101,7 +101,7 @@ async fn put(user: &User, body: &Value) {
 }
 
 fn stored(handle: &NodeHandle) -> Option<Definition> {
-    let definition = handle.view.load().get("t")?.definition();
+    let definition = handle.view().get("t")?.definition();
     Some(Arc::unwrap_or_clone(definition))
 }
 

@@ -62,23 +62,23 @@ pub(crate) fn started_with(source: ConfigSource, rows: Vec<OpenRow>) -> Arc<Node
         retention_months: 25,
         ..Settings::default()
     };
-    let mut handle = NodeHandle::new(Clock::start(), identity, settings, Box::new(driver));
-    handle.config_source = source;
-    handle.upload_dir = std::env::temp_dir().into();
+    let handle = NodeHandle::new(Clock::start(), identity, settings, Box::new(driver))
+        .with_config_source(source);
+    handle.init_upload_dir(std::env::temp_dir());
     let handle = Arc::new(handle);
     let slots: Vec<Slot> = rows.iter().map(|row| row.slot).collect();
     let version = Version {
         origin: ORIGIN,
         seq: 1,
     };
-    handle.view.store(Arc::new(View::of(version, rows)));
-    handle.events.restore(ORIGIN, 0, Vec::new());
-    slots.iter().for_each(|slot| handle.statistics.clear(*slot));
+    handle.publish_view(Arc::new(View::of(version, rows)));
+    handle.events().restore(ORIGIN, 0, Vec::new());
+    slots
+        .iter()
+        .for_each(|slot| handle.statistics().clear(*slot));
     // There is no event loop, so keep the node from looking stalled in a slow test.
-    handle.liveness.turn(Time(u64::MAX / 2));
-    handle
-        .ready
-        .store(true, std::sync::atomic::Ordering::Relaxed);
+    handle.liveness_monitor().turn(Time(u64::MAX / 2));
+    handle.set_ready(true);
     me.set(Arc::downgrade(&handle)).expect("set once");
     handle
 }
@@ -95,7 +95,7 @@ pub(crate) fn odd() -> Arc<NodeHandle> {
 
 fn checked(rows: Vec<OpenRow>) -> Arc<NodeHandle> {
     let handle = handle(rows);
-    for row in handle.view.load_full().rows(None) {
+    for row in handle.view_owned().rows(None) {
         check(&handle, &row.open());
     }
     handle
@@ -187,7 +187,7 @@ pub(crate) fn check(handle: &NodeHandle, row: &OpenRow) {
         return;
     }
     for k in 0..24_u32 {
-        let at = Time(handle.clock.now().0.max(30_000_000) - u64::from(24 - k) * 1_000);
+        let at = Time(handle.clock().now().0.max(30_000_000) - u64::from(24 - k) * 1_000);
         let result = match row.status.state {
             State::Down if k > 18 => CheckResult::Failed(row.status.reason),
             State::Unknown if k > 20 => CheckResult::Inconclusive(InconclusiveReason::Late),
@@ -196,9 +196,9 @@ pub(crate) fn check(handle: &NodeHandle, row: &OpenRow) {
             }
             _ => CheckResult::Passed,
         };
-        let wall = handle.clock.wall_at(at);
+        let wall = handle.clock().wall_at(at);
         handle
-            .statistics
+            .statistics()
             .record(row.slot, at, wall, result, &outcome(result, n, k, row));
     }
 }
@@ -224,7 +224,7 @@ fn outcome(result: CheckResult, n: u32, k: u32, row: &OpenRow) -> Outcome {
 
 /// Changes a target's state as the driver would: statistics, view and event.
 pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason) {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let old = view.get(name).expect("a target of this name");
     let seq = view.version.seq + 1;
     let detail: Option<Arc<str>> = (reason != Reason::None).then(|| "10.0.0.9:80".into());
@@ -239,7 +239,7 @@ pub(crate) fn change(handle: &NodeHandle, name: &str, to: State, reason: Reason)
     let new = OpenRow::new(old.slot, old.definition(), origin, status, old.votes());
     check(handle, &new);
     replace(handle, seq, new);
-    handle.events.push(event);
+    handle.events().push(event);
 }
 
 /// Gives a target one more label.
@@ -252,7 +252,7 @@ pub(crate) fn label(handle: &NodeHandle, name: &str, key: &str, value: &str) {
 
 /// Changes a target's definition.
 pub(crate) fn redefine(handle: &NodeHandle, name: &str, change: impl FnOnce(&mut Definition)) {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let old = view.get(name).expect("a target of this name");
     let mut definition = Definition::clone(&old.definition());
     change(&mut definition);
@@ -262,7 +262,7 @@ pub(crate) fn redefine(handle: &NodeHandle, name: &str, change: impl FnOnce(&mut
 }
 
 fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let mut rows: Vec<OpenRow> = view
         .rows(None)
         .filter(|old| old.name() != row.name())
@@ -273,7 +273,7 @@ fn replace(handle: &NodeHandle, seq: u64, row: OpenRow) {
         origin: ORIGIN,
         seq,
     };
-    handle.view.store(Arc::new(View::of(version, rows)));
+    handle.publish_view(Arc::new(View::of(version, rows)));
 }
 
 #[derive(Debug)]
@@ -292,7 +292,7 @@ impl Driver {
     fn open_alerts(&self, query: &AlertQuery) -> OpenAlerts {
         let mut found = OpenAlerts::default();
         if matches!(query, AlertQuery::Key(KEY)) {
-            for row in self.handle().view.load().rows(None) {
+            for row in self.handle().view().rows(None) {
                 let subject = Arc::new(row.open().subject(now(), probes::PROBE_KINDS));
                 found
                     .items
@@ -304,16 +304,16 @@ impl Driver {
 
     fn silence(&self, silence: Silence) {
         let handle = self.handle();
-        let mut board = AlertStatus::clone(&handle.board.load());
-        let silences = &mut Arc::make_mut(&mut board.quiet).silences;
+        let mut alert_status = AlertStatus::clone(&handle.alert_status());
+        let silences = &mut Arc::make_mut(&mut alert_status.quiet).silences;
         silences.insert(Arc::clone(&silence.id), Arc::new(silence));
-        handle.board.store(Arc::new(board));
+        handle.publish_alert_status(Arc::new(alert_status));
     }
 
     fn item(&self, id: health::ItemId, item: Option<&health::ApiItem>) -> Answer {
-        let items = &self.handle().items;
-        let exists = items.load().get(&id.section, &id.name).is_some();
-        items.store(items.load().with(id, item).into());
+        let handle = self.handle();
+        let exists = handle.items().get(&id.section, &id.name).is_some();
+        handle.publish_items(handle.items().with(id, item).into());
         match (item.is_some(), exists) {
             (true, false) => Answer::Created(self.version()),
             (true, true) => Answer::Replaced(self.version()),
@@ -325,9 +325,9 @@ impl Driver {
     fn change_notice(&self, change: Change) -> Answer {
         let (handle, mut ledger) = (self.handle(), self.ledger.lock().expect("no panic"));
         let result = ledger.apply(Time::ZERO, now(), change);
-        let mut view = View::clone(&handle.view.load());
+        let mut view = View::clone(&handle.view());
         view.notices = ledger.list();
-        handle.view.store(Arc::new(view));
+        handle.publish_view(Arc::new(view));
         result.err().unwrap_or(Answer::Accepted)
     }
 
@@ -345,7 +345,7 @@ impl Driver {
         if &*definition.name == "denied" {
             return Err(vec!["the address lies in a denied range".to_owned()]);
         }
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let old = view.get(&definition.name);
         let next = view.rows(None).map(|row| row.slot.0 + 1).max().unwrap_or(0);
         let slot = old.map_or(Slot(next), |row| row.slot);
@@ -354,7 +354,7 @@ impl Driver {
         } else {
             Answer::Created(version)
         };
-        handle.statistics.clear(slot);
+        handle.statistics().clear(slot);
         let (definition, status) = (Arc::new(definition), Status::new(now()));
         let row = OpenRow::new(slot, definition, (Source::Api, false), status, None);
         replace(&handle, version.seq, row);
@@ -363,7 +363,7 @@ impl Driver {
 
     fn delete(&self, name: &str) -> Answer {
         let handle = self.handle();
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         match view.get(name) {
             None => Answer::NotFound,
             Some(row) if row.source == Source::File => Answer::FromFile,
@@ -371,9 +371,7 @@ impl Driver {
                 let version = self.version();
                 let rows = view.rows(None).filter(|row| row.name() != name);
                 let rows = rows.map(Row::open);
-                handle
-                    .view
-                    .store(Arc::new(View::of(version, rows.collect())));
+                handle.publish_view(Arc::new(View::of(version, rows.collect())));
                 Answer::Deleted(version)
             }
         }
@@ -381,7 +379,7 @@ impl Driver {
 
     fn owner_stats(&self, name: &str) -> OwnerStatsResult {
         let handle = self.handle();
-        let view = handle.view.load_full();
+        let view = handle.view_owned();
         let row = view.find(name).ok_or(Missing::NoTarget)?;
         if !handle.is_checked_here(row) {
             return Err(Missing::Unowned);
@@ -395,12 +393,12 @@ impl Driver {
             window: if is_down { 0b111 } else { 0 },
             in_flight: slot.0.is_multiple_of(7),
             next_due: (row.state() != State::Paused)
-                .then(|| handle.clock.now() + Duration::from_millis(3_200)),
+                .then(|| handle.clock().now() + Duration::from_millis(3_200)),
         };
         Ok(Box::new(OwnerStats {
-            by: Arc::clone(&handle.identity.name),
+            by: Arc::clone(&handle.identity().name),
             explanation,
-            results: handle.statistics.results(slot),
+            results: handle.statistics().results(slot),
             unable: Vec::new(),
             heartbeat_age: None,
             job: None,

@@ -136,9 +136,9 @@ async fn duplicates_get_the_first_outcome_on_any_node() {
             );
         }
     }
-    let view = handle.view.load();
+    let view = handle.view();
     assert_eq!((view.notices.len(), view.len()), (1, 3));
-    assert_eq!(handle.board.load().quiet.silences.len(), 1);
+    assert_eq!(handle.alert_status().quiet.silences.len(), 1);
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn a_cancelled_request_takes_effect_once() {
         () = std::future::ready(()) => {}
     }
     let saved = async {
-        while handle.view.load().len() < 4 {
+        while handle.view().len() < 4 {
             tokio::task::yield_now().await;
         }
     };
@@ -162,7 +162,7 @@ async fn a_cancelled_request_takes_effect_once() {
         form.send(&user).await.header("location"),
         "/targets/127.0.0.1"
     );
-    assert_eq!(handle.view.load().len(), 4);
+    assert_eq!(handle.view().len(), 4);
 }
 
 #[tokio::test]
@@ -193,13 +193,13 @@ async fn duplicates_on_separated_nodes_create_the_same_ids() {
     bulk.action = "/selection/silence".into();
     both(bulk.with(&[("all", "on"), ("duration", "1h")])).await;
     let ids = |handle: &NodeHandle| {
-        let (view, board) = (handle.view.load(), handle.board.load());
+        let (view, alert_status) = (handle.view(), handle.alert_status());
         let notice = &view.notices[0];
         let updates = notice
             .updates()
             .iter()
             .map(|it| format!("{} {}", notice.id, it.id));
-        Vec::from_iter(updates.chain(board.quiet.silences.keys().map(ToString::to_string)))
+        Vec::from_iter(updates.chain(alert_status.quiet.silences.keys().map(ToString::to_string)))
     };
     assert_eq!((ids(&one).len(), ids(&one)), (4, ids(&two)));
 }
@@ -238,7 +238,7 @@ async fn scripts_and_failures_can_be_repeated() {
     script.values.remove("form_id");
     script.send(&user).await;
     script.send(&user).await;
-    assert_eq!(handle.view.load().notices.len(), 2);
+    assert_eq!(handle.view().notices.len(), 2);
 
     let form = Filled::open(&user, "/new-target", "/new-target").await;
     let child = form.with(&[("address", "127.0.0.1"), ("depends_on", "gate")]);
@@ -272,7 +272,7 @@ async fn the_records_of_submissions_are_bounded() {
             .send(&user)
             .await;
     }
-    assert_eq!(handle.items.load().section("submitted_forms").count(), 200);
+    assert_eq!(handle.items().section("submitted_forms").count(), 200);
 }
 
 #[tokio::test]
@@ -336,15 +336,15 @@ fn a_browser_keeps_the_id_through_updates_and_never_resubmits() {
     browser.follow("#save");
     browser.eval("setTimeout(() => history.back())");
     browser.until("location.pathname === '/new-target' && document.querySelector('#address')");
-    assert_eq!(handle.view.load().len(), 4);
+    assert_eq!(handle.view().len(), 4);
 
     // Back may restore the page with the ID of the first deletion.
     browser.open(&format!("{url}/targets/192.0.2.1/delete"));
     browser.follow("main button.danger");
     browser.follow("#undo");
-    assert_eq!(handle.view.load().len(), 4);
+    assert_eq!(handle.view().len(), 4);
     browser.eval("setTimeout(() => history.go(-2))");
     browser.until("location.pathname.endsWith('/delete') && document.readyState === 'complete'");
     browser.follow("main button.danger");
-    assert_eq!(handle.view.load().len(), 3);
+    assert_eq!(handle.view().len(), 3);
 }

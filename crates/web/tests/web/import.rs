@@ -134,7 +134,7 @@ async fn a_database_is_previewed_on_one_node_and_saved_on_another() {
     };
     let saved = save(&user, &preview).await;
     saved.assert_is(200, "6 items added");
-    let shop = handle.view.load().get("Shop ${HOME}").unwrap().definition();
+    let shop = handle.view().get("Shop ${HOME}").unwrap().definition();
     let shop = probes::target::target_with_secrets(&shop);
     assert_eq!(shop["http"]["auth"]["basic"]["password"], "hunter2$$$$");
     assert_eq!(
@@ -254,7 +254,7 @@ endpoints:
     ];
     assert_text(&preview.text, &warnings, &[&std::env::var("PATH").unwrap()]);
     assert_eq!(save(&user, &preview).await.status, 200);
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let target = |name| probes::target::target_with_secrets(&view.get(name).unwrap().definition());
     assert!(view.get("host").is_none() && count(&router, "/v1/sinks").await == 0);
     for name in ["header", "file"] {
@@ -407,7 +407,7 @@ async fn a_spreadsheet_gives_the_same_report_and_target_whether_uploaded_or_past
         if !is_pasted {
             save(&user, &page).await;
         }
-        let target = handle.view.load().get("endpoints").unwrap().definition();
+        let target = handle.view().get("endpoints").unwrap().definition();
         let target = probes::target::target_with_secrets(&target).to_string();
         assert_text(&target, &["Basket", "\"5s\""], &SECRETS);
     }

@@ -104,11 +104,8 @@ async fn the_oldest_note_gives_way_at_the_limit() {
             at: Wall(1_000 - number),
             ..ApiItem::default()
         };
-        let items = handle
-            .items
-            .load()
-            .with(ItemId { section, name }, Some(&item));
-        handle.items.store(items.into());
+        let items = handle.items().with(ItemId { section, name }, Some(&item));
+        handle.publish_items(items.into());
     }
     // Only the target's status knows of the second incident, as if an older release had declared it.
     let list = call(&router, "GET", "/v1/incidents?target=login-eu-0001", "")
@@ -122,13 +119,13 @@ async fn the_oldest_note_gives_way_at_the_limit() {
         put(&router, &path, &json!({ "text": "a" })).await.status,
         204
     );
-    let items = handle.items.load();
+    let items = handle.items();
     assert!(items.section("notes").count() == 1_000 && items.get("notes", "n999").is_none());
 }
 
 #[tokio::test]
 async fn a_note_stays_with_an_incident_whose_start_moves_back_and_not_with_the_next() {
-    let now = fake::handle(Vec::new()).clock.wall();
+    let now = fake::handle(Vec::new()).clock().wall();
     let down_for = |seconds: i64| {
         let (row, at) = (fake::row(0, "shop"), Wall(now.0 - seconds * 1_000));
         let status = Status::new(Wall(0)).changed(State::Down, at, Reason::Refused, None, 1);
@@ -153,7 +150,7 @@ async fn a_note_stays_with_an_incident_whose_start_moves_back_and_not_with_the_n
     write(&router, "disk full").await;
     for (seconds, note) in [(90, json!("disk full")), (30, json!(null))] {
         let (router, handle) = down_for(seconds);
-        handle.items.store(first.items.load_full());
+        handle.publish_items(first.items_owned());
         assert_eq!(newest(&router).await["note"]["text"], note);
         write(&router, "").await;
         assert!(newest(&router).await["note"].is_null());
@@ -181,7 +178,7 @@ async fn the_link_in_a_message_acknowledges_exactly_the_listed_targets() {
     assert_text(&visit(&router, &link).await.text, &[&sign_in], &[]);
     let otto = User::sign_in(&router, "otto-token").await;
     let page = otto.get(&link).await.text;
-    assert!(handle.board.load().quiet.silences.is_empty());
+    assert!(handle.alert_status().quiet.silences.is_empty());
 
     fake::change(&handle, "shop-eu-0000", State::Down, Reason::Refused);
     let listed = page.split('"').filter(|it| it.starts_with("alert:"));
@@ -190,7 +187,7 @@ async fn the_link_in_a_message_acknowledges_exactly_the_listed_targets() {
         otto.post("/incidents/acknowledge", &fields).await.status,
         303
     );
-    assert_eq!(handle.board.load().quiet.silences.len(), fields.len());
+    assert_eq!(handle.alert_status().quiet.silences.len(), fields.len());
     otto.assert_sees(DOWN, "Acknowledged by <b>otto").await;
     otto.assert_sees("/targets/shop-eu-0000", "id=\"acknowledge\"")
         .await;
@@ -216,5 +213,5 @@ async fn a_refused_acknowledgement_changes_nothing() {
         let reply = call(&router, "POST", "/v1/ack", &body.to_string()).await;
         assert_eq!(reply.status, status, "{body}");
     }
-    assert!(handle.board.load().quiet.silences.is_empty());
+    assert!(handle.alert_status().quiet.silences.is_empty());
 }

@@ -76,12 +76,12 @@ async fn put(router: &Router, name: &str, body: &Value) -> Reply {
 }
 
 fn period(handle: &NodeHandle, from_hours: i64, until_hours: i64) -> Value {
-    let at = |hours: i64| rfc3339(Wall(handle.clock.wall().0 + hours * HOUR));
+    let at = |hours: i64| rfc3339(Wall(handle.clock().wall().0 + hours * HOUR));
     json!({ "start": at(from_hours), "end": at(until_hours) })
 }
 
 fn windows(handle: &NodeHandle) -> Vec<MaintenanceWindow> {
-    let items = handle.items.load();
+    let items = handle.items();
     let all = items
         .section("maintenance")
         .map(|(_, item)| match &item.resolved {
@@ -97,12 +97,13 @@ pub(crate) fn apply(handle: &NodeHandle) {
         windows: windows(handle),
         ..Alerting::default()
     };
-    let (plan, mut board) = (
-        alerting.plan(handle.clock.wall(), true),
+    let (plan, mut alert_status) = (
+        alerting.plan(handle.clock().wall(), true),
         AlertStatus::default(),
     );
-    Arc::make_mut(&mut board.quiet).windows = plan.windows.into_iter().map(Arc::new).collect();
-    handle.board.store(Arc::new(board));
+    Arc::make_mut(&mut alert_status.quiet).windows =
+        plan.windows.into_iter().map(Arc::new).collect();
+    handle.publish_alert_status(Arc::new(alert_status));
 }
 
 /// Stores a window that the API accepted some time ago.
@@ -115,9 +116,7 @@ fn store(handle: &NodeHandle, name: &str, settings: &Value) {
         content: settings.to_string().into_bytes().into(),
         ..ApiItem::default()
     };
-    handle
-        .items
-        .store(handle.items.load().with(id, Some(&item)).into());
+    handle.publish_items(handle.items().with(id, Some(&item)).into());
 }
 
 #[tokio::test]
@@ -185,7 +184,7 @@ async fn ended_windows_are_deleted_after_a_year_or_to_make_room() {
 async fn the_prefilled_form_schedules_the_next_hour_for_the_given_target() {
     let (handle, router) = node(|_| {});
     let otto = User::sign_in(&router, "otto-token").await;
-    let before = handle.clock.wall().0;
+    let before = handle.clock().wall().0;
     for path in ["/maintenance/new?target=shop-eu-0000", "/maintenance/new"] {
         assert_eq!(submit(&otto, path, &[]).await.status, 303);
     }
@@ -350,10 +349,10 @@ async fn a_recurring_window_that_is_switched_to_once_starts_within_an_hour() {
         &json!({ "cron": "0 3 * * *", "for": "1h", "zone": "Asia/Tokyo" }),
     )
     .await;
-    let before = handle.clock.wall().0;
+    let before = handle.clock().wall().0;
     submit(&otto, "/maintenance/edit?name=w", &[("repeat", "once")]).await;
     let start = windows(&handle)[0].once().expect("a one-time window").0.0;
-    assert!((before..=handle.clock.wall().0 + HOUR).contains(&start));
+    assert!((before..=handle.clock().wall().0 + HOUR).contains(&start));
 }
 
 #[tokio::test]
@@ -428,7 +427,7 @@ fn the_scripts_fill_in_the_time_zone_and_scale_a_logo() {
     browser.open(&format!("http://{address}/sign-in?next=/maintenance/new"));
     browser.fill("#token", fake::TOKEN);
     browser.follow("form[action='/sign-in'] button");
-    let before = handle.clock.wall().0;
+    let before = handle.clock().wall().0;
     browser.follow("#save");
     let window = windows(&handle).pop().unwrap();
     let start = window.once().unwrap().0.0;
@@ -450,7 +449,7 @@ fn the_scripts_fill_in_the_time_zone_and_scale_a_logo() {
     browser.fill("[data-filter]", "eu shop");
     browser.click("[data-tick]");
     browser.follow("#save");
-    let items = handle.items.load();
+    let items = handle.items();
     let settings = &items.get("status_page", "page").unwrap().settings;
     assert!(settings["logo"].is_string() && settings["targets"] == json!(["shop-eu-0000"]));
     assert_eq!(browser.console_errors(), [""; 0]);

@@ -25,16 +25,7 @@ fn no_page_can_have_the_path_of_a_route() {
 async fn the_form_creates_edits_and_deletes_a_page_and_never_shows_its_password() {
     let (handle, router) = node(private);
     let ada = User::sign_in(&router, "ada-token").await;
-    let stored = || {
-        Some(
-            handle
-                .items
-                .load()
-                .get("status_pages", "acme")?
-                .settings
-                .clone(),
-        )
-    };
+    let stored = || Some(handle.items().get("status_pages", "acme")?.settings.clone());
     call(&router, "PUT", "/v1/targets/a", r#"{"push": "1h"}"#).await;
     let fields = [
         ("name", "acme"),

@@ -33,7 +33,7 @@ fn configure(handle: &NodeHandle, groups: &[(&str, &[&str])]) {
             services.iter().copied().map(Arc::from).collect(),
         )
     };
-    handle.status_page.store(Arc::new(StatusPage {
+    handle.publish_status_page(Arc::new(StatusPage {
         title: "Acme & Co".into(),
         logo: Logo::new(SVG.as_bytes()),
         groups: groups.iter().map(group).collect(),
@@ -273,9 +273,9 @@ async fn groups_come_from_the_config_and_from_labels_and_keep_their_order_in_out
 
 /// Each window has a target, and a start and an end in hours from the current hour.
 fn schedule(handle: &NodeHandle, windows: &[(&str, i64, i64)]) -> impl Fn(i64) -> Wall + use<> {
-    let hour = handle.clock.wall().0 / 3_600_000;
+    let hour = handle.clock().wall().0 / 3_600_000;
     let at = move |hours: i64| Wall((hour + hours) * 3_600_000);
-    let mut board = AlertStatus::default();
+    let mut alert_status = AlertStatus::default();
     let windows = windows.iter().map(|&(target, from, until)| Silence {
         id: format!("secret-{target}").into(),
         of: [Matcher::equal("target", target)].into(),
@@ -286,8 +286,8 @@ fn schedule(handle: &NodeHandle, windows: &[(&str, i64, i64)]) -> impl Fn(i64) -
         kind: Quieting::Window("UTC".into()),
         updated: Wall(0),
     });
-    Arc::make_mut(&mut board.quiet).windows = windows.map(Arc::new).collect();
-    handle.board.store(Arc::new(board));
+    Arc::make_mut(&mut alert_status.quiet).windows = windows.map(Arc::new).collect();
+    handle.publish_alert_status(Arc::new(alert_status));
     at
 }
 

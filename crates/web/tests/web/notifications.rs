@@ -26,7 +26,7 @@ async fn put(router: &Router, name: &str, settings: Value) -> Reply {
 }
 
 fn stored(handle: &NodeHandle, name: &str) -> Value {
-    let item = handle.items.load().get("alerts", name).cloned();
+    let item = handle.items().get("alerts", name).cloned();
     item.map(|it| it.settings.clone()).unwrap_or_default()
 }
 
@@ -445,7 +445,7 @@ async fn the_form_sets_hours_and_the_list_shows_that_a_sink_is_outside_them() {
     let reply = submit(&admin, form, &[("url", &server.url), ("hours", "9-5")]).await;
     assert!(between(&reply.text, "id=\"hours-notes\"", "</div>").contains("9-5"));
 
-    let hour = (handle.clock.wall().0 / 3_600_000 + 12) % 24;
+    let hour = (handle.clock().wall().0 / 3_600_000 + 12) % 24;
     let ranges = ["mon-fri", "sat,sun"].map(|days| format!("{days} {hour}:00-{hour}:30"));
     submit(
         &admin,

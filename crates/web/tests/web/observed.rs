@@ -20,7 +20,7 @@ fn node_with_a_gap(gap_ms: i64) -> Router {
     let handle = fake::handle(vec![row]);
     fake::label(&handle, "shop", "status_page", "Shop");
     uptime::record_history(&handle, -1);
-    let now = handle.clock.wall().0;
+    let now = handle.clock().wall().0;
     let end = now - 126 * 60_000;
     for (from, until) in [(now - 3 * DAY, end - gap_ms), (end, now + HOUR)] {
         uptime::record_past(

@@ -113,7 +113,7 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
         is_avoided: false,
     }];
     let quiet = Arc::default();
-    handle.board.store(Arc::new(AlertStatus {
+    handle.publish_alert_status(Arc::new(AlertStatus {
         quiet,
         sinks,
         ..AlertStatus::default()
@@ -131,7 +131,7 @@ async fn the_checklist_shrinks_after_the_first_target_and_ends_when_done_or_dism
 async fn warnings_have_a_tile_a_filter_and_a_badge_and_precede_healthy_targets() {
     let (handle, router) = node(fake::populated(12));
     let [cert, flapping, slow] = ["cart-eu-0003", "db-eu-0005", "shop-us-0008"];
-    let ends = Wall(handle.clock.wall().0 + 8 * 86_400_000 + 1_800_000);
+    let ends = Wall(handle.clock().wall().0 + 8 * 86_400_000 + 1_800_000);
     handle.set_warnings(
         cert.into(),
         [Warning::Expiry(health::Expiry::certificate(ends), 1, None)].into(),
@@ -207,7 +207,7 @@ async fn search_terms_are_combined_and_phrases_still_match() {
 #[tokio::test]
 async fn every_order_holds_across_pages() {
     let (handle, router) = node(fake::populated(250));
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let sorted = async |sort: &str| {
         let mut names = Vec::new();
         for page in 1..=3 {
@@ -223,7 +223,7 @@ async fn every_order_holds_across_pages() {
         rows
     };
     let latency = |row: &health::Row, sign: i64| {
-        let last = handle.statistics.last(row.slot);
+        let last = handle.statistics().last(row.slot);
         last.map_or(i64::MAX, |it| sign * it.latency.as_micros() as i64)
     };
     for (sort, expected) in [
@@ -246,7 +246,7 @@ async fn every_order_holds_across_pages() {
 #[tokio::test]
 async fn a_deletion_is_confirmed_for_exactly_its_targets_and_reports_the_skipped_ones() {
     let (handle, router) = node(fake::populated(40));
-    let count = || handle.view.load().len();
+    let count = || handle.view().len();
     let ada = User::sign_in(&router, "ada-token").await;
     let delete = async |confirmed: &str| {
         let all = [
@@ -267,7 +267,7 @@ async fn a_deletion_is_confirmed_for_exactly_its_targets_and_reports_the_skipped
     assert!(page.contains("Deleted 5 targets"), "{page}");
     assert!(page.contains("Skipped 16 targets:</b> defined in the config file"));
     assert_eq!(count(), 35);
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     assert_eq!(
         view.rows(None)
             .filter(|it| it.source == Source::Api)
@@ -289,7 +289,7 @@ async fn an_action_applies_to_the_ticked_targets_and_is_refused_beyond_its_limit
         let reply = otto.post("/selection/acknowledge", fields).await;
         assert!(reply.status == 400 && reply.text.contains(why), "{why}");
     }
-    assert!(handle.board.load().quiet.silences.is_empty());
+    assert!(handle.alert_status().quiet.silences.is_empty());
 
     let down = [("target:login-eu-0001", "on"), ("filter", "state=down")];
     let reply = otto.post("/selection/acknowledge", &down).await;
@@ -342,8 +342,8 @@ async fn names_sort_without_regard_to_case_but_not_in_the_api() {
 async fn a_failing_target_precedes_the_healthy_ones_and_an_unheard_heartbeat_is_waiting() {
     let (handle, router) = node(fake::populated(4));
     let result = health::CheckResult::Failed(Reason::Refused);
-    let (now, wall) = (handle.clock.now(), handle.clock.wall());
-    (handle.statistics).record(
+    let (now, wall) = (handle.clock().now(), handle.clock().wall());
+    handle.statistics().record(
         base::Slot(0),
         now,
         wall,

@@ -121,7 +121,7 @@ async fn the_pages_of_a_filter_list_the_same_targets_as_the_api_also_after_chang
             let list: serde_json::Value = serde_json::from_str(&text).unwrap();
             let mut items = list["items"].as_array().unwrap().clone();
             assert!(!items.is_empty(), "{filter}");
-            let view = handle.view.load_full();
+            let view = handle.view_owned();
             items.sort_by_key(|item| {
                 let stored = view.get(item["name"].as_str().unwrap()).unwrap().state();
                 let rank = State::ALL.iter().position(|state| *state == stored);

@@ -31,7 +31,7 @@ async fn a_preview_shows_the_form_and_saves_nothing() {
     .await;
     reply.assert_is(200, "Draft &lt;b&gt;");
     assert_text(&reply.text, &["Nothing has been saved", "Blog"], &[]);
-    assert!(handle.items.load().get("status_page", "page").is_none());
+    assert!(handle.items().get("status_page", "page").is_none());
     assert_text(&visit(&ada.router, "/status").await.text, &[], &["Draft"]);
 }
 

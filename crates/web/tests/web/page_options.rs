@@ -70,7 +70,7 @@ async fn both_kinds_of_page_keep_every_setting_and_never_show_the_password() {
         assert_eq!(submit(&ada, form, &[("title", "New")]).await.status, 303);
         settings["title"] = "New".into();
         assert_eq!(
-            handle.items.load().get(section, name).unwrap().settings,
+            handle.items().get(section, name).unwrap().settings,
             settings
         );
         let reply = submit(&ada, form, &[("accent", "blue")]).await;

@@ -16,13 +16,13 @@ use crate::user::{User, between, configure, node, page_for, private};
 
 /// Does what the driver does after a write.
 pub(crate) fn apply(handle: &NodeHandle) -> Arc<StatusPage> {
-    let items = handle.items.load();
+    let items = handle.items();
     let Some(Ok(Resolved::Page(page))) =
         &items.get("status_page", "page").expect("settings").resolved
     else {
         panic!("the settings are invalid");
     };
-    handle.status_page.store(Arc::clone(page));
+    handle.publish_status_page(Arc::clone(page));
     Arc::clone(page)
 }
 

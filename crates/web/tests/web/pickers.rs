@@ -30,7 +30,7 @@ fn fleet() -> (Arc<NodeHandle>, Router) {
 }
 
 fn stored(handle: &NodeHandle, section: &str, name: &str) -> Value {
-    let item = handle.items.load().get(section, name).cloned();
+    let item = handle.items().get(section, name).cloned();
     item.map(|it| it.settings.clone()).unwrap_or_default()
 }
 
@@ -74,7 +74,7 @@ async fn a_search_finds_any_target_keeps_the_input_and_saves_nothing() {
         &["label:team", "group:web"],
     );
     for section in ["status_page", "maintenance", "alerts"] {
-        assert_eq!(handle.items.load().section(section).count(), 0);
+        assert_eq!(handle.items().section(section).count(), 0);
     }
 }
 

@@ -29,11 +29,11 @@ pub(crate) fn handle<'a>(targets: impl IntoIterator<Item = (&'a str, State)>) ->
         )
     });
     let handle = fake::handle(rows.collect());
-    for row in handle.view.load().rows(None) {
-        let (result, clock) = (CheckResult::Passed, handle.clock);
+    for row in handle.view().rows(None) {
+        let (result, clock) = (CheckResult::Passed, handle.clock());
         let outcome = Outcome::new(result);
         handle
-            .statistics
+            .statistics()
             .record(row.slot, clock.now(), clock.wall(), result, &outcome);
     }
     handle
@@ -64,7 +64,7 @@ async fn no_spelling_of_false_is_published() {
 async fn a_stale_target_is_not_shown_or_counted_as_up_anywhere() {
     let handle = handle([("Shop", State::Up), ("Shop", State::Up)]);
     // The status is from before a restart, and there has been no check since.
-    handle.statistics.clear(Slot(1));
+    handle.statistics().clear(Slot(1));
     let page = text(&handle).await;
     assert_text(&page, &["Shop No data"], &["All systems operational"]);
     let router = web::router(handle);

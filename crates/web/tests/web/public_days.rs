@@ -19,9 +19,9 @@ use crate::schema::{assert_text, call, visit};
 use crate::{fake, public, uptime};
 
 fn configure(handle: &NodeHandle, change: impl FnOnce(&mut StatusPage)) {
-    let mut page = StatusPage::clone(&handle.status_page.load());
+    let mut page = StatusPage::clone(&handle.status_page());
     change(&mut page);
-    handle.status_page.store(Arc::new(page));
+    handle.publish_status_page(Arc::new(page));
 }
 
 async fn post(router: &Router, path: &str, body: Value) -> String {

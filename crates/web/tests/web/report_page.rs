@@ -27,20 +27,20 @@ fn node(count: u32) -> (Arc<NodeHandle>, Month) {
     });
     let handle = fake::handle(rows.collect());
     uptime::record_history(&handle, -1);
-    let month = Month(Month::of(handle.clock.wall()).0 - 2);
+    let month = Month(Month::of(handle.clock().wall()).0 - 2);
     let hours = |count: i64| {
         let from = month.start().0 + 9 * 24 * HOUR;
         let until = from + count * HOUR;
         Span { from, until }
     };
     let mut all: BTreeMap<Month, Vec<Record>> = BTreeMap::new();
-    for row in handle.view.load_full().rows(None) {
+    for row in handle.view_owned().rows(None) {
         let outages = Vec::from_iter((row.slot.0 == count - 1).then(|| hours(1)));
         for (month, records) in company::records(Profile::of(row), hours(24), &outages) {
             all.entry(month).or_default().extend(records);
         }
     }
-    let added = handle.history.with_ledger(|it| it.add_converted(all));
+    let added = handle.history().with_ledger(|it| it.add_converted(all));
     added.expect("a ledger");
     (handle, month)
 }

@@ -310,7 +310,7 @@ async fn a_report_of_a_fully_checked_day_is_complete_in_a_half_hour_zone() {
     }
     let handle = fake::populated(3);
     record_history(&handle, 4 * 24 * 60);
-    let now = jiff::Timestamp::from_millisecond(handle.clock.wall().0 - 2 * DAY * TICK).unwrap();
+    let now = jiff::Timestamp::from_millisecond(handle.clock().wall().0 - 2 * DAY * TICK).unwrap();
     let date = now.in_tz("Asia/Kolkata").unwrap().date();
     let router = web::router(handle);
     let path = format!("/v1/report?from={date}&to={date}&time_zone=Asia/Kolkata&objective=99.9");
@@ -417,7 +417,7 @@ async fn a_report_that_is_too_large_or_invalid_is_refused() {
 async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
     let handle = fake::handle((0..1_005).map(|n| fake::row(n, &format!("t{n}"))).collect());
     record_history(&handle, -1);
-    let until = handle.clock.wall().0;
+    let until = handle.clock().wall().0;
     let outage = |n: i64| {
         let length = (n + 1) * 1_000;
         let summary = Summary {
@@ -439,7 +439,7 @@ async fn a_report_counts_all_incidents_and_lists_only_the_longest() {
         Vec::from_iter((0..1_005).map(outage)),
     )];
     handle
-        .history
+        .history()
         .with_ledger(|it| it.add_converted(records.into()))
         .unwrap();
     let router = web::router(handle);

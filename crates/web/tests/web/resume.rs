@@ -10,15 +10,7 @@ const FROM_FILE: &str = "search-eu-0002";
 #[tokio::test]
 async fn only_an_admin_clears_the_key_on_the_page_and_in_the_list() {
     let (handle, router) = node(|_| {});
-    let is_paused = || {
-        handle
-            .view
-            .load()
-            .get(FROM_API)
-            .unwrap()
-            .definition()
-            .paused
-    };
+    let is_paused = || handle.view().get(FROM_API).unwrap().definition().paused;
     for (token, may_edit) in [("otto-token", false), ("ada-token", true)] {
         let user = User::sign_in(&router, token).await;
         for path in ["/targets/shop-eu-0000/resume", "/selection/resume"] {

@@ -276,7 +276,7 @@ async fn writes_need_the_token() {
         assert_eq!(reply.status, StatusCode::UNAUTHORIZED, "{value:?}");
         assert!(reply.header("www-authenticate").starts_with("Bearer"));
     }
-    handle.settings.store(Default::default());
+    handle.publish_settings(Default::default());
     let reply = execute(&router, with(Some("Bearer correct-horse"))).await;
     assert_eq!(reply.status, StatusCode::FORBIDDEN);
     assert!(reply.text.contains("api.token_file"));

@@ -27,7 +27,7 @@ const SCREENS: [(u32, &str); 4] = [
 fn screenshots_of_a_company() {
     let Some(mut browser) = browser() else { return };
     let handle = company::node();
-    let previous = Month::of(Wall(Month::of(handle.clock.wall()).start().0 - 1));
+    let previous = Month::of(Wall(Month::of(handle.clock().wall()).start().0 - 1));
     let report = format!("/reports?month={previous}&time_zone=Europe/Berlin&objective=99.9");
     let url = format!("http://{}", serve(handle));
     let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs");

@@ -124,7 +124,7 @@ async fn no_form_accepts_a_request_from_another_site() {
             assert_eq!(stale.post(&path, FIELDS).await.status, 403, "{path}");
         }
     }
-    assert!(forms >= 5 && handle.board.load().quiet.silences.is_empty());
+    assert!(forms >= 5 && handle.alert_status().quiet.silences.is_empty());
 }
 
 #[tokio::test]

@@ -1,7 +1,5 @@
 //! "Require sign-in to read" and the public address, on the Access page and in the API.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use agent::handle::NodeHandle;
 use axum::Router;
 use health::{Reason, State};
@@ -163,8 +161,8 @@ async fn a_warning_about_open_reads_ends_when_they_are_closed() {
 
 /// Makes the node look restarted, or new and receiving its peers' data.
 fn set_behind(handle: &NodeHandle, is_new: bool, is_behind: bool) {
-    handle.ready.store(false, Relaxed);
-    handle.awaits_peers.store(is_behind && !is_new, Relaxed);
+    handle.set_ready(false);
+    handle.set_awaits_peers(is_behind && !is_new);
     handle.set_syncing(is_behind && is_new);
 }
 
@@ -223,7 +221,7 @@ async fn a_node_that_cannot_catch_up_serves_open_reads_in_the_end() {
     );
     refused.assert_is(503, "catching up");
 
-    new.sync_deadline.store(Some(new.clock.now().into()));
+    new.set_sync_deadline(new.clock().now());
     new.set_syncing(true);
     assert_eq!(visit(&second, "/metrics").await.status, 200);
 }

@@ -37,7 +37,7 @@ async fn head(stream: &mut TcpStream) -> String {
 
 async fn assert_stops_within(limit_ms: u64, handle: &NodeHandle, served: JoinHandle<()>) {
     let start = Instant::now();
-    handle.stopping.send_replace(true);
+    handle.set_stopping();
     served.await.expect("the server does not panic");
     let took = start.elapsed();
     assert!(took < Duration::from_millis(limit_ms), "{took:?}");
@@ -58,7 +58,7 @@ async fn connections_over_the_limit_are_refused_and_counted() {
         reply.starts_with("HTTP/1.1 503") && reply.contains("too many connections"),
         "{reply}"
     );
-    assert_eq!(handle.meters.api_refused.get(), 1);
+    assert_eq!(handle.meters().api_refused.get(), 1);
     drop(open);
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut fourth = connect(address, "GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n").await;

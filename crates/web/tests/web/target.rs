@@ -43,8 +43,10 @@ async fn create(router: &Router, name: &str, body: Value) {
 }
 
 fn record(handle: &NodeHandle, slot: Slot, outcome: &Outcome) {
-    let (now, wall) = (handle.clock.now(), handle.clock.wall());
-    (handle.statistics).record(slot, now, wall, outcome.result, outcome);
+    let (now, wall) = (handle.clock().now(), handle.clock().wall());
+    handle
+        .statistics()
+        .record(slot, now, wall, outcome.result, outcome);
 }
 
 #[tokio::test]
@@ -70,7 +72,7 @@ async fn the_chart_of_a_new_target_shows_its_first_check() {
 async fn the_chart_shades_outages_and_past_maintenance() {
     let (handle, router) = node(|_| {});
     record_history(&handle, 1);
-    let period = Ring::Hours.period_at(handle.clock.wall()) - 9;
+    let period = Ring::Hours.period_at(handle.clock().wall()) - 9;
     let from = Ring::Hours.start(period).0;
     let span = Span {
         from,
@@ -345,8 +347,8 @@ async fn every_date_has_its_zone_and_long_durations_are_in_days() {
 async fn a_certificate_is_highlighted_only_while_it_has_a_warning() {
     let (handle, router) = node(|_| {});
     let name = "shop-eu-0000";
-    let slot = handle.view.load().get(name).expect("a target").slot;
-    let ends = Wall(handle.clock.wall().0 + 5 * 86_400_000);
+    let slot = handle.view().get(name).expect("a target").slot;
+    let ends = Wall(handle.clock().wall().0 + 5 * 86_400_000);
     let mut outcome = Outcome::new(CheckResult::Passed);
     outcome.cert_expiry = Some(ends);
     record(&handle, slot, &outcome);

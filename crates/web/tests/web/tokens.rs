@@ -1,7 +1,5 @@
 //! Named tokens, sign-in links, invitations, the Access page, and forms whose session has ended.
 
-use std::sync::atomic::Ordering::Relaxed;
-
 use agent::handle::{NodeHandle, Settings};
 use axum::Router;
 use axum::http::StatusCode;
@@ -50,7 +48,7 @@ fn after(user: &User, reply: &Reply) -> User {
 }
 
 fn stored(handle: &NodeHandle, section: &str) -> Vec<String> {
-    let items = handle.items.load();
+    let items = handle.items();
     let items = items.section(section);
     items
         .map(|it| format!("{} {}", it.0, it.1.settings))
@@ -231,9 +229,7 @@ async fn used_links_are_bounded_for_each_token_and_deleted_after_their_expiry() 
         by: "rita".into(),
         at: base::Wall(0),
     };
-    handle
-        .items
-        .store(handle.items.load().with(id, Some(&old)).into());
+    handle.publish_items(handle.items().with(id, Some(&old)).into());
     for _ in 0..100 {
         assert_eq!(open("rita-token").await, 303);
     }
@@ -300,10 +296,7 @@ async fn an_invited_colleague_can_read_until_the_token_is_revoked() {
 #[tokio::test]
 async fn the_generated_token_gives_way_to_any_token_in_the_file() {
     let (handle, router) = node(|it| *it = Settings::default());
-    handle
-        .generated_token
-        .set(Secret::new("generated"))
-        .unwrap();
+    handle.init_generated_token(|| Secret::new("generated"));
     let list = with(&router, "generated", "GET", "/v1/tokens", "")
         .await
         .json();
@@ -316,9 +309,8 @@ async fn the_generated_token_gives_way_to_any_token_in_the_file() {
 #[tokio::test]
 async fn the_generated_token_signs_in_as_owner_once_the_node_is_ready() {
     let (handle, router) = node(|it| *it = Settings::default());
-    let generated = &handle.generated_token;
-    generated.set(Secret::new("generated")).unwrap();
-    handle.ready.store(false, Relaxed);
+    handle.init_generated_token(|| Secret::new("generated"));
+    handle.set_ready(false);
     assert!(code(&router, "generated", "").await.starts_with("admin."));
     let early = User::sign_in(&router, "generated").await;
     early
@@ -326,7 +318,7 @@ async fn the_generated_token_signs_in_as_owner_once_the_node_is_ready() {
         .await;
     assert!(stored(&handle, "tokens").is_empty());
 
-    handle.ready.store(true, Relaxed);
+    handle.set_ready(true);
     let user = User::sign_in(&router, "generated").await;
     let link = format!("/sign-in?code={}", code(&router, "generated", "").await);
     assert_eq!(user.get("/access").await.status, 200);
@@ -344,8 +336,8 @@ async fn a_member_accepts_tokens_from_the_api_only_after_it_has_caught_up() {
     let user = User::sign_in(&router, &value).await;
     let link = format!("/sign-in?code={}", code(&router, &value, "").await);
     let status = async |token: &str, path: &str| status(&router, token, path).await;
-    handle.ready.store(false, Relaxed);
-    handle.awaits_peers.store(true, Relaxed);
+    handle.set_ready(false);
+    handle.set_awaits_peers(true);
     assert_eq!(status(&value, "/v1/tokens").await, 503);
     assert_eq!(status("not-synced-yet", "/v1/tokens").await, 503);
     assert_eq!(user.get("/access").await.status, 503);
@@ -354,7 +346,7 @@ async fn a_member_accepts_tokens_from_the_api_only_after_it_has_caught_up() {
     assert_eq!(status(TOKEN, "/v1/tokens").await, 200);
 
     // A member that drains is not ready either.
-    handle.awaits_peers.store(false, Relaxed);
+    handle.set_awaits_peers(false);
     assert_eq!(status(&value, "/v1/tokens").await, 200);
     assert_eq!(user.get("/access").await.status, 200);
 }
@@ -420,7 +412,7 @@ async fn a_form_whose_session_has_ended_is_submitted_again_on_another_node() {
             .status,
         403
     );
-    assert!(handle.board.load().quiet.silences.is_empty());
+    assert!(handle.alert_status().quiet.silences.is_empty());
     assert_eq!(user.post(SILENCE, &input).await.status, 303);
     user.assert_sees("/api/v2/silences", "hunter2 & <b>").await;
 

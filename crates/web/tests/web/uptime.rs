@@ -22,15 +22,15 @@ use crate::{company, fake};
 pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
     let directory = tempfile::tempdir().expect("a directory").keep();
     let around: std::sync::Weak<NodeHandle> = Arc::downgrade(handle);
-    let started = handle.history.start(
+    let started = handle.history().start(
         (&directory, false),
-        handle.clock,
+        handle.clock(),
         around,
         (1, Box::new(|_, _| {})),
     );
     started.expect("a thread");
-    let view = handle.view.load_full();
-    let now = handle.clock.wall().0;
+    let view = handle.view_owned();
+    let now = handle.clock().wall().0;
     let mut notes = Vec::new();
     for row in view.all_rows() {
         let terms = Terms {
@@ -55,18 +55,18 @@ pub(crate) fn record_history(handle: &Arc<NodeHandle>, minutes: i64) {
             notes.push(Note::Seen(row.slot, seen));
         }
     }
-    assert!(handle.history.note(notes).is_ok());
+    assert!(handle.history().note(notes).is_ok());
 }
 
 /// Adds records of earlier times to the ledger.
 pub(crate) fn record_past(handle: &NodeHandle, records: BTreeMap<Month, Vec<ledger::Record>>) {
-    let added = handle.history.with_ledger(|it| it.add_converted(records));
+    let added = handle.history().with_ledger(|it| it.add_converted(records));
     added.expect("a ledger");
 }
 
 /// Simulates a year of history from a peer, with occasional outages and slower days.
 pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
-    let (view, now) = (handle.view.load_full(), handle.clock.wall());
+    let (view, now) = (handle.view_owned(), handle.clock().wall());
     for row in view.rows(None) {
         let mut rng = base::Rng::new(row.slot.0.into());
         let mut records = Vec::new();
@@ -106,14 +106,14 @@ pub(crate) fn record_a_year(handle: &Arc<NodeHandle>) {
         };
         record_past(handle, company::records(Profile::of(row), year, &outages));
         let message = Message::Cells(records).encode();
-        handle.history.receive("bob".into(), message);
+        handle.history().receive("bob".into(), message);
     }
 }
 
 #[tokio::test]
 async fn uptime_counts_only_observed_time() {
     let handle = fake::populated(3);
-    let clock = handle.clock;
+    let clock = handle.clock();
     let started = clock.wall();
     record_history(&handle, 50);
     let router = web::router(handle);

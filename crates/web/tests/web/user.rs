@@ -31,7 +31,7 @@ pub(crate) fn configure(handle: &NodeHandle, change: impl FnOnce(&mut Settings))
         ..Settings::default()
     };
     change(&mut settings);
-    handle.settings.store(Arc::new(settings));
+    handle.publish_settings(Arc::new(settings));
 }
 
 /// Makes reading require the token `reader`, or the Basic credentials `ops:pass`.

@@ -47,11 +47,11 @@ fn record(handle: &NodeHandle, slot: u32, micros: u32) {
     let mut outcome = Outcome::new(CheckResult::Passed);
     (outcome.phases, outcome.cert_expiry) = (Phases([0, micros, 0, 0, 0]), Some(EXPIRY));
     let (now, wall) = (
-        handle.clock.now() + Duration::from_micros(1),
-        handle.clock.wall(),
+        handle.clock().now() + Duration::from_micros(1),
+        handle.clock().wall(),
     );
     handle
-        .statistics
+        .statistics()
         .record(Slot(slot), now, wall, CheckResult::Passed, &outcome);
 }
 

@@ -82,7 +82,7 @@ impl Sections {
     pub(super) fn publish_pages(&mut self, handle: &NodeHandle) {
         let before = handle.pages();
         let from_api = api_pages(handle);
-        let stored = handle.items.load();
+        let stored = handle.items();
 
         let mut in_effect = Vec::new();
         for section in SECTIONS {
@@ -99,7 +99,7 @@ impl Sections {
             .chain(&from_api)
             .filter(|page| page.name.is_some() || page.host.is_some())
             .map(|page| stand_in(page));
-        handle.reserved_pages.store(Arc::new(reserved.collect()));
+        handle.publish_reserved_pages(Arc::new(reserved.collect()));
 
         // A page stays as it was while its next version is resolved, so that an edit causes no errors.
         let from_files = in_effect.iter().map(|version| {
@@ -121,11 +121,11 @@ impl Sections {
         let (named, mut unnamed): (Vec<_>, Vec<_>) =
             pages.cloned().partition(|page| page.name.is_some());
         let default = unnamed.pop().unwrap_or_default();
-        handle.status_page.store(protect(default, versions()));
+        handle.publish_status_page(protect(default, versions()));
         let named = named.into_iter().map(|page| protect(page, versions()));
-        handle.named_pages.store(Arc::new(named.collect()));
+        handle.publish_named_pages(Arc::new(named.collect()));
 
-        let reserved = handle.reserved_pages.load();
+        let reserved = handle.reserved_pages();
         self.seen_pages
             .extend(reserved.iter().filter_map(|page| page.name.clone()));
         self.may_have_lost_page = true;
@@ -141,13 +141,13 @@ impl Driver {
             .get(STATUS_PAGES)
             .is_some_and(|section| !section.is_complete);
         let can_withdraw = !is_partial
-            && self.handle.ready.load(Relaxed)
+            && self.handle.is_marked_ready()
             && !self.disk.state().is_failing.load(Relaxed);
         if !can_withdraw || !std::mem::take(&mut self.sections.may_have_lost_page) {
             return;
         }
 
-        let pages = self.handle.reserved_pages.load_full();
+        let pages = self.handle.reserved_pages();
         let names = BTreeSet::from_iter(pages.iter().filter_map(|page| page.name.clone()));
         let seen = std::mem::replace(&mut self.sections.seen_pages, names);
 
@@ -166,7 +166,7 @@ impl Driver {
 }
 
 pub(in crate::driver) fn api_pages(handle: &NodeHandle) -> Vec<Arc<StatusPage>> {
-    let stored = handle.items.load();
+    let stored = handle.items();
     let mut pages = Vec::new();
     for section in SECTIONS {
         for (name, item) in stored.section(section) {

@@ -67,7 +67,7 @@ fn filters_after(
         let name = change.name.as_deref().unwrap_or(PAGE);
         match item_of(config, section, name) {
             Some(item) => {
-                let now = handle.clock.wall();
+                let now = handle.clock().wall();
                 after.replace(section, name, Filter::of_item(&item, now).into_iter());
             }
             None => {

@@ -255,17 +255,17 @@ pub struct Filters(Vec<Filter>);
 impl Filters {
     /// The filters in effect.
     pub(crate) fn of(handle: &NodeHandle) -> Self {
-        let now = handle.clock.wall();
+        let now = handle.clock().wall();
         let mut all = Vec::from_iter(Routing::of(handle).sinks().iter().map(Filter::of_sink));
 
-        let windows = handle.applied.windows.load();
+        let windows = handle.applied().windows();
         all.extend(windows.iter().filter_map(|it| Filter::of_window(it, now)));
 
-        let board = handle.board.load();
-        let silences = board.quiet.silences.values();
+        let alert_status = handle.alert_status();
+        let silences = alert_status.quiet.silences.values();
         all.extend(silences.filter_map(|silence| Filter::of_silence(silence, now)));
 
-        let view = handle.view.load();
+        let view = handle.view();
         let pauses = view.pauses().iter();
         all.extend(pauses.filter_map(|(selector, pause)| Filter::of_pause(selector, pause)));
 
@@ -275,10 +275,10 @@ impl Filters {
 
     /// The filter of the item that the API has stored under this name, if there is one.
     pub(crate) fn stored(handle: &NodeHandle, section: &str, name: &str) -> Self {
-        let items = handle.items.load();
+        let items = handle.items();
         let item = items.get(section, name);
         let resolved = item.and_then(|item| item.resolved.as_ref()?.as_ref().ok());
-        let filter = resolved.and_then(|item| Filter::of_item(item, handle.clock.wall()));
+        let filter = resolved.and_then(|item| Filter::of_item(item, handle.clock().wall()));
 
         Self(Vec::from_iter(filter))
     }

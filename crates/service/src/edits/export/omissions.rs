@@ -36,7 +36,7 @@ pub(super) fn list(handle: &NodeHandle) -> Vec<String> {
     let tokens = tokens.filter(|name| ![OWNER, config::Token::DEFAULT_NAME].contains(&&**name));
     lines.extend(tokens.map(|name| format!("the token '{name}'")));
 
-    if handle.settings.load().discovers_containers {
+    if handle.settings().discovers_containers {
         let flag = "the containers that --docker-sd (ROUNDSMAN_DOCKER_SD) finds; start the node with that flag too";
         lines.push(flag.to_owned());
     }

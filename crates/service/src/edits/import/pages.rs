@@ -27,7 +27,7 @@ impl Run {
 
         let bare = StatusPage::default();
         if PAGES.get(&self.handle, &default.name).is_err() {
-            let view = self.handle.view.load_full();
+            let view = self.handle.view_owned();
             if view.rows(None).all(|row| public_name(&bare, row).is_none()) {
                 return items;
             }
@@ -136,7 +136,7 @@ impl Run {
         let names: HashSet<&str> = new().flat_map(|it| [&*it.name, it.title()]).collect();
         page.targets.retain(|name, _| names.contains(&**name));
 
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         let mut others = view.rows(None).filter(|row| !names.contains(row.name()));
         if let Some(selection) = page
             .selection
@@ -193,7 +193,7 @@ impl Run {
             return;
         };
 
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         let new = self.new.iter().map(|it| it.definition.probe.tag());
         let mut tags = new.chain(view.rows(None).map(health::Row::probe_tag));
         let own = self.author.host.as_deref().filter(|it| is_domain(it));
@@ -250,17 +250,16 @@ fn shown_as<'a>(page: &'a StatusPage, target: &'a Definition) -> Option<&'a str>
 fn current_page(handle: &NodeHandle, item: &Item) -> Option<Arc<StatusPage>> {
     let listed = item.section.get(handle, &item.name).ok()?;
     if listed.source == "api"
-        && let Some(stored) = handle.items.load().get(item.section.key, &item.name)
+        && let Some(stored) = handle.items().get(item.section.key, &item.name)
         && let Some(Ok(Resolved::Page(page))) = &stored.resolved
     {
         return Some(Arc::clone(page));
     }
     if item.section.key == PAGES.key {
-        return Some(handle.status_page.load_full());
+        return Some(handle.status_page_owned());
     }
     let found = handle
-        .named_pages
-        .load()
+        .named_pages()
         .iter()
         .find(|it| it.id() == item.name)
         .cloned();

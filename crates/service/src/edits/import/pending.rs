@@ -28,7 +28,7 @@ impl Run {
         for target in &mut self.existing {
             let at = target.source.at;
             // Most writes of the API do not wait for the lock, so the target may have changed.
-            let view = self.handle.view.load_full();
+            let view = self.handle.view_owned();
             let Some(definition) = view
                 .get(&target.current.name)
                 .and_then(|row| complete(&row.definition(), &target.source.definition, routes))

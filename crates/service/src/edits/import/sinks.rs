@@ -161,7 +161,7 @@ impl Run {
         }
         sink.error.map_or(Ok(()), Err)?;
 
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         let is_too_wide = item.is_confined
             && !source.matches_none
             && has_alerts(&item, source)
@@ -278,14 +278,13 @@ fn receives_node_alerts(sink: &Sink) -> bool {
 fn names_in_use(handle: &NodeHandle, with_deleted: bool) -> HashSet<String> {
     let mut names = HashSet::from_iter(SINKS.list(handle).into_iter().map(|it| it.name));
     if with_deleted {
-        for row in handle.view.load_full().rows(None) {
+        for row in handle.view_owned().rows(None) {
             names.extend(row.definition().notify().iter().map(ToString::to_string));
         }
         for page in handle
-            .named_pages
-            .load()
+            .named_pages()
             .iter()
-            .chain([&handle.status_page.load_full()])
+            .chain([&handle.status_page_owned()])
         {
             names.extend(page.notify.iter().map(ToString::to_string));
         }
@@ -295,8 +294,8 @@ fn names_in_use(handle: &NodeHandle, with_deleted: bool) -> HashSet<String> {
 
 /// The sinks in effect whose secrets this node has.
 fn usable_sinks(handle: &NodeHandle) -> Vec<SinkConfig> {
-    let applied = handle.applied.sinks.load();
-    let stored = handle.items.load();
+    let applied = handle.applied().sinks();
+    let stored = handle.items();
     let config_of = |item: api::Item| {
         if item.source == "file" {
             return applied

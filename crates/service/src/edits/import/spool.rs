@@ -25,7 +25,7 @@ pub fn prepare(handle: &NodeHandle, data_dir: &Path) {
             let _ = std::fs::remove_file(entry.path());
         }
     }
-    handle.upload_dir.get_or_init(|| data_dir.to_owned());
+    handle.init_upload_dir(data_dir.to_owned());
 }
 
 /// A file that only the node's user can read. Its methods block.
@@ -39,7 +39,7 @@ impl Spool {
     /// Fails at once if there is no room for the `announced` number of bytes.
     pub fn create(handle: &NodeHandle, announced: u64) -> Result<Self, Error> {
         let starting = || Error::new(ErrorKind::Unavailable, "the node is starting; try again");
-        let directory = handle.upload_dir.get().ok_or_else(starting)?;
+        let directory = handle.upload_dir().ok_or_else(starting)?;
         let file = NamedTempFile::with_prefix_in(PREFIX, directory).map_err(|it| failure(&it))?;
         let spool = Self { file, length: 0 };
         spool.require_room(announced).map_err(|it| failure(&it))?;

@@ -48,7 +48,7 @@ impl Run {
                     has_ticks,
                 });
             }
-            Err(_) if self.handle.view.load().resolve(name).is_some() => {
+            Err(_) if self.handle.view().resolve(name).is_some() => {
                 self.outcomes
                     .settle(at, Ok(Outcome::Skipped("another target has this name")));
             }
@@ -58,8 +58,8 @@ impl Run {
 
     /// Fails the new targets that could never connect.
     pub(super) async fn check_target_addresses(&mut self) {
-        let view = self.handle.view.load_full();
-        let guard = Guard::opening(self.handle.settings.load().allow_targets.clone());
+        let view = self.handle.view_owned();
+        let guard = Guard::opening(self.handle.settings().allow_targets.clone());
         let new = Vec::from_iter(
             self.new
                 .iter()
@@ -73,7 +73,7 @@ impl Run {
     }
 
     pub(super) fn set_existing_aside(&mut self) {
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         for source in std::mem::take(&mut self.new) {
             let Some(row) = view.resolve(&source.definition.name) else {
                 self.new.push(source);
@@ -107,7 +107,7 @@ impl Run {
 
     /// Applies the rules of a write.
     pub(super) fn admit_targets(&mut self) {
-        let view = self.handle.view.load_full();
+        let view = self.handle.view_owned();
         let mut taken = HashSet::new();
         let mut admit = |definition: &Definition| -> Result<(), Diagnostic> {
             targets::reject_reserved_label(definition)?;
@@ -135,13 +135,7 @@ impl Run {
                 let definition = target.definition.clone();
                 async move {
                     // Other nodes, and most writes of the API, do not wait for the lock.
-                    if editor
-                        .handle
-                        .view
-                        .load()
-                        .resolve(&definition.name)
-                        .is_some()
-                    {
+                    if editor.handle.view().resolve(&definition.name).is_some() {
                         return (at, Ok(Outcome::Exists));
                     }
                     // `tick` has checked the sinks, and allows placeholders.

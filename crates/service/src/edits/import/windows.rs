@@ -98,7 +98,7 @@ impl Run {
         let window = Window::of(&parsed);
         // A window keeps no name through a rename, so its times identify it.
         let equal = Vec::from_iter(known.iter().filter(|it| it.effect == window.effect));
-        let admitted = windows::admit(&parsed, self.handle.clock.wall());
+        let admitted = windows::admit(&parsed, self.handle.clock().wall());
 
         if !item.is_confined {
             if equal
@@ -204,7 +204,7 @@ impl Run {
 
 /// The values of the label `target`. A window that lists one also covers the target with that label.
 fn target_labels(handle: &NodeHandle) -> HashSet<String> {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     view.rows(None)
         .flat_map(health::Row::labels)
         .filter(|(name, _)| *name == "target")
@@ -214,8 +214,8 @@ fn target_labels(handle: &NodeHandle) -> HashSet<String> {
 
 /// The windows in effect.
 fn known_windows(handle: &NodeHandle) -> Vec<Window> {
-    let applied = handle.applied.windows.load();
-    let stored = handle.items.load();
+    let applied = handle.applied().windows();
+    let stored = handle.items();
     let window_of = |item: api::Item| {
         if item.source == "file" {
             applied

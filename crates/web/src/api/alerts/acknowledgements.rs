@@ -104,7 +104,7 @@ pub(crate) async fn post(
 
 /// Replaces the titles of targets. A node or zone keeps its name even if a target has that title.
 fn resolve(handle: &NodeHandle, texts: &[String]) -> Vec<Arc<str>> {
-    let view = handle.view.load();
+    let view = handle.view();
     let mut names = Vec::new();
     for text in texts {
         let name = view.name_of(text);

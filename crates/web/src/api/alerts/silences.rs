@@ -23,8 +23,8 @@ pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<Silences> 
         .all("filter")
         .map(filter)
         .collect::<Result<Vec<_>, _>>()?;
-    let board = app.handle.board.load();
-    let silences = board.quiet.silences.values();
+    let alert_status = app.handle.alert_status();
+    let silences = alert_status.quiet.silences.values();
     // As in Alertmanager, a filter selects the silences that contain that very matcher.
     let fits = |silence: &&Arc<Silence>| filters.iter().all(|m| silence.of.contains(m));
     let listed = silences
@@ -80,7 +80,7 @@ fn word<'a>(text: &'a str, ends: &[char]) -> Option<(String, &'a str)> {
 
 /// Formats a silence as Alertmanager does.
 pub(super) fn describe(handle: &NodeHandle, silence: &Silence) -> api::Silence {
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let state = match silence {
         over if over.until <= now || has_recovered(handle, over) => "expired",
         later if later.from > now => "pending",

@@ -32,7 +32,7 @@ pub(super) struct Scrape {
 impl Scrape {
     pub(super) fn of(handle: Arc<NodeHandle>) -> Self {
         let mut labels: Vec<(String, String)> = Vec::new();
-        for key in &handle.settings.load().metrics.labels {
+        for key in &handle.settings().metrics.labels {
             let name = label_name(key);
             if !STATE_LABELS.contains(&&*name) && labels.iter().all(|(_, known)| *known != name) {
                 labels.push((String::from(&**key), name));
@@ -129,11 +129,11 @@ fn success(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
 
 fn last_conclusive(handle: &NodeHandle, row: &Row) -> Option<CheckResult> {
     let is_conclusive = |result: &CheckResult| !matches!(result, CheckResult::Inconclusive(_));
-    let last = handle.statistics.last(row.slot)?.result;
+    let last = handle.statistics().last(row.slot)?.result;
     if is_conclusive(&last) {
         return Some(last);
     }
-    let recent = handle.statistics.recent(row.slot);
+    let recent = handle.statistics().recent(row.slot);
     recent
         .iter()
         .map(|periods| periods.result)
@@ -145,7 +145,7 @@ fn duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let latency = if flags.is_overall() {
         latency::last_known(handle, row)
     } else {
-        handle.statistics.last(row.slot).map(|it| it.latency)
+        handle.statistics().last(row.slot).map(|it| it.latency)
     };
     if let Some(latency) = latency {
         let labels = [("target", name)];
@@ -155,7 +155,7 @@ fn duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
 
 fn http_duration(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
     let is_http = || matches!(probes::kind_of(row.probe_tag()), "http" | "http_steps");
-    let phases = scrape.handle.statistics.phases(row.slot);
+    let phases = scrape.handle.statistics().phases(row.slot);
     let Some(phases) = phases.filter(|_| !flags.is_overall() && is_http()) else {
         return;
     };
@@ -182,7 +182,7 @@ fn expiry(
             .filter_map(|(_, row)| latency::expiry(handle, row)?.time_of(asset))
             .min()
     } else {
-        (handle.statistics.expiry(row.slot)).and_then(|it| it.time_of(asset))
+        (handle.statistics().expiry(row.slot)).and_then(|it| it.time_of(asset))
     };
     if let Some(at) = at {
         out.sample(metric, &[("target", name)], at.0.div_euclid(1_000));
@@ -190,7 +190,7 @@ fn expiry(
 }
 
 fn tls_fallback(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Writer) {
-    let fallback = |row: &Row| scrape.handle.statistics.tls_fallback(row.slot);
+    let fallback = |row: &Row| scrape.handle.statistics().tls_fallback(row.slot);
     let found = if flags.is_overall() {
         scrape
             .overview
@@ -213,18 +213,18 @@ fn tls_fallback(scrape: &Scrape, (row, name, flags): Target<'_>, out: &mut Write
 /// Writes the metrics that are not per target.
 pub(super) fn node(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let view = &*overview.view;
-    checks(&handle.meters, out);
+    checks(handle.meters(), out);
     targets(handle, overview, out);
-    cluster(&handle.meters, view, out);
+    cluster(handle.meters(), view, out);
     joining(handle, out);
     links(handle, view, out);
-    queues(&handle.meters, out);
+    queues(handle.meters(), out);
     alerts(handle, out);
     paths(handle, out);
-    lists(&handle.meters, out);
+    lists(handle.meters(), out);
     config_items(handle, out);
     history(handle, out);
-    process(&handle.meters, out);
+    process(handle.meters(), out);
 }
 
 fn checks(meters: &Meters, out: &mut Writer) {
@@ -274,7 +274,7 @@ fn targets(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let owned = overview.count(&Flags::is_checked_here);
     out.single("roundsman_owned_targets", "gauge", help, owned);
     let help = "Per-zone checks that this node runs for targets with from.each.";
-    let owned = overview.zone_checks.get(&handle.identity.name);
+    let owned = overview.zone_checks.get(&handle.identity().name);
     out.single(
         "roundsman_owned_zone_checks",
         "gauge",
@@ -284,7 +284,7 @@ fn targets(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
 }
 
 fn joining(handle: &NodeHandle, out: &mut Writer) {
-    let joining = handle.joining.load();
+    let joining = handle.joining();
     let help = "0 if cluster.join names other nodes and this node has no live peer, otherwise 1.";
     out.single(
         "roundsman_cluster_joined",
@@ -434,7 +434,7 @@ fn queues(meters: &Meters, out: &mut Writer) {
 
 fn paths(handle: &NodeHandle, out: &mut Writer) {
     let help = "0 while several hosts on the network path are silent and none responds.";
-    let paths = handle.paths.load();
+    let paths = handle.paths();
     let states = paths
         .iter()
         .map(|(name, is_lost)| (name, u8::from(!is_lost)));
@@ -442,7 +442,7 @@ fn paths(handle: &NodeHandle, out: &mut Writer) {
 }
 
 fn alerts(handle: &NodeHandle, out: &mut Writer) {
-    let alerts = handle.meters.alerts().clone();
+    let alerts = handle.meters().alerts().clone();
     let name = "roundsman_alerts_total";
     let help = "Notifications sent by this node, by sink and result.";
     out.family(name, "counter", help);
@@ -451,7 +451,7 @@ fn alerts(handle: &NodeHandle, out: &mut Writer) {
             out.sample(name, &[("sink", &sink), ("result", result)], count);
         }
     }
-    let sinks = &handle.board.load().sinks;
+    let sinks = &handle.alert_status().sinks;
     let name = "roundsman_alert_sink_failing";
     let help = "1 while no node can reach the sink.";
     let failing = sinks
@@ -470,7 +470,7 @@ fn config_items(handle: &NodeHandle, out: &mut Writer) {
     let name = "roundsman_config_item_nodes";
     let help = "Live nodes that can use a sink, maintenance window or discovery source.";
     out.family(name, "gauge", help);
-    for ((section, item), availability) in handle.applied.items.load().iter() {
+    for ((section, item), availability) in handle.applied().items().iter() {
         out.sample(
             name,
             &[("section", section), ("name", item)],
@@ -499,8 +499,8 @@ fn lists(meters: &Meters, out: &mut Writer) {
 }
 
 fn history(handle: &NodeHandle, out: &mut Writer) {
-    let meters = &handle.meters;
-    let totals = handle.history.totals();
+    let meters = handle.meters();
+    let totals = handle.history().totals();
 
     let name = "roundsman_history_targets";
     let help = "Targets in this node's history file.";

@@ -48,14 +48,14 @@ pub(super) const PER_ZONE: &[ZoneFamily] = &[
         name: "roundsman_zone_target_stale",
         help: "Whether the next conclusive check from the zone is overdue.",
         has_state: false,
-        value: |row, handle, _| Some(u8::from(handle.is_stale(row, handle.clock.now())).into()),
+        value: |row, handle, _| Some(u8::from(handle.is_stale(row, handle.clock().now())).into()),
     },
     ZoneFamily {
         name: "roundsman_zone_target_duration_seconds",
         help: "Duration of the last check from the zone. Absent while the zone's data is stale.",
         has_state: false,
         value: |row, handle, _| {
-            let is_fresh = !handle.is_stale(row, handle.clock.now());
+            let is_fresh = !handle.is_stale(row, handle.clock().now());
             let latency = latency::last_known(handle, row).filter(|_| is_fresh)?;
             Some(latency.as_secs_f64())
         },
@@ -81,7 +81,7 @@ impl ZoneFamily {
             let labels = [
                 ("target", target),
                 ("zone", zone.unwrap_or_default()),
-                ("state", handle.state(row, handle.clock.now()).name()),
+                ("state", handle.state(row, handle.clock().now()).name()),
             ];
             out.sample(self.name, &labels[..2 + usize::from(self.has_state)], value);
         }
@@ -95,8 +95,8 @@ pub(super) async fn fetch(
     cache: &UptimeCache,
 ) -> Uptimes {
     let rows: Vec<&Row> = view.zone_checks(None).collect();
-    let began = handle.clock.now();
-    let is_late = || handle.clock.now().since(began) > TIMEOUT;
+    let began = handle.clock().now();
+    let is_late = || handle.clock().now().since(began) > TIMEOUT;
 
     let latencies = async {
         for rows in rows.chunks(BATCH) {
@@ -129,7 +129,7 @@ pub(super) async fn fetch(
             }
             let read = uptime::read(handle, view, rows, &[WINDOW], ResponseTimes::Omitted);
             let (histories, _) = read.await;
-            let wall = handle.clock.wall();
+            let wall = handle.clock().wall();
             for (row, history) in rows.iter().zip(&histories) {
                 let percent = history.own.uptime(WINDOW, wall).percent();
                 cached.insert(name_of(row.name()), (began, percent));
@@ -145,7 +145,7 @@ pub(super) async fn fetch(
 pub(super) fn live_nodes(handle: &NodeHandle, overview: &Overview, out: &mut Writer) {
     let mut zones = BTreeMap::new();
     match overview.view.cluster_view() {
-        None => drop(zones.insert(handle.identity.zone.clone(), 1)),
+        None => drop(zones.insert(handle.identity().zone.clone(), 1)),
         Some(cluster_view) => {
             for member_view in cluster_view
                 .members

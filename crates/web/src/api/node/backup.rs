@@ -38,10 +38,13 @@ pub(crate) async fn backup(
     let (sender, receiver) = mpsc::channel(AHEAD);
     tokio::task::spawn_blocking(move || {
         let out = BufWriter::with_capacity(PIECE, Pieces(sender));
-        let view = app.handle.view.load_full();
-        let history = app.handle.history.export(&app.handle.identity.name, &view);
+        let view = app.handle.view_owned();
+        let history = app
+            .handle
+            .history()
+            .export(&app.handle.identity().name, &view);
         // After an error the trailer is missing, so the client detects the truncation.
-        match snapshot.write(format, history, app.handle.history.all_chunks(), out) {
+        match snapshot.write(format, history, app.handle.history().all_chunks(), out) {
             Ok(records) => {
                 tracing::info!(target: "roundsman_agent::web::api::backup", event = "backup_completed", records, "backup completed")
             }

@@ -23,8 +23,8 @@ pub(crate) async fn healthz(State(app): App) -> Result<String, Problem> {
 /// `GET /readyz`: checks are running, and the node has its share of the history.
 pub(crate) async fn readyz(State(app): App) -> Result<&'static str, Problem> {
     let detail = match liveness(&app).await {
-        _ if *app.handle.stopping.borrow() => "the node is stopping".to_owned(),
-        Liveness::Running if app.handle.is_ready() && !app.handle.history.is_ready() => {
+        _ if app.handle.is_stopping() => "the node is stopping".to_owned(),
+        Liveness::Running if app.handle.is_ready() && !app.handle.history().is_ready() => {
             "the uptime history is being loaded or copied from other nodes".to_owned()
         }
         Liveness::Running if app.handle.is_ready() => return Ok("ok\n"),

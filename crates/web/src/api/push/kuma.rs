@@ -86,8 +86,8 @@ pub(crate) struct TokenCache(Arc<tokio::sync::Mutex<Option<Arc<Index>>>>);
 impl TokenCache {
     async fn get(&self, handle: &NodeHandle) -> Arc<Index> {
         let mut last = Arc::clone(&self.0).lock_owned().await;
-        let view = handle.view.load_full();
-        let now = handle.clock.now();
+        let view = handle.view_owned();
+        let now = handle.clock().now();
         let is_current = |index: &&Arc<Index>| {
             index.placement.is_same(view.placement())
                 && (index.files_read).is_none_or(|at| now.since(at) < FILES_AGE_MAX)

@@ -88,10 +88,10 @@ pub(crate) async fn diff(
 }
 
 fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
-    let running = handle.applied.running.load_full();
-    let settings = handle.settings.load_full();
+    let running = handle.applied().running_owned();
+    let settings = handle.settings_owned();
     let mut report = Report(ConfigDiff {
-        node: handle.identity.name.to_string(),
+        node: handle.identity().name.to_string(),
         ..ConfigDiff::default()
     });
 
@@ -114,7 +114,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
     };
 
     let config = &new.config;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let mut errors = Vec::new();
     let mut refusal = compat::require_config(&view, config).err();
     if is_for_another_member(&running, &view, config) {
@@ -187,7 +187,7 @@ impl Report {
             ..change(section, None, "changed")
         }));
 
-        let settings = handle.settings.load();
+        let settings = handle.settings();
         if let (Some(old), Some(new)) = (&settings.modules, &config.probe_modules)
             && old != new
         {
@@ -196,7 +196,7 @@ impl Report {
                 .push(change("probe_modules", Some(&new.file), "changed"));
         }
 
-        let restart = running.fixed.pending(&handle.identity, config);
+        let restart = running.fixed.pending(handle.identity(), config);
         self.0.restart = restart.into_iter().map(String::from).collect();
         let listen = running
             .fixed
@@ -269,7 +269,7 @@ impl Report {
             .and_then(|it| it.items.first());
         let mut keys = diff::status_page(current, &own.outline, config);
         if !keys.iter().any(|it| it.key == LOGO_FILE) {
-            keys.extend(logo_change(handle.status_page.load().logo.as_ref(), config));
+            keys.extend(logo_change(handle.status_page().logo.as_ref(), config));
         }
         if !keys.is_empty() && (config.shared.has(section) || own.shared.has(section)) {
             self.0.changes.push(Change {
@@ -347,7 +347,7 @@ impl Report {
         let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
         let removed = in_file().filter(|row| !names.contains(row.name()));
         self.0.changes.extend(removed.map(|row| Change {
-            state: Some(handle.state(row, handle.clock.now()).name().into()),
+            state: Some(handle.state(row, handle.clock().now()).name().into()),
             collision: row.shadowed().then(|| "restores_api".into()),
             ..change("targets", Some(row.name()), "removed")
         }));
@@ -428,7 +428,7 @@ fn target_change(handle: &NodeHandle, row: Option<&Row>, new: &Definition) -> Op
     Some(Change {
         change: collision.map_or("changed", |_| "added").into(),
         keys: diff::target(&old, new),
-        state: Some(handle.state(row, handle.clock.now()).name().into()),
+        state: Some(handle.state(row, handle.clock().now()).name().into()),
         affects_check: Some(collision.is_some() || !is_same_check),
         collision: collision.map(String::from),
         ..added()

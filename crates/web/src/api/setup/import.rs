@@ -35,7 +35,7 @@ pub(crate) async fn post(
     let mut result = outcomes.result;
 
     if let Some((at, remedy)) = outcomes.remedy
-        && let Some(advice) = app.handle.config_source.advice(remedy, true)
+        && let Some(advice) = app.handle.config_source().advice(remedy, true)
         && let Some(error) = &mut result.items[at].error
     {
         *error = format!("{error}; {advice}");

@@ -23,11 +23,11 @@ pub(crate) async fn badge(
     allow(&query, &OPTIONS)?;
     let handle = &app.handle;
     let over = over(&query)?;
-    let row = handle.view.load().get(&name).cloned();
+    let row = handle.view().get(&name).cloned();
     let row = row.ok_or_else(|| Problem::no_target(&name))?;
 
     let what = query.get("show").unwrap_or("state");
-    let wall = handle.clock.wall();
+    let wall = handle.clock().wall();
     let is_maintained = || handle.is_maintained(&row, wall);
     let impact = if what == "state" {
         notices::impact_on(handle, &row)
@@ -47,7 +47,7 @@ pub(crate) async fn badge(
         "state" if row.is_outage() && is_maintained() => ("in maintenance".to_owned(), GREY),
         "state" if row.is_unconfirmed() => ("unconfirmed".to_owned(), RED),
         "state" if row.awaits_first_heartbeat() => (health::FIRST_HEARTBEAT.to_owned(), AMBER),
-        "state" => match handle.state(&row, handle.clock.now()) {
+        "state" => match handle.state(&row, handle.clock().now()) {
             health::State::Up if is_degraded(handle, &row, wall) && !is_maintained() => {
                 ("degraded".to_owned(), AMBER)
             }
@@ -76,7 +76,7 @@ pub(crate) async fn badge(
     };
 
     // Visitors may know a public target only by another name, and its title may be internal.
-    let page = handle.status_page.load();
+    let page = handle.status_page();
     let is_internal = public_name(&page, &row).is_some_and(|it| it != row.title());
     let title = if is_internal { row.name() } else { row.title() };
     let window = query.get("over").filter(|_| what != "state");

@@ -28,7 +28,7 @@ pub(crate) async fn history(
     let since = query.parse("since", expected, parse_rfc3339)?;
 
     let handle = &*app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = &selected(&view, &name, &query)?.open();
 
     let mut changes = transitions(handle, row);
@@ -65,8 +65,8 @@ async fn outcomes(
     row: &OpenRow,
 ) -> Result<(Arc<str>, Vec<CheckRecord>), Missing> {
     if handle.is_checked_here(row) {
-        let by = Arc::clone(&handle.identity.name);
-        let recent = (!row.is_overall()).then(|| handle.statistics.recent(row.slot));
+        let by = Arc::clone(&handle.identity().name);
+        let recent = (!row.is_overall()).then(|| handle.statistics().recent(row.slot));
         return Ok((by, recent.unwrap_or_default()));
     }
     let result = handle.owner_stats(row.name()).await;
@@ -98,7 +98,7 @@ pub(crate) async fn explain(
     _: NoQuery,
 ) -> JsonResult<api::Explanation> {
     let handle = &*app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
 
     // The owners are queried at the same time, so that their timeouts do not add up.

@@ -34,7 +34,7 @@ fn selectors(view: &View, request: &PauseRequest) -> Result<Vec<Selector>, Probl
 
 /// `GET /v1/pauses`.
 pub(crate) async fn list(State(app): App, _: NoQuery) -> JsonResult<api::Pauses> {
-    let view = app.handle.view.load();
+    let view = app.handle.view();
     let items = view
         .pauses()
         .iter()
@@ -59,7 +59,7 @@ pub(crate) async fn post(
         .transpose()?;
     let by = &caller.author(&app.handle, posted.by.as_deref().unwrap_or_default());
     let comment = posted.comment.as_deref().unwrap_or_default();
-    let selectors = selectors(&app.handle.view.load(), &posted)?;
+    let selectors = selectors(&app.handle.view(), &posted)?;
     let result = pause(&app.handle, selectors, duration, by, comment).await?;
     Ok(Json(result))
 }
@@ -77,7 +77,7 @@ pub(crate) async fn end(
             "only 'targets' and 'labels' apply to resuming",
         ));
     }
-    let selectors = selectors(&app.handle.view.load(), &posted)?;
+    let selectors = selectors(&app.handle.view(), &posted)?;
     let editor = caller.edit(&app).await;
     let result = editor.resume_without_edits(&selectors, caller.role());
     Ok(Json(result.await?))

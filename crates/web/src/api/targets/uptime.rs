@@ -36,11 +36,11 @@ pub(crate) async fn one(
     let over_text = over_text(&query);
     let with_periods = query.flag("periods", false)?;
     let handle = &app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = selected(&view, &name, &query)?;
     let (histories, silent) = read(handle, &view, &[row], &[over], ResponseTimes::Included).await;
     let history = &histories[0];
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     Ok(Json(UptimeOfOne {
         uptime: with_zones(row, history, (over_text, over), now),
         periods: with_periods.then(|| periods(&history.own, over, now)),
@@ -56,11 +56,11 @@ pub(crate) async fn list(State(app): App, query: Query) -> JsonResult<UptimeList
     let over_text = over_text(&query);
     let filter = Filter::read(&query)?;
     let handle = &app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let page = Page::read(&query)?.at_most(TARGETS);
     let (rows, next) = page.of(handle, &view, &filter);
     let (histories, silent) = read(handle, &view, &rows, &[over], ResponseTimes::Included).await;
-    let now = handle.clock.wall();
+    let now = handle.clock().wall();
     let items = rows.iter().zip(&histories);
     let items = items.map(|(row, history)| with_zones(row, history, (over_text, over), now));
     let items = Vec::from_iter(items);
@@ -159,7 +159,7 @@ pub(super) async fn of_one(
     over: Duration,
     times: ResponseTimes,
 ) -> Option<Uptime> {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let (histories, _) = read(handle, &view, &[view.get(name)?], &[over], times).await;
-    Some(histories.first()?.own.uptime(over, handle.clock.wall()))
+    Some(histories.first()?.own.uptime(over, handle.clock().wall()))
 }

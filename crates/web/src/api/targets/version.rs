@@ -48,7 +48,7 @@ pub(super) fn parse(handle: &NodeHandle, text: &str) -> Result<Version, Problem>
         _ if parts.next().is_some() => return refuse(""),
         _ => {}
     }
-    if !is_plausible(version.seq, handle.view.load().reach(version)) {
+    if !is_plausible(version.seq, handle.view().reach(version)) {
         return refuse(": the number is too far ahead of any known write");
     }
     Ok(version)
@@ -67,7 +67,7 @@ fn is_plausible(seq: u64, reach: Reach) -> bool {
 
 /// The error for a version that did not arrive within the timeout.
 pub(super) fn late(handle: &NodeHandle, version: Version, within: Duration) -> Problem {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let seen = match view.reach(version) {
         Reach::Behind { last, .. } => Some(last),
         Reach::Shown | Reach::Unknown => None,

@@ -43,12 +43,12 @@ pub(crate) async fn put(
 
 /// The response to a write, which requires a token.
 fn written(handle: &NodeHandle, name: &str, version: Version, warnings: Vec<String>) -> Written {
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = view.get(name).map(Row::open);
     Written {
         version: version::token(handle, version).into(),
         target: row
-            .map(|row| targets::of(handle, &row, handle.clock.now(), Audience::Authenticated)),
+            .map(|row| targets::of(handle, &row, handle.clock().now(), Audience::Authenticated)),
         warnings,
     }
 }

@@ -15,7 +15,7 @@ const NAMED: usize = 3;
 const WARNINGS_MAX: usize = 50;
 
 pub(crate) fn show(handle: &NodeHandle, audience: Audience, undo: &Markup) -> Markup {
-    let view = handle.view.load();
+    let view = handle.view();
     html! {
         section.banners data-live="banners" aria-label="Problems" {
             (undo)
@@ -45,7 +45,7 @@ fn some(names: &[&str]) -> String {
 
 fn nodes(handle: &NodeHandle, cluster: &ClusterView) -> Markup {
     let link = Some(("/nodes", "Show nodes"));
-    let joining = handle.joining.load();
+    let joining = handle.joining();
     let mut dead = Vec::new();
     let mut differing = Vec::new();
     for member in cluster.members.iter() {
@@ -85,7 +85,7 @@ fn older(handle: &NodeHandle, view: &View) -> Markup {
         b { "An older release on " (some(&older)) " ignores the settings of the Access page." }
         @if settings.contains_key(READ) { " Reading there may need no sign-in." }
     };
-    let has_password = handle.status_page.load().access != Access::Open;
+    let has_password = handle.status_page().access != Access::Open;
     let exposed = html! {
         b { "An older release on " (some(&older)) " serves the default status page without its password." }
     };
@@ -97,8 +97,8 @@ fn older(handle: &NodeHandle, view: &View) -> Markup {
 }
 
 fn sinks(handle: &NodeHandle, audience: Audience) -> Markup {
-    let board = handle.board.load();
-    let sinks = board.sinks.iter();
+    let alert_status = handle.alert_status();
+    let sinks = alert_status.sinks.iter();
     let failing = sinks.filter_map(|it| Some((it, it.failure.as_ref().or(it.rejected.as_ref())?)));
     let failing = Vec::from_iter(failing);
     let link = Some(("/notifications", "Show notifications"));

@@ -18,7 +18,7 @@ pub(crate) struct ConfigAdvice {
 impl ConfigAdvice {
     pub(crate) fn new(handle: &NodeHandle, caller: &Caller) -> Self {
         Self {
-            source: handle.config_source.clone(),
+            source: handle.config_source().clone(),
             is_admin: caller.may(Role::Admin),
         }
     }

@@ -238,7 +238,7 @@ pub(crate) fn describe(handle: &NodeHandle, matchers: &[Matcher]) -> Markup {
 /// A link to a target, or a note that it does not exist.
 pub(crate) fn target(handle: &NodeHandle, name: &str) -> Markup {
     html! {
-        @if let Some(row) = handle.view.load().resolve(name) { a href=(parts::target_path(row.name())) { (row.title()) } }
+        @if let Some(row) = handle.view().resolve(name) { a href=(parts::target_path(row.name())) { (row.title()) } }
         @else { (name) " " span.badge.failing { "no such target" } }
     }
 }

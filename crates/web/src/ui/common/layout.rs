@@ -78,7 +78,7 @@ impl Frame<'_> {
                 a.brand href="/" { img src=(assets::ICON.path()) alt="" width="22" height="22"; span { "roundsman" } }
                 @if viewer.may(Role::Read) {
                     (navigation::tabs(viewer))
-                    span.node { "node " b { (viewer.app.handle.identity.name) } }
+                    span.node { "node " b { (viewer.app.handle.identity().name) } }
                 }
                 @if self.is_live { (stamp(viewer, down)) }
                 div.account {
@@ -98,7 +98,7 @@ impl Frame<'_> {
 
 /// The time of the page, which the script replaces with the state of its updates.
 fn stamp(viewer: &Viewer, down: usize) -> Markup {
-    let now = viewer.app.handle.clock.wall();
+    let now = viewer.app.handle.clock().wall();
     html! {
         span #pulse data-now=(rfc3339(now)) data-down=(down) {
             "as of " (&format::moment(now)[11..]) " UTC"

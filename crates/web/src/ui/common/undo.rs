@@ -60,7 +60,7 @@ pub(crate) fn banner(viewer: &Viewer) -> Markup {
 /// "changed by NAME, 2 h ago", for those who may read the log.
 pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Markup {
     let handle = &viewer.app.handle;
-    let items = viewer.app.handle.items.load();
+    let items = viewer.app.handle.items();
     let latest = items.latest_change(Subject::new(section, name));
     let kind = |it: agent::handle::changes::Entry<'_>| it.read().changes.pop().map(|it| it.change);
     html! {
@@ -69,7 +69,7 @@ pub(crate) fn changed_by(viewer: &Viewer, section: &str, name: &str) -> Markup {
             @if !verb.is_empty() {
                 p.quiet.changed {
                     a href={ "/-/changes?search=" (encode_segment(name)) } { (verb) " by " (entry.item.by) }
-                    ", " (parts::ago(entry.item.at, handle.clock.wall())) " ago"
+                    ", " (parts::ago(entry.item.at, handle.clock().wall())) " ago"
                 }
             }
         }

@@ -24,7 +24,7 @@ pub(in crate::ui) fn list(viewer: &Viewer, incidents: &[Incident], has_names: bo
 }
 
 pub(super) fn items(viewer: &Viewer, incidents: &[Incident], has_names: bool) -> Markup {
-    let now = viewer.app.handle.clock.wall();
+    let now = viewer.app.handle.clock().wall();
     html! { @for incident in incidents { (one(viewer, incident, now, has_names)) } }
 }
 
@@ -129,7 +129,7 @@ fn one(viewer: &Viewer, it: &Incident, now: Wall, has_name: bool) -> Markup {
         }
     });
 
-    let is_cluster = viewer.app.handle.view.load().cluster_view().is_some();
+    let is_cluster = viewer.app.handle.view().cluster_view().is_some();
     let first = it.observations.first();
     html! {
         li.outage .ongoing[is_ongoing] .zonal[it.zone.is_some()] .gap[kind == IncidentKind::Gap] id=(format!("i{id:x}")) data-key=(format!("i{id:x}")) {

@@ -41,7 +41,7 @@ impl Page {
         loop {
             let found = find(&viewer.app, &viewer.caller, selection.clone(), part).await?;
             let end = found.next.clone();
-            let bursts = bursts(&viewer.app.handle.view.load(), &found.items);
+            let bursts = bursts(&viewer.app.handle.view(), &found.items);
             let page = Self::of(found, &bursts, limit);
             if end.is_none() || page.next != end || selection.limit == LIMIT_MAX {
                 return Ok(page);
@@ -160,7 +160,7 @@ fn group(viewer: &Viewer, incidents: &[Incident]) -> Markup {
                         (parts::moment(began)) ", "
                         @match ended {
                             Some(at) => { "for " (notify::length::text(at.0.abs_diff(began.0))) }
-                            None => { b.down { "ongoing for " (parts::ago(began, viewer.app.handle.clock.wall())) } }
+                            None => { b.down { "ongoing for " (parts::ago(began, viewer.app.handle.clock().wall())) } }
                         }
                         @if incidents.iter().all(|it| !it.acknowledgements.is_empty()) { ", acknowledged" }
                     }

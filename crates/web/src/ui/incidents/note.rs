@@ -68,7 +68,7 @@ pub(in crate::ui) async fn save(viewer: Viewer, Name(id): Name, form: Form) -> R
         Err(problem) => return viewer.error(&problem),
     };
     let editor = viewer.edit().await;
-    incident.note = notes::get(&viewer.app.handle.items.load(), &incident);
+    incident.note = notes::get(&viewer.app.handle.items(), &incident);
     let write = async |form: &mut Form| {
         if let Some(note) = &incident.note
             && form.get("revision") != revision(&incident)

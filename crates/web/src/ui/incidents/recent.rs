@@ -32,7 +32,7 @@ async fn load(app: Arc<AppState>, cache: Cache, caller: Caller) -> Arc<[Incident
     let is_visitor = caller.audience() == Audience::Visitor;
     let mut cached = cache.0[usize::from(is_visitor)].lock().await;
     let version = handle.journal_version();
-    let start = handle.clock.now();
+    let start = handle.clock().now();
     let selection = Selection {
         limit: SHOWN,
         ..Selection::default()
@@ -41,7 +41,7 @@ async fn load(app: Arc<AppState>, cache: Cache, caller: Caller) -> Arc<[Incident
         && start >= cached.2
         && let Ok(found) = find(&app, &caller, selection, Part::Past).await
     {
-        let next = start + handle.clock.now().since(start) * REUSE;
+        let next = start + handle.clock().now().since(start) * REUSE;
         *cached = (found.items.into(), version, next);
     }
     Arc::clone(&cached.0)
@@ -56,7 +56,7 @@ pub(in crate::ui) async fn show(viewer: &Viewer, cache: &Cache) -> Markup {
     ))
     .await;
     let incidents = incidents.unwrap_or_default();
-    let now = viewer.app.handle.clock.wall();
+    let now = viewer.app.handle.clock().wall();
 
     html! {
         div #recent-incidents data-live="recent-incidents" {

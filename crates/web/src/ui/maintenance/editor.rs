@@ -67,7 +67,7 @@ pub(in crate::ui) async fn new(viewer: Viewer, query: Query) -> Response {
     let mut names = ["Maintenance".to_owned()].into_iter().chain(numbered);
     let name = names.find(|name| taken.iter().all(|it| it.name != *name));
     form.set(NAME.name, name.unwrap_or_default());
-    schedule::prefill(&mut form, handle.clock.wall());
+    schedule::prefill(&mut form, handle.clock().wall());
     coverage::prefill(&mut form, query.all("target"));
     page(&viewer, &form, true)
 }
@@ -89,12 +89,12 @@ fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
 
     form.set(ORIGINAL, name);
     form.set(NAME.name, name);
-    schedule::prefill(&mut form, handle.clock.wall());
+    schedule::prefill(&mut form, handle.clock().wall());
     coverage::prefill(&mut form, std::iter::empty());
     coverage::fill(&mut form, &mut rest);
 
     if let Some(window) = window_of(&item) {
-        schedule::fill(&mut form, &mut rest, window, handle.clock.wall());
+        schedule::fill(&mut form, &mut rest, window, handle.clock().wall());
         rest.as_object_mut().and_then(|it| it.remove("announce"));
         if window.is_announced {
             form.set(ANNOUNCE.name, "on");
@@ -132,7 +132,7 @@ fn is_unchanged(viewer: &Viewer, name: &str, form: &mut Form) -> Result<bool, Pr
 
 fn editable(handle: &NodeHandle, name: &str) -> Result<Arc<StoredItem>, Problem> {
     let is_from_api = WINDOWS.get(handle, name)?.source == "api";
-    let item = handle.items.load().get(MAINTENANCE, name).cloned();
+    let item = handle.items().get(MAINTENANCE, name).cloned();
     item.filter(|_| is_from_api).ok_or_else(|| {
         Problem::conflict(
             "this window is defined in the config file; change 'maintenance' there and reload",
@@ -203,7 +203,7 @@ async fn write(viewer: &Viewer, form: &mut Form) -> Result<Option<String>, Probl
     let Some((mut settings, window)) = read(form, &name) else {
         return Ok(None);
     };
-    if let Err(problem) = windows::admit(&window, handle.clock.wall()) {
+    if let Err(problem) = windows::admit(&window, handle.clock().wall()) {
         form.reject(schedule::last_field(&window), &problem);
     }
 

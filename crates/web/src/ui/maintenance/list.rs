@@ -56,9 +56,9 @@ impl<'a> Entry<'a> {
 
 pub(super) fn windows(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
-    let now = handle.clock.wall();
-    let stored = handle.items.load();
-    let applied = handle.applied.windows.load();
+    let now = handle.clock().wall();
+    let stored = handle.items();
+    let applied = handle.applied().windows();
     let entries = WINDOWS
         .list_for(handle, viewer.audience())
         .into_iter()

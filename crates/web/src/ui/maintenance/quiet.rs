@@ -18,9 +18,15 @@ use crate::ui::{Form, Viewer};
 
 pub(super) fn silences(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
-    let board = handle.board.load();
-    let now = handle.clock.wall();
-    let mut all = Vec::from_iter(board.quiet.silences.values().filter(|it| it.until > now));
+    let alert_status = handle.alert_status();
+    let now = handle.clock().wall();
+    let mut all = Vec::from_iter(
+        alert_status
+            .quiet
+            .silences
+            .values()
+            .filter(|it| it.until > now),
+    );
     all.sort_by_key(|it| std::cmp::Reverse(it.updated));
     let current = all
         .into_iter()
@@ -72,8 +78,8 @@ fn heading(viewer: &Viewer, silence: &Silence) -> Markup {
 
 pub(super) fn pauses(viewer: &Viewer) -> Markup {
     let handle = &*viewer.app.handle;
-    let view = handle.view.load();
-    let now = handle.clock.wall();
+    let view = handle.view();
+    let now = handle.clock().wall();
 
     let row = |selector: &Selector, pause: &Pause| {
         let (title, field, value) = match selector {

@@ -442,7 +442,7 @@ async fn save(
     mut settings: Value,
 ) -> Result<(), Problem> {
     let handle = &*viewer.app.handle;
-    let stored = handle.items.load().get(SINKS.key, name).cloned();
+    let stored = handle.items().get(SINKS.key, name).cloned();
     if let Some(stored) = stored
         && let Ok((service, mut form)) = filled(viewer, name)
         && let Some(opened) = read(&mut form, service)

@@ -246,7 +246,7 @@ fn skipped(viewer: &Viewer, report: &Report) -> Markup {
 }
 
 fn list(viewer: &Viewer, names: &[String]) -> Markup {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     html! {
         ul.names {
             @for name in names.iter().take(NAMED) { li { (view.title_of(name)) } }

@@ -51,7 +51,7 @@ const STEPS: [(&str, &str, &str); 5] = [
 
 /// Which of [`STEPS`] are done.
 fn progress(handle: &NodeHandle, view: &View) -> [bool; 5] {
-    let page = handle.status_page.load();
+    let page = handle.status_page();
     let tokens = Tokens::of(handle);
     [
         view.rows(None).any(|row| row.name() != SELF_CHECK),

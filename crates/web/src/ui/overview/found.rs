@@ -104,7 +104,7 @@ impl<'a> Found<'a> {
             let addresses =
                 (filter.has_search()).then(|| app.inventories.addresses(&overview.view));
             let addresses = addresses.unwrap_or_default();
-            let now = app.handle.clock.now();
+            let now = app.handle.clock().now();
             let rows = filter.candidates(&overview.view, None);
             let rows = rows.map(|row| (row, overview.flags(row)));
             let rows = rows.filter(|(row, flags)| {

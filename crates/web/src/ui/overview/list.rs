@@ -60,7 +60,7 @@ pub(super) fn show(
     options: &ListOptions,
 ) -> Markup {
     let handle = &*viewer.app.handle;
-    let times = (handle.clock.now(), handle.clock.wall());
+    let times = (handle.clock().now(), handle.clock().wall());
     let may_select = viewer.may(Role::Operate);
     let routing = Routing::of(handle);
     html! {
@@ -219,7 +219,7 @@ fn checks(recent: Recent) -> Markup {
 
 /// The state and latency from each zone.
 fn zones(handle: &NodeHandle, row: &Row, now: Time) -> Markup {
-    let view = handle.view.load();
+    let view = handle.view();
     html! {
         ul.from { @for (zone, row) in view.zone_rows(row) {
             @let is_stale = !row.has_no_live_node() && handle.is_stale(row, now);

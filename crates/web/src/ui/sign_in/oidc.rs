@@ -37,7 +37,7 @@ pub(super) fn button(viewer: &Viewer, next: &str) -> Markup {
 pub(crate) async fn start(viewer: Viewer, headers: HeaderMap, query: Query) -> Response {
     let handle = &*viewer.app.handle;
     let provider = &viewer.app.provider;
-    let Some(oidc) = handle.settings.load().oidc.clone() else {
+    let Some(oidc) = handle.settings().oidc.clone() else {
         return not_found(&viewer, DISABLED);
     };
     let next = query.get("next").filter(|next| is_local(next));
@@ -55,7 +55,7 @@ pub(crate) async fn start(viewer: Viewer, headers: HeaderMap, query: Query) -> R
 /// `GET /sign-in/oidc/callback`.
 pub(crate) async fn callback(viewer: Viewer, headers: HeaderMap, query: Query) -> Response {
     let handle = &*viewer.app.handle;
-    let Some(oidc) = handle.settings.load().oidc.clone() else {
+    let Some(oidc) = handle.settings().oidc.clone() else {
         return not_found(&viewer, DISABLED);
     };
 

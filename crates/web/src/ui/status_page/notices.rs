@@ -90,7 +90,7 @@ pub(in crate::ui) const fn impact_label(impact: Impact) -> &'static str {
 /// The link to a new notice about an outage, if a page shows its target.
 pub(in crate::ui) fn link_for(viewer: &Viewer, outage: &api::Incident) -> Option<String> {
     let handle = &*viewer.app.handle;
-    let is_public = !places(handle, handle.view.load().get(&outage.target)?).is_empty();
+    let is_public = !places(handle, handle.view().get(&outage.target)?).is_empty();
     let [target, started] = [outage.target.as_str(), &outage.began_at].map(encode_segment);
     let ended = outage
         .ended_at
@@ -108,7 +108,7 @@ pub(in crate::ui) fn link_for(viewer: &Viewer, outage: &api::Incident) -> Option
 pub(in crate::ui) async fn index(viewer: Viewer, query: Query) -> Response {
     let mut form = Form::default();
     let handle = &*viewer.app.handle;
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let target = query.get("target").and_then(|name| view.resolve(name));
     let places = target.map(|row| places(handle, row)).unwrap_or_default();
 
@@ -156,7 +156,7 @@ pub(in crate::ui) fn places(handle: &NodeHandle, row: &Row) -> Vec<(String, Stri
 
 /// The open notices and the last resolved ones, as a section of the incidents.
 pub(in crate::ui) fn card(viewer: &Viewer) -> Markup {
-    let all = &viewer.app.handle.view.load().notices;
+    let all = &viewer.app.handle.view().notices;
     let shown = all
         .len()
         .min(all.partition_point(Notice::is_open) + RESOLVED_SHOWN);
@@ -172,7 +172,7 @@ pub(in crate::ui) fn card(viewer: &Viewer) -> Markup {
 }
 
 fn index_page(viewer: &Viewer, form: &Form) -> Response {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let all = &view.notices;
     let (open, resolved) = all.split_at(all.partition_point(Notice::is_open));
     let list = |heading: &str, notices: &[Notice]| {
@@ -193,7 +193,7 @@ fn index_page(viewer: &Viewer, form: &Form) -> Response {
 
 /// Links each notice to its editor, or to the public page for those who cannot edit it.
 fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
-    let now = viewer.app.handle.clock.wall();
+    let now = viewer.app.handle.clock().wall();
     let link = |notice: &Notice| match links(viewer, notice).first() {
         Some((url, _)) if !viewer.may(Role::Operate) => url.clone(),
         _ => format!("{PATH}/{}", notice.id),
@@ -218,7 +218,7 @@ fn list(viewer: &Viewer, notices: &[Notice]) -> Markup {
 
 /// The URL of a notice on each of its pages that exists, with a label.
 fn links(viewer: &Viewer, notice: &Notice) -> Vec<(String, String)> {
-    let items = viewer.app.handle.items.load();
+    let items = viewer.app.handle.items();
     let pages = viewer.app.handle.pages();
     let pages = pages
         .iter()
@@ -287,7 +287,7 @@ fn filled(viewer: &Viewer, notice: &Notice, saved: &Update) -> Form {
 /// What the pages of `notice` call these services now.
 fn present_names(viewer: &Viewer, notice: &Notice, services: &[Arc<str>]) -> Vec<String> {
     let handle = &*viewer.app.handle;
-    let view = handle.view.load();
+    let view = handle.view();
     let pages = Vec::from_iter(
         pages(viewer, Some(notice))
             .iter()
@@ -378,13 +378,13 @@ fn preview(form: &Form) -> Markup {
 /// The pages that show `notice`, or all for a new one.
 fn pages(viewer: &Viewer, notice: Option<&Notice>) -> Vec<Arc<StatusPage>> {
     let mut pages = viewer.app.handle.pages();
-    let items = viewer.app.handle.items.load();
+    let items = viewer.app.handle.items();
     pages.retain(|page| notice.is_none_or(|it| published::is_on(&items, page.id(), it)));
     pages
 }
 
 fn services(viewer: &Viewer, notice: Option<&Notice>, form: &Form) -> Markup {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let pages = pages(viewer, notice);
     let public = pages.iter().flat_map(|page| {
         view.rows(None)
@@ -456,7 +456,7 @@ async fn publish(
     let handle = &*viewer.app.handle;
     let pages = Vec::from_iter(form.checked(PAGE).map(str::to_owned));
     // Where there is a choice, a notice must not become public because no page was ticked.
-    let has_choice = !pages.is_empty() || !handle.named_pages.load().is_empty();
+    let has_choice = !pages.is_empty() || !handle.named_pages().is_empty();
 
     let draft = api::NoticeDraft {
         pages: (notice.is_none() && has_choice).then_some(pages),

@@ -60,7 +60,7 @@ impl Subject {
     /// The settings in effect. Right after a write, those of a new page may not be yet.
     fn page(&self, handle: &NodeHandle) -> Option<Arc<StatusPage>> {
         match self {
-            Self::Default => Some(handle.status_page.load_full()),
+            Self::Default => Some(handle.status_page_owned()),
             Self::Named(name) => {
                 let found = handle
                     .pages()
@@ -316,7 +316,7 @@ fn address(viewer: &Viewer, page: &StatusPage, is_saved: bool) -> Markup {
 fn badges(handle: &NodeHandle, page: &StatusPage) -> Markup {
     const SHOWN: usize = 20;
     let url = handle.url_of(page);
-    let view = handle.view.load();
+    let view = handle.view();
     let services = std::collections::BTreeSet::from_iter(
         view.rows(None).filter_map(|row| public_name(page, row)),
     );
@@ -338,7 +338,7 @@ fn badges(handle: &NodeHandle, page: &StatusPage) -> Markup {
 
 /// The settings for those who cannot change them.
 fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
-    let view = handle.view.load();
+    let view = handle.view();
     let names = view.rows(None).filter_map(|row| public_name(page, row));
     let names = std::collections::BTreeSet::from_iter(names);
     html! {
@@ -355,7 +355,7 @@ fn summary(handle: &NodeHandle, page: &StatusPage) -> Markup {
 
 fn pages_card(viewer: &Viewer, current: Option<&StatusPage>) -> Markup {
     let named = NAMED_PAGES.list(&viewer.app.handle);
-    let access = viewer.app.handle.status_page.load().access.clone();
+    let access = viewer.app.handle.status_page().access.clone();
     let state = |name: &str| current.filter(|it| it.id() == name).map(|_| "true");
     html! {
         section.card #pages {

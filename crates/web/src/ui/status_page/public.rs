@@ -33,7 +33,7 @@ pub(in crate::ui) async fn show(
     Extension(pages): Extension<PublicPages>,
     request: Request,
 ) -> Response {
-    let page = pages.app.handle.status_page.load_full();
+    let page = pages.app.handle.status_page_owned();
     let file = File::of(request.uri().path().trim_start_matches("/status"));
     Visit { page, file }.respond(&pages, request).await
 }

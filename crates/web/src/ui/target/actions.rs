@@ -151,20 +151,20 @@ pub(in crate::ui) async fn silence(
     form: Form,
 ) -> Response {
     let handle = &*viewer.app.handle;
-    if handle.view.load().get(&name).is_none() {
+    if handle.view().get(&name).is_none() {
         return viewer.error(Problem::no_target(&name));
     }
     let write = async |form: &mut Form| {
         let Some(duration) = duration(form, SILENCE_FOR) else {
             return Ok(None);
         };
-        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+        let until = Wall(handle.clock().wall().0 + duration.as_millis() as i64);
         let by = viewer.author();
         let why = form.get(SILENCE_COMMENT.name);
         silences::silence_target(handle, &name, until, by, why).await?;
         Ok(Some(target_path(&name)))
     };
-    let title = format!("Silence {}", handle.view.load().title_of(&name));
+    let title = format!("Silence {}", handle.view().title_of(&name));
     let page =
         |form: &Form| viewer.page(form.status(), &title, &silence_form(&viewer, &name, form));
     viewer.submit(form, write, page).await
@@ -217,7 +217,7 @@ pub(in crate::ui) async fn pause(
         pauses::pause(&viewer.app.handle, target, duration, by, comment).await?;
         Ok(Some(target_path(&name)))
     };
-    let title = format!("Pause {}", viewer.app.handle.view.load().title_of(&name));
+    let title = format!("Pause {}", viewer.app.handle.view().title_of(&name));
     let page = |form: &Form| viewer.page(form.status(), &title, &pause_form(&viewer, &name, form));
     Effect::Switched.of(viewer.submit(form, write, page).await)
 }

@@ -52,7 +52,7 @@ pub(in crate::ui) async fn show(
         Err(why) => return bad_request(&viewer, "Invalid target name", &why),
     };
     let handle = &viewer.app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let Some(row) = view.get(&name) else {
         let content = html! { (parts::no_target(&view, &name, parts::target_path)) p { a href="/" { "All targets" } } };
         return viewer.page(StatusCode::NOT_FOUND, "Not found", &content);

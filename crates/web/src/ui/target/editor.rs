@@ -82,7 +82,7 @@ pub(in crate::ui) async fn edit(viewer: Viewer, TargetName(name): TargetName) ->
 /// The form of an existing target.
 fn filled(viewer: &Viewer, name: &str) -> Result<Form, Problem> {
     let current = editable(viewer, name)?;
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let mut shown = Definition::clone(&current);
     // Saving must turn each title back into the same name.
     shown.replace_dependencies(|parent| {
@@ -156,7 +156,7 @@ async fn container_choices(viewer: &Viewer, form: &Form) -> Response {
         Ok(all) if all.is_empty() => "The daemon has no containers.".to_owned(),
         Ok(_) => format!(
             "Choose a container of {} in the field above.",
-            handle.identity.name
+            handle.identity().name
         ),
         Err(why) => format!("The containers cannot be listed: {why}."),
     };
@@ -223,9 +223,9 @@ async fn act(
         return Ok(None);
     }
 
-    titles::resolve_dependencies(&handle.view.load(), &mut definition);
+    titles::resolve_dependencies(&handle.view(), &mut definition);
     check_dependencies(viewer, &definition, current, form);
-    let guard = Guard::opening(handle.settings.load().allow_targets.clone());
+    let guard = Guard::opening(handle.settings().allow_targets.clone());
     restricted::check(form, &guard, &definition, current).await;
     // A job that has no token so far would be locked out by one.
     if !matches!(current.map(Probe::of), Some(Probe::Push(push)) if push.token.is_none()) {
@@ -304,7 +304,7 @@ fn read(viewer: &Viewer, current: Option<&Definition>, form: &mut Form) -> Optio
 
 fn inferred_name(viewer: &Viewer, form: &Form) -> String {
     address::name(
-        &viewer.app.handle.view.load(),
+        &viewer.app.handle.view(),
         form.get(KIND.name),
         form.get(ADDRESS.name),
     )
@@ -312,7 +312,7 @@ fn inferred_name(viewer: &Viewer, form: &Form) -> String {
 
 /// `own` is the permanent name of the target that is being renamed.
 fn check_new_name(viewer: &Viewer, name: &str, own: Option<&str>, form: &mut Form) {
-    if let Err(taken) = titles::reject_taken(&viewer.app.handle.view.load(), name, own) {
+    if let Err(taken) = titles::reject_taken(&viewer.app.handle.view(), name, own) {
         form.reject(NAME.name, &taken);
     }
     if matches!(name, "." | "..") {
@@ -328,7 +328,7 @@ fn check_dependencies(
     form: &mut Form,
 ) {
     let parents = |it: &Definition| it.alerting.as_ref().map(|it| it.depends_on.clone());
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let known = current.and_then(parents).unwrap_or_default();
     for parent in parents(new).unwrap_or_default() {
         if !known.contains(&parent) && (parent == new.name || view.get(&parent).is_none()) {
@@ -342,7 +342,7 @@ fn check_dependencies(
 
 /// The definition of a target that was created through the API or the UI.
 fn editable(viewer: &Viewer, name: &str) -> Result<Arc<Definition>, Problem> {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let row = view.get(name).ok_or_else(|| Problem::no_target(name))?;
     targets::reject_discovered(&viewer.app.handle, name)?;
     match row.source {

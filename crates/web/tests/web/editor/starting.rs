@@ -112,7 +112,7 @@ async fn an_address_alone_gives_the_kind_and_an_unused_name() {
         assert!(!kind.is_empty() || probe.get(inferred["kind"].as_str().unwrap()).is_some());
         let saved = submit(&user, "/new-target", &fields(&page), &changes[..2]).await;
         assert_eq!(saved.status, 303, "{address}: {:?}", errors(&saved.text));
-        let definition = handle.view.load().get(name).expect(name).definition();
+        let definition = handle.view().get(name).expect(name).definition();
         assert_eq!(definition.probe, parsed(&probe).unwrap().probe, "{address}");
     }
 }
@@ -228,7 +228,7 @@ async fn a_new_heartbeat_gets_a_token_of_its_own() {
     submit(&user, "/new-target", &copy, &[]).await;
     let mut tokens = std::collections::BTreeSet::new();
     for name in ["heartbeat", "heartbeat-2", "heartbeat-3"] {
-        let keys = target_with_secrets(&handle.view.load().get(name).expect(name).definition());
+        let keys = target_with_secrets(&handle.view().get(name).expect(name).definition());
         let token = keys["push"]["token"].as_str().unwrap().to_owned();
         let path = format!("/v1/push/{name}?token={token}");
         assert_eq!(
@@ -306,8 +306,7 @@ async fn a_clone_has_the_settings_but_not_the_secrets() {
         assert_eq!(errors(&refused.text)[0].0, "bearer");
         submit(&user, "/new-target", &form, &[("bearer", "other")]).await;
         let copy = handle
-            .view
-            .load()
+            .view()
             .get(&format!("{name}-2"))
             .unwrap()
             .definition();

@@ -22,7 +22,7 @@ async fn both_changes_survive_a_conflict_and_the_input_survives_a_deletion() {
     ];
     for (item, path, end, mut settings, (key, theirs, label), mine) in items {
         let (handle, user) = admin().await;
-        let saved = async || match handle.view.load_full().get("t") {
+        let saved = async || match handle.view_owned().get("t") {
             Some(row) => probes::target::target_to_json(&row.definition()).to_string(),
             None => read(&user.router, item).await.to_string(),
         };
@@ -77,7 +77,7 @@ async fn a_field_that_both_changed_is_named_and_a_new_secret_is_kept_unseen() {
     let change = "<b>Group</b> was changed to <code>&lt;theirs&gt;</code>. You changed it too";
     assert_text(&page.text, &[change], &["hunter"]);
     Filled::of(&page.text, "/edit").send(&user).await;
-    let definition = handle.view.load().get("t").unwrap().definition();
+    let definition = handle.view().get("t").unwrap().definition();
     let keys: Value = probes::target::target_with_secrets(&definition);
     assert!(
         keys["group"] == "mine" && keys["push"]["token"] == "hunter2",

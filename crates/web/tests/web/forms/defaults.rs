@@ -28,8 +28,7 @@ async fn a_new_target_gets_a_forgiving_timeout_unless_one_is_set() {
         configure(&handle, |it| it.defaults = config.defaults);
         let timeout = |name| {
             handle
-                .view
-                .load()
+                .view()
                 .get(name)
                 .unwrap()
                 .definition()
@@ -69,7 +68,7 @@ async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
         &json!({ "icmp": "127.0.0.1", "labels": labels }),
     )
     .await;
-    let labels = |name| handle.view.load().get(name).unwrap().labels().count();
+    let labels = |name| handle.view().get(name).unwrap().labels().count();
     let page = user.get("/new-target?clone=t").await.text;
     assert_text(&page, &[], &["name=\"public\"", "will show"]);
     Filled::of(&page, "/new-target").send(&user).await;
@@ -83,7 +82,7 @@ async fn a_clone_is_unpublished_and_an_edit_keeps_the_label() {
     else {
         panic!("an invalid page");
     };
-    handle.named_pages.store(vec![page].into());
+    handle.publish_named_pages(vec![page].into());
     let page = user.get("/new-target?clone=t").await.text;
     let notes = ["label customer=acme is not copied", "group g is not copied"];
     assert_text(&page, &notes, &["will show"]);

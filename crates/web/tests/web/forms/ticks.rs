@@ -19,7 +19,7 @@ async fn add_target(user: &User, path: &str, fields: &[(&str, &str)]) {
 }
 
 fn ticks(handle: &NodeHandle, target: &str) -> String {
-    let view = handle.view.load();
+    let view = handle.view();
     let row = view.get(target).expect("the target exists");
     row.definition().notify().join(" ")
 }

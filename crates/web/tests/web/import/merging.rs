@@ -118,5 +118,5 @@ async fn a_window_and_a_page_may_have_more_names_than_fit_one_item() {
         assert_eq!(effects.hours.len(), usize::from(names.contains(&name)));
         assert!(effects.pages.is_empty());
     }
-    assert_eq!(handle.view.load().len(), 423);
+    assert_eq!(handle.view().len(), 423);
 }

@@ -34,10 +34,10 @@ pub(super) struct Effects {
 
 /// The effects of each target, as the node evaluates them.
 pub(super) fn observe(handle: &NodeHandle) -> BTreeMap<String, Effects> {
-    let items = handle.items.load();
+    let items = handle.items();
     let patterns = Patterns(notify::pattern_matches);
     let mut all = BTreeMap::new();
-    for row in handle.view.load().rows(None) {
+    for row in handle.view().rows(None) {
         let target = row.definition();
         let mut effects = Effects::default();
         if public_name(&StatusPage::default(), row).is_some() {

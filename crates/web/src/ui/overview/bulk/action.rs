@@ -141,7 +141,7 @@ impl Action {
         }
         results.extend(writes.join_all().await);
 
-        let view = viewer.app.handle.view.load();
+        let view = viewer.app.handle.view();
         // One refused definition does not keep the others of its batch paused.
         let is_resumed =
             |name: &str| self == Self::Resume && view.get(name).is_some_and(|row| !row.is_paused());
@@ -181,7 +181,7 @@ impl Action {
         let handle = editor.handle();
         let by = editor.by();
         let all = || Vec::from_iter(names.iter().map(|it| Selector::Name(it.as_str().into())));
-        let until = Wall(handle.clock.wall().0 + duration.as_millis() as i64);
+        let until = Wall(handle.clock().wall().0 + duration.as_millis() as i64);
 
         match self {
             Self::Pause => drop(pauses::pause(handle, all(), None, by, "").await?),

@@ -206,7 +206,7 @@ impl Change {
 
     /// The edits of the targets that can be changed. The others are reported as skipped.
     fn edits(&self, handle: &NodeHandle, names: &[String], report: &mut Report) -> Vec<Edit> {
-        let view = handle.view.load();
+        let view = handle.view();
         let mut edits = Vec::new();
         for name in names {
             let Some(old) = view.get(name).map(Row::definition) else {

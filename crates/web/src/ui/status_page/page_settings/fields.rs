@@ -141,7 +141,7 @@ pub(super) fn all(subject: &Subject) -> Vec<Field> {
 
 /// The settings that were saved through the API, and their meaning.
 pub(super) fn saved(handle: &NodeHandle, subject: &Subject) -> (Value, Option<Arc<StatusPage>>) {
-    let items = handle.items.load();
+    let items = handle.items();
     let (section, name) = subject.item();
     let item = items.get(section.key, name);
     match item.map(|it| (it.settings.clone(), &it.resolved)) {
@@ -185,7 +185,7 @@ pub(super) fn filled(handle: &NodeHandle, subject: &Subject) -> Form {
             );
         }
         document::take(&mut rest, &["groups"], |_| Some(String::new()));
-        Groups::of(&handle.view.load(), &page, &form).fill(&mut form);
+        Groups::of(&handle.view(), &page, &form).fill(&mut form);
     }
 
     form.set(YAML.name, yaml::write::block(&rest));
@@ -196,7 +196,7 @@ fn targets_field(handle: &NodeHandle, subject: &Subject, form: &Form) -> Markup 
     let is_default = matches!(subject, Subject::Default);
     // The label publishes only on the page without a name.
     let name = (!is_default).then(|| subject.item().1.into());
-    let view = handle.view.load();
+    let view = handle.view();
     let by_label = StatusPage {
         name,
         ..StatusPage::default()
@@ -340,7 +340,7 @@ pub(super) fn read(
         && !document.has(GROUPS.name)
         && let Ok(Resolved::Page(new)) = parse(&document)
     {
-        let view = handle.view.load();
+        let view = handle.view();
         let stored = saved(handle, subject).1.unwrap_or_default();
         let values =
             Groups::of(&view, &stored, form).read(&new, &Order::of(handle, &view, &stored), form);
@@ -378,7 +378,7 @@ pub(super) fn restore_untouched(
 
 /// The entries for the ticked targets, and for lines such as "shop" or "shop = Web shop".
 fn targets(handle: &NodeHandle, form: &Form) -> Vec<Value> {
-    let view = handle.view.load();
+    let view = handle.view();
     let beside = |target: &str| form.get(&format!("{NAME}{target}"));
     let mut names = BTreeMap::from_iter(form.checked(TARGETS.prefix).map(|it| (it, beside(it))));
     for line in TARGETS.typed(form) {
@@ -412,7 +412,7 @@ fn reject_unknown_names(
     form: &mut Form,
     page: &StatusPage,
 ) {
-    let view = handle.view.load();
+    let view = handle.view();
     let before = saved(handle, subject).1.unwrap_or_default();
     let is_unknown =
         |name: &&Arc<str>| !before.targets.contains_key(*name) && view.resolve(name).is_none();

@@ -33,7 +33,7 @@ pub(super) struct Order {
 
 impl Order {
     pub(super) fn of(handle: &NodeHandle, view: &View, page: &StatusPage) -> Self {
-        let services = services::services(handle, view, page, handle.clock.wall());
+        let services = services::services(handle, view, page, handle.clock().wall());
         let names = services::names(handle, page, &services);
         let listed = page.groups.iter().filter(|(name, _)| !name.is_empty());
         let mut groups = Vec::from_iter(listed.map(|(name, _)| (name.to_string(), Vec::new())));

@@ -78,7 +78,7 @@ impl PageState {
         handle: &Arc<NodeHandle>,
         page: &Arc<StatusPage>,
     ) -> Option<OwnedMutexGuard<Cache>> {
-        let arrived = handle.clock.now();
+        let arrived = handle.clock().now();
         let mut cache = Arc::clone(&self.cache).lock_owned().await;
         if arrived < cache.expires && cache.sources.is(&Sources::of(handle, page)) {
             return Some(cache);
@@ -110,12 +110,12 @@ struct Sources {
 impl Sources {
     fn of(handle: &NodeHandle, page: &Arc<StatusPage>) -> Self {
         Self {
-            notices: Arc::clone(&handle.view.load().notices),
-            items: handle.items.load_full(),
+            notices: Arc::clone(&handle.view().notices),
+            items: handle.items_owned(),
             page: Arc::clone(page),
-            default: handle.status_page.load_full(),
-            settings: handle.settings.load_full(),
-            quiet: Arc::clone(&handle.board.load().quiet),
+            default: handle.status_page_owned(),
+            settings: handle.settings_owned(),
+            quiet: Arc::clone(&handle.alert_status().quiet),
         }
     }
 
@@ -257,10 +257,10 @@ impl Cache {
     }
 
     async fn render(&mut self, handle: &Arc<NodeHandle>, page: &Arc<StatusPage>) {
-        let view = handle.view.load_full();
-        let now = handle.clock.wall();
+        let view = handle.view_owned();
+        let now = handle.clock().wall();
         let sources = Sources::of(handle, page);
-        let began = handle.clock.now();
+        let began = handle.clock().now();
 
         let mut services = services::services(handle, &view, page, now);
         let names = services::names(handle, page, &services);
@@ -313,7 +313,7 @@ impl Cache {
         self.rendered = now;
 
         let max_age = MAX_AGE_PER_TARGET * view.len() as u32;
-        self.expires = handle.clock.now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
+        self.expires = handle.clock().now() + max_age.clamp(MAX_AGE_LIMITS.0, MAX_AGE_LIMITS.1);
         // A maintenance window starts and ends on time.
         if let Some(change) = sources.quiet.next(now) {
             self.expires = self

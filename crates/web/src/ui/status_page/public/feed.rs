@@ -40,7 +40,7 @@ pub(super) fn render(
     html! {
         (PreEscaped("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n"))
         feed xmlns="http://www.w3.org/2005/Atom" {
-            id { "urn:uuid:" (feed_id(&handle.identity.label, &identity)) }
+            id { "urn:uuid:" (feed_id(&handle.identity().label, &identity)) }
             title { (title) }
             updated { (rfc3339(updated.unwrap_or_default())) }
             author { name { (title) } }
@@ -66,7 +66,7 @@ pub(super) fn render(
                 @let period = printable(&news::period(page, it.planned.span));
                 @let paragraphs = html! { p { (period) } @for text in &it.paragraphs { p { (text) } } };
                 entry {
-                    id { "urn:uuid:" (feed_id(&handle.identity.label, &key)) }
+                    id { "urn:uuid:" (feed_id(&handle.identity().label, &key)) }
                     title {
                         (printable(page.strings.get(Text::MaintenanceScheduled))) ": "
                         (period)

@@ -51,7 +51,7 @@ pub(super) struct Lock<'a> {
 impl Lock<'_> {
     /// Beyond the limit the right password is refused too, or guessing could go on.
     fn check(&self, given: &[u8]) -> Result<(), Problem> {
-        let now = self.app.handle.clock.now();
+        let now = self.app.handle.clock().now();
         let mut clear_at = (self.attempts.0.lock()).unwrap_or_else(PoisonError::into_inner);
         let next = now.max(*clear_at) + ATTEMPT_EVERY;
         if next.since(now) > ATTEMPT_EVERY * ATTEMPTS_AT_ONCE {
@@ -83,7 +83,7 @@ impl Lock<'_> {
     pub(super) fn has_cookie(&self, headers: &HeaderMap) -> bool {
         let name = self.cookie_name();
         let keys = self.keys();
-        let now = self.app.handle.clock.wall();
+        let now = self.app.handle.clock().wall();
         let time_left = |value: &str| {
             let (expiry, tag) = value.split_once('.')?;
             let expiry = expiry.parse().ok()?;
@@ -101,12 +101,12 @@ impl Lock<'_> {
     /// Without `Path`, the cookie belongs to the folder of the form's URL, as the browser sees it. That is
     /// the page, at whichever address a proxy publishes it.
     fn new_cookie(&self, key: &hmac::Key, headers: &HeaderMap) -> String {
-        let expiry = self.app.handle.clock.wall().0 + LIFETIME_MS;
+        let expiry = self.app.handle.clock().wall().0 + LIFETIME_MS;
         let tag = URL_SAFE_NO_PAD.encode(hmac::sign(key, &self.claim(expiry)));
         // A proxy may terminate TLS, so the browser's own view of the scheme comes first.
         let is_https = match headers.get(header::ORIGIN) {
             Some(origin) => origin.as_bytes().starts_with(b"https://"),
-            None => self.app.handle.settings.load().secured.is_some(),
+            None => self.app.handle.settings().secured.is_some(),
         };
         // Browsers keep only a partitioned cookie for a frame in another site.
         let is_framed = is_https && !self.page.embed.is_empty();

@@ -127,7 +127,7 @@ impl Visit {
             return !is_starting(handle);
         }
         let is_known = reads::wait_while(handle, |it| is_starting(it) || it.is_syncing()).await;
-        self.page = handle.status_page.load_full();
+        self.page = handle.status_page_owned();
         is_known
     }
 

@@ -51,7 +51,7 @@ pub(super) fn show(handle: &NodeHandle, details: &TargetDetails) -> Markup {
                     span { (probes::kind_of(definition.probe.tag())) " every " (format::exact(definition.interval))
                         ", timeout " (format::exact(definition.timeout)) }
                 }
-                @if handle.view.load().cluster_view().is_some() { span { (owners(handle, row)) } }
+                @if handle.view().cluster_view().is_some() { span { (owners(handle, row)) } }
             }
             (parts::labels(definition, usize::MAX))
             @if let Some(why) = why { p class={ "why " (look) } { (parts::with_moments(&why)) "." } }
@@ -73,7 +73,7 @@ pub(super) fn facts(handle: &NodeHandle, row: &OpenRow) -> Markup {
             @if row.definition.title.is_some() {
                 dt { "Permanent name" } dd #permanent-name { code { (row.name()) } ", in metrics and URLs" }
             }
-            @if handle.view.load().cluster_view().is_none() { dt { "Node" } dd { (owners(handle, row)) } }
+            @if handle.view().cluster_view().is_none() { dt { "Node" } dd { (owners(handle, row)) } }
             dt { "Failures until down" } dd { (rule.fall) @if rule.of > rule.fall { " of " (rule.of) } }
             dt { "Successes until up" } dd { (rule.rise) }
             dt { "State since" } dd { (parts::moment(row.status.since)) }

@@ -16,7 +16,7 @@ use crate::ui::target::is_editable;
 
 pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &HeaderMap) -> Markup {
     let handle = &viewer.app.handle;
-    let settings = handle.settings.load();
+    let settings = handle.settings();
     let scheme = settings.secured.as_ref().map_or("http", |_| "https");
     let host = headers.get(header::HOST).and_then(|it| it.to_str().ok());
     let base = match host.filter(|_| handle.url().is_none()) {
@@ -41,7 +41,7 @@ pub(super) fn address(viewer: &Viewer, row: &OpenRow, push: &Push, headers: &Hea
         named += &format!("/token={segment}");
     }
     let short = format!("{base}/api/push/{segment}");
-    let is_short = token.is_some() && has_own_token(&handle.view.load(), row, push);
+    let is_short = token.is_some() && has_own_token(&handle.view(), row, push);
     let url = if is_short { &short } else { &named };
 
     html! {

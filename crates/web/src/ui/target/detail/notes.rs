@@ -22,10 +22,10 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
     let handle = &*viewer.app.handle;
     let row = &details.row;
     let now = details.wall;
-    let board = handle.board.load();
+    let alert_status = handle.alert_status();
     let subject = row.subject(now, probes::PROBE_KINDS);
 
-    let silences = board.quiet.silences.values();
+    let silences = alert_status.quiet.silences.values();
     let silences = silences.filter(|it| {
         it.covers(&subject, Kind::Outage, now, PATTERNS)
             || scope_on(handle, it, row.name()).is_some()
@@ -55,9 +55,13 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
 
 /// The occurrences of maintenance windows that cover `row` and have begun, as far as the node still has them.
 pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<Silence>> {
-    let board = handle.board.load();
+    let alert_status = handle.alert_status();
     let subject = row.subject(now, probes::PROBE_KINDS);
-    let begun = board.quiet.windows.iter().filter(|it| it.from <= now);
+    let begun = alert_status
+        .quiet
+        .windows
+        .iter()
+        .filter(|it| it.from <= now);
     let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
     covering.cloned().collect()
 }

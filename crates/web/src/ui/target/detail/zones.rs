@@ -20,7 +20,7 @@ pub(super) fn card(
     wall: Wall,
     audience: Audience,
 ) -> Markup {
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     html! {
         section.card.zones aria-label="Zones" {
             h2 {

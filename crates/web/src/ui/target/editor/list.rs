@@ -83,7 +83,7 @@ async fn read(
     text: &str,
 ) -> Result<(List, Vec<Definition>), Vec<(usize, Diagnostic)>> {
     let handle = &*viewer.app.handle;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let defaults = prefill::inherited(handle);
     let list = config::list::read(text, LIMIT, &|name| view.resolve(name).map(Row::definition));
     let list = list.map_err(|errors| {
@@ -98,7 +98,7 @@ async fn read(
         definitions.push(definition);
     }
 
-    let guard = Guard::opening(handle.settings.load().allow_targets.clone());
+    let guard = Guard::opening(handle.settings().allow_targets.clone());
     let denied = hosts::restricted(&guard, &definitions).await.into_iter();
     let denied = Vec::from_iter(denied.map(|(at, why)| (list.targets[at].line, why)));
     if denied.is_empty() {
@@ -116,13 +116,7 @@ async fn add(viewer: &Viewer, definitions: Vec<Definition>) -> Vec<Error> {
         let editor = editor.clone();
         tasks.spawn(async move {
             // Another form may have been saved during the lookups.
-            if editor
-                .handle()
-                .view
-                .load()
-                .resolve(&definition.name)
-                .is_some()
-            {
+            if editor.handle().view().resolve(&definition.name).is_some() {
                 let taken = format!("a target named '{}' already exists", definition.name);
                 return Some(Error::conflict(taken));
             }

@@ -35,7 +35,7 @@ pub(super) fn show(
     form: &Form,
     result: &Markup,
 ) -> Response {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     let (title, action, back) = match edited {
         Some(name) => (
             format!("Edit {}", view.title_of(name)),
@@ -55,7 +55,7 @@ pub(super) fn show(
     let has_placeholder = names.any(|name| form.raw(name).contains(HIDDEN));
     let yaml_rows = form.raw(SETTINGS.name).lines().count().clamp(4, 24) + 1;
     let has_yaml = is_used(form, SETTINGS.name) || form.get(KIND.name) == "http_steps";
-    let page = viewer.app.handle.status_page.load();
+    let page = viewer.app.handle.status_page();
     let is_listed = edited.is_some_and(|name| page.entry(name, view.title_of(name)).is_some());
     let current = edited.and_then(|name| Some(view.get(name)?.definition()));
     let is_short = current
@@ -226,7 +226,7 @@ fn grid(viewer: &Viewer, form: &Form, section: &Section, timeout: &'static str) 
 
 /// Values that other targets use, for the fields that have any.
 fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
-    let view = viewer.app.handle.view.load();
+    let view = viewer.app.handle.view();
     // Similar targets have adjacent names, so the sample is spread over all of them.
     let rows = view
         .rows(None)
@@ -249,7 +249,7 @@ fn suggestions(viewer: &Viewer, field: &str) -> Option<Vec<String>> {
                 .collect()
         }
         "daemon" => {
-            let settings = viewer.app.handle.settings.load();
+            let settings = viewer.app.handle.settings();
             settings
                 .daemons
                 .iter()

@@ -20,7 +20,7 @@ use crate::ui::common::form::Form;
 fn sample(handle: &NodeHandle, mut keys: Value) -> Option<Definition> {
     keys["name"] = "sample".into();
     keys["icmp"] = "example.org".into();
-    let settings = handle.settings.load();
+    let settings = handle.settings();
     let node = config::items::node_of(&keys);
     let defaults = settings.defaults.as_ref()?;
     probes::target::item(&mut Decoder::without_files(&|_| None), node, defaults).1
@@ -71,7 +71,7 @@ pub(super) fn defaults(handle: &NodeHandle) -> Form {
 /// The form for an unpublished copy of the target `name`, and a note on what that leaves out. Its placeholders must be
 /// replaced before it can be saved.
 pub(super) fn clone(handle: &NodeHandle, name: &str) -> Result<(Form, Markup), Problem> {
-    let view = handle.view.load();
+    let view = handle.view();
     let row = view.resolve(name).ok_or_else(|| Problem::no_target(name))?;
     let kind = probes::kind_of(row.probe_tag());
     if known_kind(kind).is_none() {

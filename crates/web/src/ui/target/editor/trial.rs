@@ -31,10 +31,10 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
         ));
     }
 
-    let is_member = app.handle.view.load().cluster_view().is_some();
+    let is_member = app.handle.view().cluster_view().is_some();
     let elsewhere = definition
         .node()
-        .filter(|node| is_member && **node != *app.handle.identity.name);
+        .filter(|node| is_member && **node != *app.handle.identity().name);
     if let Some(node) = elsewhere {
         return Err(Problem::bad_request(format!(
             "only node {node} checks this target; open that node's web UI to test it"
@@ -47,7 +47,7 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
         Problem::new(StatusCode::TOO_MANY_REQUESTS, detail)
     })?;
 
-    let settings = app.handle.settings.load_full();
+    let settings = app.handle.settings_owned();
     let labels = fields::labels(probes::kind_of(definition.probe.tag()));
     let is_shortened = definition.timeout > TIMEOUT_MAX;
 
@@ -63,7 +63,7 @@ pub(super) async fn run(app: &AppState, definition: Definition) -> Result<Markup
     let outcome = outcome.await.map_err(cannot_run)??;
 
     Ok(show(
-        &app.handle.identity.name,
+        &app.handle.identity().name,
         &outcome,
         &labels,
         is_shortened,
