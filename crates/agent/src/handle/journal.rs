@@ -25,7 +25,7 @@ impl SharedJournal {
 
 impl NodeHandle {
     /// Adds a record to the journal, or deletes it.
-    pub fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
+    pub(crate) fn set_journal(&self, id: RecordId, record: Option<(Arc<[u8]>, usize)>) {
         let mut shared = self.journal.lock();
         shared.journal.set(id, record);
         shared.version += 1;

@@ -101,7 +101,7 @@ impl NodeHandle {
     }
 
     /// Like [`Self::alert_status`], for a value that is kept.
-    pub fn alert_status_owned(&self) -> Arc<AlertStatus> {
+    pub(crate) fn alert_status_owned(&self) -> Arc<AlertStatus> {
         self.snapshots.alert_status.load_full()
     }
 
