@@ -5,6 +5,7 @@
 
 pub mod acknowledgements;
 pub mod changes;
+pub mod diff;
 pub mod effects;
 mod exclusions;
 pub mod export;

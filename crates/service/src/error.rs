@@ -192,8 +192,7 @@ impl Error {
 }
 
 /// An error of a config file, as the API describes it.
-#[must_use]
-pub fn located(error: &ConfigError) -> ValidationError {
+pub(crate) fn located(error: &ConfigError) -> ValidationError {
     ValidationError {
         file: Some(error.file.to_string()),
         line: Some(error.line),

@@ -14,7 +14,7 @@ use agent::handle::NodeHandle;
 use health::{Definition, View};
 
 use crate::format::some_names;
-pub use files::of_config;
+pub(super) use files::of_config;
 pub use filters::{Filter, Filters, accepted_values};
 pub(crate) use filters::{Kind, Reach};
 pub use offers::Offer;

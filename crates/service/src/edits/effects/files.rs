@@ -16,7 +16,7 @@ use crate::items::PAGE;
 
 /// The warnings about loading `config`, which would make `changes`. This blocks, and may visit every target.
 #[must_use]
-pub fn of_config(
+pub(crate) fn of_config(
     handle: &NodeHandle,
     view: &View,
     config: &Config,
