@@ -68,7 +68,7 @@ fn compare(handle: &NodeHandle, files: &[(String, String)]) -> Report {
         settings
             .modules
             .as_ref()
-            .is_some_and(|it| *it.file == *path)
+            .is_some_and(|modules| *modules.file == *path)
     };
     let parsed =
         config::reject_empty(files).and_then(|()| PartialConfig::parse(files, &env, &is_own));
@@ -145,7 +145,7 @@ impl Report {
         // The cluster's targets may come from another node's file, and they show every effect.
         let is_own = running
             .targets_written
-            .is_none_or(|it| Some(it) == running.file.targets_written);
+            .is_none_or(|written| Some(written) == running.file.targets_written);
         let changes = changes.filter(|(section, _)| is_own || *section != "defaults");
         let changes = changes.filter(|(section, _)| *section != STATUS_PAGE);
         self.0.changes.extend(changes.map(|(section, keys)| Change {
@@ -169,7 +169,8 @@ impl Report {
             .listen
             .as_ref()
             .and(config.cluster.listen.as_ref());
-        if listen.is_some_and(|it| !it.is_loopback()) && config.cluster.keyring.is_plain() {
+        if listen.is_some_and(|address| !address.is_loopback()) && config.cluster.keyring.is_plain()
+        {
             let note = "the node would not start with this file, because 'cluster.listen' is not \
                  a loopback address and 'cluster.key_file' is not set";
             self.0.notes.push(note.to_owned());
@@ -210,7 +211,7 @@ impl Report {
         removed.retain(|item| !current.unrelated.contains(&item.name));
         let removed = removed
             .iter()
-            .map(|it| change(section, Some(&it.name), "removed"));
+            .map(|item| change(section, Some(&item.name), "removed"));
         self.0.changes.extend(removed);
 
         if self.0.changes.len() == before {
@@ -232,9 +233,9 @@ impl Report {
         let current = running
             .sections
             .get(section)
-            .and_then(|it| it.items.first());
+            .and_then(|shared| shared.items.first());
         let mut keys = diff::status_page(current, &own.outline, config);
-        if !keys.iter().any(|it| it.key == LOGO_FILE) {
+        if !keys.iter().any(|change| change.key == LOGO_FILE) {
             keys.extend(logo_change(handle.status_page().logo.as_ref(), config));
         }
         if !keys.is_empty() && (config.shared.has(section) || own.shared.has(section)) {
@@ -251,11 +252,11 @@ impl Report {
             let name = page.name.as_deref();
             let section = name.map_or(STATUS_PAGE, |_| STATUS_PAGES);
             let mut items = config.shared.items(section).iter();
-            let item = items.find(|it| name.is_none_or(|name| *it.name == *name));
+            let item = items.find(|item| name.is_none_or(|name| *item.name == *name));
             let replaced = change(section, name, "changed");
             let mut known = self.0.changes.iter();
             let is_known =
-                known.any(|it| it.section == replaced.section && it.name == replaced.name);
+                known.any(|other| other.section == replaced.section && other.name == replaced.name);
             let Some(item) = item.filter(|_| !is_known) else {
                 continue;
             };
@@ -310,7 +311,12 @@ impl Report {
             }
         }
 
-        let names: HashSet<&str> = new.config.targets.iter().map(|it| &*it.name).collect();
+        let names: HashSet<&str> = new
+            .config
+            .targets
+            .iter()
+            .map(|target| &*target.name)
+            .collect();
         let removed = in_file().filter(|row| !names.contains(row.name()));
         self.0.changes.extend(removed.map(|row| Change {
             state: Some(handle.state(row, handle.clock().now()).name().into()),
@@ -336,8 +342,12 @@ impl Report {
 /// been replaced. The current logo is public, so the result reveals nothing about the file.
 fn logo_change(current: Option<&Logo>, config: &Config) -> Option<KeyChange> {
     let written = Outline::default().changes(&config.outline).into_iter();
-    let mut keys = written.filter(|it| it.0 == STATUS_PAGE).flat_map(|it| it.1);
-    let path = keys.find(|it| it.key == LOGO_FILE).map(|it| it.new);
+    let mut keys = written
+        .filter(|(section, _)| *section == STATUS_PAGE)
+        .flat_map(|(_, keys)| keys);
+    let path = keys
+        .find(|change| change.key == LOGO_FILE)
+        .map(|change| change.new);
     let inline = config
         .status_page
         .as_ref()
