@@ -1,7 +1,8 @@
 //! Everything that changes a cluster. Start reading at [`Editor`].
 //!
-//! Pauses, silences, acknowledgements and notices need no editor, because the node decides each of
-//! their writes in one step. Resuming needs one, because it may change definitions.
+//! Pauses, silences, acknowledgements, notices and changes of membership need no editor, because the
+//! node decides each of their writes in one step. Resuming needs one, because it may change
+//! definitions.
 
 pub mod acknowledgements;
 pub mod changes;
@@ -13,6 +14,7 @@ pub mod filters;
 pub mod hosts;
 pub mod import;
 mod items;
+pub mod membership;
 mod notes;
 pub mod notices;
 pub mod pages;

@@ -153,7 +153,7 @@ fn surplus(handle: &NodeHandle, items: &ApiItems) -> Option<Arc<str>> {
 }
 
 /// Deletes the declaration of a former member. Returns whether it had one.
-pub async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
+pub(crate) async fn withdraw(handle: &NodeHandle, node: &str) -> bool {
     let exists = DECLARATIONS.has(&handle.items(), node);
     exists && DECLARATIONS.delete(handle, node).await.is_ok()
 }
