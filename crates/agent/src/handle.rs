@@ -31,6 +31,7 @@ pub mod running;
 mod settings;
 mod snapshots;
 mod urls;
+mod wait;
 mod warnings;
 
 use std::path::{Path, PathBuf};
@@ -70,6 +71,7 @@ pub use inbox::Inbox;
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
 pub use snapshots::Loaded;
+pub use wait::Wait;
 
 type Response<T> = Result<T, RequestError>;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, NodeRequest, found_by};
+use agent::handle::{NodeHandle, NodeRequest, Wait, found_by};
 use api::PauseResult;
 use base::{Duration, Version, Wall};
 use config::Role;
@@ -23,7 +23,10 @@ const TEXT_MAX: usize = 4 << 10;
 /// The most targets that a response names, and whose new state it waits for.
 const LISTED_MAX: usize = 100;
 /// How long a response waits for the owners to write the new states.
-const STATE_WAIT: Duration = Duration::from_secs(1);
+const STATE_WAIT: Wait = Wait {
+    at_most: Duration::from_secs(1),
+    poll_every: Duration::from_millis(20),
+};
 /// The most definitions that are written at once, so that they cannot fill the driver's queue.
 const WRITES_MAX: usize = 100;
 
@@ -246,14 +249,14 @@ pub(super) async fn forget(handle: &NodeHandle, name: &str) {
 
 /// Waits briefly until the selected targets show their new state, and counts them.
 async fn outcome(handle: &NodeHandle, selectors: &[Selector], version: Version) -> PauseResult {
-    let deadline = handle.clock().now() + STATE_WAIT;
     let view = handle.view_owned();
     let sample = Vec::from_iter(selected(&view, selectors).take(LISTED_MAX).map(Row::name));
     let is_settled = |row: &Row| row.is_paused() == (row.state() == health::State::Paused);
     let is_shown = |name: &&str| handle.view().get(name).is_none_or(is_settled);
-    while !sample.iter().all(is_shown) && handle.clock().now() < deadline {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    handle
+        .wait_until(STATE_WAIT, || sample.iter().all(is_shown))
+        .await;
+
     PauseResult {
         version: version::token(handle, version),
         targets: selected(&view, selectors).count(),

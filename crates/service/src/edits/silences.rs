@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, NodeRequest};
+use agent::handle::{NodeHandle, NodeRequest, Wait};
 use api::{PostedSilence, SilenceId};
 use base::{Duration, Wall};
 use config_reader::text::parse_rfc3339;
@@ -13,6 +13,12 @@ use super::effects::accepted_values;
 use crate::error::{Error, ErrorKind};
 use crate::format::time;
 use crate::items::submission::{self, derived_id};
+
+/// How long a response waits for a stored silence to become visible.
+const VISIBLE_WAIT: Wait = Wait {
+    at_most: Duration::from_secs(1),
+    poll_every: Duration::from_millis(10),
+};
 
 const MATCHERS_MAX: usize = 100;
 /// The longest text field, in bytes.
@@ -206,13 +212,13 @@ async fn save(handle: &NodeHandle, silences: Vec<Silence>) -> Result<(), Error> 
     let updated = last.updated;
     let request = |reply| NodeRequest::Silence(silences, reply);
     handle.call(request).await?;
-    for _ in 0..100 {
-        let stored = handle.alert_status().quiet.silences.get(&*id).cloned();
-        if stored.is_some_and(|silence| silence.updated >= updated) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+
+    let is_visible = || {
+        let alert_status = handle.alert_status();
+        let stored = alert_status.quiet.silences.get(&*id);
+        stored.is_some_and(|silence| silence.updated >= updated)
+    };
+    handle.wait_until(VISIBLE_WAIT, is_visible).await;
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
+use agent::handle::{NodeHandle, Wait};
 use base::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,8 +15,10 @@ use crate::random::{random, uuid};
 /// How long a response waits for its record. The write continues afterwards.
 const RECORD_WAIT: Duration = Duration::from_millis(500);
 /// How long a duplicate waits for another node, which may have died.
-const CLAIM_WAIT: Duration = Duration::from_secs(5);
-const CLAIM_POLL: Duration = Duration::from_millis(20);
+const CLAIM_WAIT: Wait = Wait {
+    at_most: Duration::from_secs(5),
+    poll_every: Duration::from_millis(20),
+};
 
 tokio::task_local! {
     static CURRENT: Option<Submission>;
@@ -82,12 +84,9 @@ impl Submission {
         let claim = self.claim_name();
         let record = self.name();
         let has = |name: &str| SUBMITTED_FORMS.has(&handle.items(), name);
-        let outcome = async {
-            while has(&claim) && !has(&record) {
-                tokio::time::sleep(CLAIM_POLL).await;
-            }
-        };
-        let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
+        let is_decided = || !has(&claim) || has(&record);
+        handle.wait_until(CLAIM_WAIT, is_decided).await;
+
         SUBMITTED_FORMS.get(&handle.items(), &record)?.next
     }
 

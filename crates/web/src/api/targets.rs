@@ -7,7 +7,7 @@ pub(crate) mod uptime;
 mod version;
 pub(crate) mod writes;
 
-use agent::handle::{NodeHandle, latency};
+use agent::handle::{NodeHandle, Wait, latency};
 use api::{Coverage, TargetList};
 use axum::Json;
 use axum::extract::State;
@@ -85,15 +85,17 @@ async fn wait_for_version(handle: &NodeHandle, query: &Parameters) -> Result<(),
         return Ok(());
     };
     let version = version::parse(handle, text)?;
-    let end = handle.clock().now() + within;
-    while handle.view().reach(version) != Reach::Shown {
-        let left = end.since(handle.clock().now());
-        if left.is_zero() {
-            return Err(version::late(handle, version, within));
-        }
-        tokio::time::sleep(left.min(POLL_INTERVAL)).await;
+
+    let wait = Wait {
+        at_most: within,
+        poll_every: POLL_INTERVAL,
+    };
+    let is_shown = || handle.view().reach(version) == Reach::Shown;
+    if handle.wait_until(wait, is_shown).await {
+        Ok(())
+    } else {
+        Err(version::late(handle, version, within))
     }
-    Ok(())
 }
 
 /// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
