@@ -20,6 +20,7 @@ pub mod joining;
 mod journal;
 pub mod latency;
 pub mod links;
+mod outcomes;
 mod pages;
 mod public_host;
 mod readiness;
@@ -68,6 +69,7 @@ use warnings::TargetWarnings;
 pub use applied::found_by;
 pub use config_source::ConfigSource;
 pub use inbox::Inbox;
+pub use outcomes::{DeleteOutcome, PutOutcome};
 pub use requests::{NodeRequest, OwnerStatsResult, RequestError, RequestQueue};
 pub use settings::{Identity, Settings};
 pub use snapshots::Loaded;
@@ -292,15 +294,15 @@ impl NodeHandle {
     }
 
     /// Creates or replaces a target. Completes once the change is on disk.
-    pub async fn put(&self, definition: Definition) -> Response<Result<Answer, Vec<String>>> {
+    pub async fn put(&self, definition: Definition) -> Response<PutOutcome> {
         self.call(|tx| NodeRequest::Put(Arc::new(definition), tx))
             .await
     }
 
     /// Deletes a target that was created through the API. Completes once the change is on disk.
-    pub async fn delete(&self, name: &str) -> Response<Answer> {
+    pub async fn delete(&self, name: &str) -> Response<DeleteOutcome> {
         if split_zone(name).1.is_some() {
-            return Ok(Answer::NotFound);
+            return Ok(DeleteOutcome::NotFound);
         }
         self.call(|tx| NodeRequest::Delete(name.into(), tx)).await
     }

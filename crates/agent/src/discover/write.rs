@@ -6,10 +6,10 @@ use std::sync::Arc;
 use base::Duration;
 use discovery::Defined;
 use discovery::config::Discovery;
-use health::{Answer, Definition, Row, Source};
+use health::{Definition, Row, Source};
 use tokio::task::{JoinError, JoinSet};
 
-use crate::handle::{NodeHandle, QUEUE_CAPACITY, RequestError, found_by};
+use crate::handle::{NodeHandle, PutOutcome, QUEUE_CAPACITY, RequestError, found_by};
 
 /// The minimum number of concurrent writes, which share one disk flush.
 const CONCURRENCY_MIN: usize = 256;
@@ -145,21 +145,27 @@ async fn apply_all(handle: &Arc<NodeHandle>, changes: Vec<Change>) -> Written {
     written
 }
 
+/// Returns the error of a put that has failed. A target of the config file takes precedence, which
+/// is no error.
+fn check_put(outcome: PutOutcome) -> Written {
+    match outcome {
+        PutOutcome::Created(_) | PutOutcome::Replaced(_) | PutOutcome::FromFile => Ok(()),
+        PutOutcome::Full => Err("the limit on targets is reached".to_owned()),
+        PutOutcome::Refused(why) => Err(why),
+    }
+}
+
 async fn apply(handle: Arc<NodeHandle>, change: Change) -> Written {
     loop {
-        let answer = match &change {
-            Change::Define(definition) => match handle.put((**definition).clone()).await {
-                Ok(Err(errors)) => return Err(errors.join("; ")),
-                Ok(Ok(answer)) => Ok(answer),
-                Err(error) => Err(error),
-            },
-            Change::Remove(name) => handle.delete(name).await,
+        let response = match &change {
+            Change::Define(definition) => handle.put((**definition).clone()).await.map(check_put),
+            Change::Remove(name) => handle.delete(name).await.map(|_| Ok(())),
         };
-        match answer {
+        match response {
+            Ok(written) => return written,
             Err(RequestError::Busy) => tokio::time::sleep(Duration::from_millis(50)).await,
-            Ok(Answer::Full) => return Err("the limit on targets is reached".to_owned()),
             // The change is in effect even if the disk fails, which has its own warning.
-            Ok(_) | Err(RequestError::Disk) => return Ok(()),
+            Err(RequestError::Disk) => return Ok(()),
             Err(error) => return Err(error.to_string()),
         }
     }

@@ -8,7 +8,9 @@ use health::{Answer, Definition, Input, Request};
 use tokio::sync::oneshot::Sender;
 
 use super::{Driver, Message};
-use crate::handle::{NodeRequest, OwnerStatsResult, RequestQueue, found_by};
+use crate::handle::{
+    DeleteOutcome, NodeRequest, OwnerStatsResult, PutOutcome, RequestQueue, found_by,
+};
 
 /// Passes a handle's requests to the driver.
 #[derive(Clone, Debug)]
@@ -22,7 +24,9 @@ impl RequestQueue for Queue {
 
 #[derive(Debug)]
 pub(super) enum Reply {
-    Put(Sender<Result<Answer, Vec<String>>>),
+    Put(Sender<PutOutcome>),
+    Delete(Sender<DeleteOutcome>),
+    Pause(Sender<Result<Answer, Vec<String>>>),
     Other(Sender<Answer>),
     OwnerStats(Sender<OwnerStatsResult>),
 }
@@ -36,14 +40,17 @@ impl Driver {
 
         match request {
             NodeRequest::Put(definition, reply) => self.put(definition, reply),
-            NodeRequest::Delete(name, reply) => self.submit(reply, |id| Input::Delete(id, name)),
+            NodeRequest::Delete(name, reply) => {
+                let request = self.wait_for(Reply::Delete(reply));
+                self.feed(Input::Delete(request, name));
+            }
             NodeRequest::Item(id, item, reply) => {
                 self.submit(reply, |request| Input::Item(request, id, item))
             }
             NodeRequest::Pause(selectors, pause, reply) => match self.pauses_too_new() {
                 Some(error) => drop(reply.send(Err(vec![error]))),
                 None => {
-                    let request = self.wait_for(Reply::Put(reply));
+                    let request = self.wait_for(Reply::Pause(reply));
                     self.feed(Input::Pause(request, selectors, pause));
                 }
             },
@@ -106,15 +113,15 @@ impl Driver {
     }
 
     /// Stores a target, unless a member cannot decode it or it comes from the API and does not compile.
-    fn put(&mut self, definition: Arc<Definition>, reply: Sender<Result<Answer, Vec<String>>>) {
+    fn put(&mut self, definition: Arc<Definition>, reply: Sender<PutOutcome>) {
         if let Some(error) = self.too_new([&definition]) {
             self.log_too_new(&error);
-            let _ = reply.send(Err(vec![error]));
+            let _ = reply.send(PutOutcome::Refused(error));
             return;
         }
         let is_discovered = found_by(&definition).is_some();
         if !is_discovered && let Err(why) = self.compile(&definition) {
-            let _ = reply.send(Err(vec![why.to_string()]));
+            let _ = reply.send(PutOutcome::Refused(why.to_string()));
             return;
         }
 
@@ -148,9 +155,23 @@ impl Driver {
         }
 
         match self.waiting.remove(&request) {
-            Some(Reply::Put(reply)) => drop(reply.send(Ok(answer))),
+            Some(Reply::Put(reply)) => send_outcome(reply, PutOutcome::of(answer)),
+            Some(Reply::Delete(reply)) => send_outcome(reply, DeleteOutcome::of(answer)),
+            Some(Reply::Pause(reply)) => drop(reply.send(Ok(answer))),
             Some(Reply::Other(reply)) => drop(reply.send(answer)),
             Some(Reply::OwnerStats(_)) | None => {}
         }
+    }
+}
+
+/// Sends the outcome of a write. An answer without an outcome is a bug in the node, which fails
+/// only this request in a release build, because a panic would stop all checks.
+fn send_outcome<T>(reply: Sender<T>, outcome: Option<T>) {
+    debug_assert!(
+        outcome.is_some(),
+        "the answer belongs to another kind of request"
+    );
+    if let Some(outcome) = outcome {
+        let _ = reply.send(outcome);
     }
 }

@@ -8,19 +8,16 @@ use health::notice::Change;
 use health::{Answer, Cause, Definition, Diff, Missing, OwnerStats};
 use tokio::sync::oneshot;
 
-use super::Inbox;
+use super::{DeleteOutcome, Inbox, PutOutcome};
 use crate::storage::disk::Snapshot;
 
 /// A request to the driver.
 #[derive(Debug)]
 pub enum NodeRequest {
     /// Define a target through the API.
-    Put(
-        Arc<Definition>,
-        oneshot::Sender<Result<Answer, Vec<String>>>,
-    ),
+    Put(Arc<Definition>, oneshot::Sender<PutOutcome>),
     /// Delete a target that was created through the API.
-    Delete(Arc<str>, oneshot::Sender<Answer>),
+    Delete(Arc<str>, oneshot::Sender<DeleteOutcome>),
     /// Store a config item, or delete it. Completes once another node has stored the change too.
     Item(
         health::ItemId,

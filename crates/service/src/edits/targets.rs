@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, found_by};
+use agent::handle::{DeleteOutcome, NodeHandle, PutOutcome, found_by};
 use base::Version;
 use config_reader::Diagnostic;
 use discovery::config::FOUND_BY;
-use health::{Answer, Definition, Locations, Row, Source, View};
+use health::{Definition, Locations, Row, Source, View};
 use serde_json::Value;
 
 use super::effects::{self, Edit};
@@ -121,25 +121,17 @@ impl Editor {
 
         let old = handle.view().get(name).map(Row::definition);
         assign_node(handle, &mut definition);
-        let answer = handle
-            .put(definition.clone())
-            .await?
-            .map_err(Error::refused)?;
-        let is_new = matches!(answer, Answer::Created(_));
-        let version = match answer {
-            Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) => {
-                version
-            }
-            Answer::NotFound => return Err(Error::no_target(name)),
-            Answer::FromFile => return Err(from_file(name)),
-            Answer::Full => return Err(full()),
-            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-                unreachable!("not a response to a put")
-            }
+        let outcome = handle.put(definition.clone()).await?;
+        let is_new = matches!(outcome, PutOutcome::Created(_));
+        let version = match outcome {
+            PutOutcome::Created(version) | PutOutcome::Replaced(version) => version,
+            PutOutcome::FromFile => return Err(from_file(name)),
+            PutOutcome::Full => return Err(full()),
+            PutOutcome::Refused(why) => return Err(Error::refused(vec![why])),
         };
 
         tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
-        let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
+        let old = old.as_deref().map(|old| (old, TargetVersion::of(old)));
         change_log::target(handle, old, Some(&definition), by).await;
         Ok(Defined { is_new, version })
     }
@@ -204,41 +196,31 @@ impl Editor {
 
         // The view does not have the API's definition of a target that the file overrides.
         let view = handle.view_owned();
-        let row = view.get(name).filter(|it| it.source == Source::Api);
+        let row = view.get(name).filter(|row| row.source == Source::Api);
         let old = row.map(Row::definition);
         let old = old
             .as_deref()
-            .map(|it| (it, TargetVersion::before_deletion(handle, it)));
+            .map(|old| (old, TargetVersion::before_deletion(handle, old)));
 
-        match handle.delete(name).await? {
-            Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
-                tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
-                match old {
-                    Some(_) => change_log::target(handle, old, None, by).await,
-                    None => {
-                        change_log::event(
-                            handle,
-                            (change_log::TARGETS, name, None),
-                            [Some(Value::Null), None],
-                            by,
-                        )
-                        .await
-                    }
-                }
+        let version = match handle.delete(name).await? {
+            DeleteOutcome::Deleted(version) => version,
+            DeleteOutcome::NotFound => return Err(Error::no_target(name)),
+            DeleteOutcome::FromFile => return Err(from_file(name)),
+        };
 
-                pauses::forget(handle, name).await;
-                if handle.view().get(name).is_none() {
-                    pages::drop_entries(self, name).await?;
-                }
-                Ok(version)
-            }
-            Answer::NotFound => Err(Error::no_target(name)),
-            Answer::FromFile => Err(from_file(name)),
-            Answer::Full => Err(full()),
-            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-                unreachable!("not a response to a delete")
-            }
+        tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+        if old.is_some() {
+            change_log::target(handle, old, None, by).await;
+        } else {
+            let subject = (change_log::TARGETS, name, None);
+            change_log::event(handle, subject, [Some(Value::Null), None], by).await;
         }
+
+        pauses::forget(handle, name).await;
+        if handle.view().get(name).is_none() {
+            pages::drop_entries(self, name).await?;
+        }
+        Ok(version)
     }
 }
 

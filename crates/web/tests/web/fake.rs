@@ -4,7 +4,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 
 use agent::handle::{
-    ConfigSource, Identity, NodeHandle, NodeRequest, OwnerStatsResult, RequestQueue, Settings,
+    ConfigSource, DeleteOutcome, Identity, NodeHandle, NodeRequest, OwnerStatsResult, PutOutcome,
+    RequestQueue, Settings,
 };
 use base::{Duration, Origin, Slot, Time, Version, Wall};
 use config_reader::error::ConfigError;
@@ -340,39 +341,39 @@ impl Driver {
         }
     }
 
-    fn put(&self, definition: Definition) -> Result<Answer, Vec<String>> {
+    fn put(&self, definition: Definition) -> PutOutcome {
         let (handle, version) = (self.handle(), self.version());
         if &*definition.name == "denied" {
-            return Err(vec!["the address lies in a denied range".to_owned()]);
+            return PutOutcome::Refused("the address lies in a denied range".to_owned());
         }
         let view = handle.view_owned();
         let old = view.get(&definition.name);
         let next = view.rows(None).map(|row| row.slot.0 + 1).max().unwrap_or(0);
         let slot = old.map_or(Slot(next), |row| row.slot);
-        let answer = if old.is_some() {
-            Answer::Replaced(version)
+        let outcome = if old.is_some() {
+            PutOutcome::Replaced(version)
         } else {
-            Answer::Created(version)
+            PutOutcome::Created(version)
         };
         handle.statistics().clear(slot);
         let (definition, status) = (Arc::new(definition), Status::new(now()));
         let row = OpenRow::new(slot, definition, (Source::Api, false), status, None);
         replace(&handle, version.seq, row);
-        Ok(answer)
+        outcome
     }
 
-    fn delete(&self, name: &str) -> Answer {
+    fn delete(&self, name: &str) -> DeleteOutcome {
         let handle = self.handle();
         let view = handle.view_owned();
         match view.get(name) {
-            None => Answer::NotFound,
-            Some(row) if row.source == Source::File => Answer::FromFile,
+            None => DeleteOutcome::NotFound,
+            Some(row) if row.source == Source::File => DeleteOutcome::FromFile,
             Some(_) => {
                 let version = self.version();
                 let rows = view.rows(None).filter(|row| row.name() != name);
                 let rows = rows.map(Row::open);
                 handle.publish_view(Arc::new(View::of(version, rows.collect())));
-                Answer::Deleted(version)
+                DeleteOutcome::Deleted(version)
             }
         }
     }
