@@ -21,6 +21,8 @@ const CLAIM_WAIT: Wait = Wait {
 };
 
 tokio::task_local! {
+    /// The submission whose handler this task runs. It makes [`unique`] repeatable without a
+    /// parameter on every edit; see "The path of an edit" in ARCHITECTURE.md.
     static CURRENT: Option<Submission>;
 }
 
