@@ -7,6 +7,9 @@ use std::sync::Arc;
 use base::Duration;
 use health::{CheckResult, Event, LogEvent, split_zone};
 
+/// The `target` of these log events. It is released, so it does not follow the module's path.
+const TARGET: &str = "roundsman_agent::telemetry::notices";
+
 pub(crate) fn transition(event: &Event) {
     let transition = &event.transition;
     let (name, zone) = split_zone(&event.target);
@@ -41,6 +44,7 @@ pub(crate) fn log(log_event: &LogEvent) {
     match log_event {
         LogEvent::Accused { member, by } => {
             tracing::debug!(
+                target: TARGET,
                 event = "member_unresponsive",
                 member = &**member,
                 by = &**by,
@@ -52,6 +56,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             state,
             incarnation,
         } => tracing::info!(
+            target: TARGET,
             event = "member_state_changed",
             member = &**member,
             state,
@@ -59,12 +64,15 @@ pub(crate) fn log(log_event: &LogEvent) {
             "member changed state"
         ),
         LogEvent::MassLoss { lost, of } => tracing::warn!(
+            target: TARGET,
             event = "partition_suspected",
             lost,
             of,
             "many members became unreachable at once; a network partition is likely"
         ),
-        LogEvent::CopiedDisk { name, address } => tracing::warn!(event = "node_id_changed",
+        LogEvent::CopiedDisk { name, address } => tracing::warn!(
+            target: TARGET,
+            event = "node_id_changed",
             name = &**name,
             %address,
             "the data directory was written by another node, or this node has moved; \
@@ -74,7 +82,9 @@ pub(crate) fn log(log_event: &LogEvent) {
             from,
             version,
             ours,
-        } => tracing::warn!(event = "wire_version_unsupported",
+        } => tracing::warn!(
+            target: TARGET,
+            event = "wire_version_unsupported",
             %from,
             version,
             ours,
@@ -82,12 +92,14 @@ pub(crate) fn log(log_event: &LogEvent) {
                  other with --wire-version {ours}"
         ),
         LogEvent::Unread(target) => tracing::warn!(
+            target: TARGET,
             event = "target_unsupported",
             target = &**target,
             "this target was defined by a newer release and is left to other nodes; \
                  upgrade this node"
         ),
         LogEvent::Renamed(why) => tracing::info!(
+            target: TARGET,
             event = "origin_changed",
             why,
             "this node uses a new writer ID (origin) for store updates"
@@ -97,6 +109,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             complete: true,
         } => tracing::info!(
+            target: TARGET,
             event = "config_revision_applied",
             revision,
             by = &**by,
@@ -107,6 +120,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             complete: false,
         } => tracing::warn!(
+            target: TARGET,
             event = "config_revision_incomplete",
             revision,
             by = &**by,
@@ -117,6 +131,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             vote_round,
             of,
         } => tracing::info!(
+            target: TARGET,
             event = "vote_requested",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -130,6 +145,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             to,
             result,
         } => tracing::info!(
+            target: TARGET,
             event = "vote_sent",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -144,6 +160,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             decision,
             votes,
         } => tracing::info!(
+            target: TARGET,
             event = "vote_decided",
             name = split_zone(target).0,
             zone = split_zone(target).1,
@@ -161,6 +178,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             path,
             is_lost: true,
         } => tracing::warn!(
+            target: TARGET,
             event = "node_isolated",
             path = &**path,
             "timeouts on this path are inconclusive: several hosts are silent and none responds, \
@@ -171,6 +189,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             is_lost: false,
         } => {
             tracing::info!(
+                target: TARGET,
                 event = "node_isolation_ended",
                 path = &**path,
                 "the path works again"
@@ -178,6 +197,7 @@ pub(crate) fn log(log_event: &LogEvent) {
         }
         LogEvent::Collapsed { target } => {
             tracing::info!(
+                target: TARGET,
                 event = "statuses_merged",
                 name = split_zone(target).0,
                 zone = split_zone(target).1,
@@ -210,17 +230,22 @@ pub(crate) fn log(log_event: &LogEvent) {
         ),
         LogEvent::Untold { count } => {
             tracing::info!(
+                target: TARGET,
                 event = "vote_logs_suppressed",
                 count,
                 "vote log lines were suppressed by the rate limit"
             );
         }
-        LogEvent::Unlisted { name, address } => tracing::info!(event = "member_forgotten",
+        LogEvent::Unlisted { name, address } => tracing::info!(
+            target: TARGET,
+            event = "member_forgotten",
             member = &**name,
             %address,
             "forgot a dead member that cluster.join no longer resolves to"
         ),
-        LogEvent::Apart { at } => tracing::warn!(event = "foreign_cluster",
+        LogEvent::Apart { at } => tracing::warn!(
+            target: TARGET,
+            event = "foreign_cluster",
             %at,
             "a former member's address now belongs to another cluster; the clusters stay \
                  separate (to merge them, add the address to cluster.join of a new node; \
@@ -232,6 +257,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             by,
             holders,
         } => tracing::warn!(
+            target: TARGET,
             event = "config_not_in_effect",
             part = &**part,
             by = &**by,
@@ -241,6 +267,7 @@ pub(crate) fn log(log_event: &LogEvent) {
         ),
         LogEvent::File { part, .. } => {
             tracing::info!(
+                target: TARGET,
                 event = "config_in_effect",
                 part = &**part,
                 "this node's config file is in effect"
@@ -253,6 +280,7 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
     let first = silent.first().map_or("NAME", |name| name);
     if unmet > 0 {
         tracing::warn!(
+            target: TARGET,
             event = "quorum_unavailable",
             members,
             unmet,
@@ -262,6 +290,7 @@ fn lacking(members: usize, silent: &[Arc<str>], unmet: usize) {
         );
     } else {
         tracing::warn!(
+            target: TARGET,
             event = "quorum_unavailable",
             members,
             silent = silent.join(" "),
@@ -280,6 +309,7 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
 
     if is_taken {
         tracing::info!(
+            target: TARGET,
             event = "targets_acquired",
             count,
             other,
@@ -289,6 +319,7 @@ fn moved(is_taken: bool, other: &str, why: &str, count: usize, first: &[Arc<str>
         );
     } else {
         tracing::info!(
+            target: TARGET,
             event = "targets_released",
             count,
             other,
@@ -304,6 +335,7 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
     let age_ms = age.as_millis();
     if is_late {
         tracing::warn!(
+            target: TARGET,
             event = "results_stale",
             owner,
             interval_ms,
@@ -312,6 +344,7 @@ fn watermark_late(owner: &str, interval: Duration, age: Duration, is_late: bool)
         );
     } else {
         tracing::info!(
+            target: TARGET,
             event = "results_fresh",
             owner,
             interval_ms,
