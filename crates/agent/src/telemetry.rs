@@ -3,6 +3,6 @@
 pub mod liveness;
 pub mod log;
 pub mod meters;
-pub(crate) mod notices;
+pub(crate) mod node_log;
 pub mod statistics;
 pub mod supervisor;

@@ -8,7 +8,7 @@ use health::{ApiItem, Batch, Cause, CheckResult, Event, Input, ItemId, Output, W
 use super::writes::UnconfirmedBatch;
 use super::{Driver, ExitReason, Reply};
 use crate::handle::{latency, links};
-use crate::telemetry::notices;
+use crate::telemetry::node_log;
 
 impl Driver {
     pub(super) fn execute_outputs(&mut self) {
@@ -42,7 +42,7 @@ impl Driver {
                     transport.sender().send(to, way, bytes);
                 }
             }
-            Output::Log(log_event) => notices::log(&log_event),
+            Output::Log(log_event) => node_log::log(&log_event),
             Output::Alert(message) => self.alert(message),
             Output::Connect(dial) => self.test_connection(*dial),
             Output::Paths(paths) => self.handle.publish_paths(Arc::new(paths)),
@@ -60,7 +60,7 @@ impl Driver {
             }
             Output::Event(event) => self.publish_event(event),
             Output::ZoneEvent(event) => {
-                notices::transition(&event);
+                node_log::transition(&event);
                 self.history.recorder.transition(&event);
             }
             Output::Overall(slot, result) => {
@@ -136,7 +136,7 @@ impl Driver {
             .meters()
             .transitions_to(event.transition.to)
             .add(1);
-        notices::transition(&event);
+        node_log::transition(&event);
         self.history.recorder.transition(&event);
         self.handle.events().push(event);
     }
