@@ -25,6 +25,7 @@ use super::ui::{self, Form, Viewer, kept};
 use super::{accepts_html, loading, once};
 use crate::caller::session::session_cookies;
 use crate::caller::{BEARER, Caller, bearer_token, is_cross_site, lacks_role};
+use crate::once::BodySize;
 use crate::problem::{self, Problem};
 use crate::state::{self, AppState};
 
@@ -122,17 +123,20 @@ pub(super) async fn admit(
                       the address in your browser as the public address on the Access page, or as api.url";
         return viewer.error(Problem::new(StatusCode::FORBIDDEN, detail));
     }
+
+    let mut body_size = BodySize::Unchecked;
     if is_form && role.is_some() {
         request = match check_form(&viewer, refused, request).await {
             Ok(request) => request,
             Err(page) => return *page,
         };
+        body_size = BodySize::Checked;
     }
 
     request.extensions_mut().insert(viewer.caller.audience());
     request.extensions_mut().insert(viewer.caller.clone());
     if is_form {
-        return once::run(viewer, role.is_some(), request, next).await;
+        return once::run(viewer, body_size, request, next).await;
     }
 
     let session = viewer.caller.session.as_ref();

@@ -3,9 +3,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use axum::body::Bytes;
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::Response;
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use base::Duration;
 use service::items::submission::Submission;
 use tokio::sync::watch;
@@ -18,7 +18,8 @@ const KEPT_BYTES_MAX: usize = 8 << 20;
 const REDIRECT_KEPT: Duration = Duration::from_hours(24);
 /// A page may hold a secret.
 const PAGE_KEPT: Duration = Duration::from_mins(1);
-/// The API or another node may switch back, which this one does not notice.
+/// How long a repeated pause or resume is ignored. It is short, because the API or another node may
+/// have reversed it.
 const SWITCH_KEPT: Duration = Duration::from_secs(10);
 /// Covers a double-click. A later test must show the present state of the service.
 const TEST_KEPT: Duration = Duration::from_secs(10);
@@ -42,7 +43,42 @@ struct Kept {
     until: Instant,
 }
 
-pub(crate) type Reply = (StatusCode, HeaderMap, Bytes);
+/// A response whose body is in memory, so that each duplicate can get a copy.
+#[derive(Clone, Debug)]
+pub(crate) struct Reply {
+    status: StatusCode,
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Reply {
+    /// Reads `response` to its end.
+    pub(crate) async fn read(response: Response) -> Self {
+        let (parts, body) = response.into_parts();
+        Self {
+            status: parts.status,
+            headers: parts.headers,
+            body: to_bytes(body, usize::MAX).await.unwrap_or_default(),
+        }
+    }
+
+    /// Returns the target of a redirect.
+    pub(crate) fn location(&self) -> Option<&str> {
+        self.headers.get(header::LOCATION)?.to_str().ok()
+    }
+
+    /// Returns the number of bytes in the header values and the body.
+    fn size(&self) -> usize {
+        let headers: usize = self.headers.values().map(HeaderValue::len).sum();
+        headers + self.body.len()
+    }
+}
+
+impl IntoResponse for Reply {
+    fn into_response(self) -> Response {
+        (self.status, self.headers, Body::from(self.body)).into_response()
+    }
+}
 
 /// What a submission has done. Unless its handler says otherwise, a redirect is `Done` and a page is `Repeatable`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,8 +111,8 @@ impl Submissions {
     pub(crate) fn begin(&self, submission: Submission) -> Option<Turn> {
         let mut state = self.state();
         let now = Instant::now();
-        state.kept.retain(|it| it.until > now);
-        if let Some(kept) = state.kept.iter().find(|it| it.submission == submission) {
+        state.kept.retain(|kept| kept.until > now);
+        if let Some(kept) = state.kept.iter().find(|kept| kept.submission == submission) {
             return Some(Turn::Duplicate(watch::channel(Some(kept.reply.clone())).1));
         }
         if let Some(outcome) = state.running.get(&submission) {
@@ -94,11 +130,11 @@ impl Submissions {
         state.running.remove(&submission);
         let lifetime = match effect {
             Effect::Repeatable => return,
-            Effect::Done if reply.0.is_redirection() => REDIRECT_KEPT,
+            Effect::Done if reply.status.is_redirection() => REDIRECT_KEPT,
             Effect::Done => PAGE_KEPT,
             Effect::Tested => TEST_KEPT,
             Effect::Switched => {
-                state.kept.retain(|it| it.effect != Effect::Switched);
+                state.kept.retain(|kept| kept.effect != Effect::Switched);
                 SWITCH_KEPT
             }
         };
@@ -110,9 +146,7 @@ impl Submissions {
             until: Instant::now() + lifetime,
         });
 
-        let size = |Kept { reply, .. }: &Kept| {
-            reply.1.values().map(|it| it.len()).sum::<usize>() + reply.2.len()
-        };
+        let size = |kept: &Kept| kept.reply.size();
         while state.kept.len() > KEPT_MAX
             || state.kept.iter().map(size).sum::<usize>() > KEPT_BYTES_MAX
         {
