@@ -76,7 +76,7 @@ fn backup_command(handle: &NodeHandle, token_file: Option<&str>) -> String {
 
 fn restore_command(handle: &NodeHandle) -> String {
     let known = handle.upload_dir();
-    let directory = known.map_or_else(|| "DIR".to_owned(), |path| path_word(path));
+    let directory = known.map_or_else(|| "DIR".to_owned(), path_word);
     format!("roundsman restore {FILE} --data-dir {directory} --force")
 }
 
