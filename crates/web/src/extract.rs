@@ -1,5 +1,6 @@
 //! Extractors for the checks that most handlers share. They run in the order of the arguments.
 
+use std::error::Error as _;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use base::Duration;
 use config::Token;
+use http_body_util::LengthLimitError;
 use serde::de::DeserializeOwned;
 use service::Parameters;
 use service::access::author;
@@ -155,19 +157,18 @@ pub(crate) async fn read_large_body(
     let bytes = tokio::time::timeout(timeout, to_bytes(body, limit))
         .await
         .map_err(too_slow)?
-        .map_err(|why| {
-            // axum names the limit only in the chain of sources.
-            let is_length = std::error::Error::source(&why)
-                .is_some_and(|s| s.to_string().contains("length limit"));
-            if is_length {
-                Problem::new(
-                    StatusCode::PAYLOAD_TOO_LARGE,
-                    format!("the body is too large (limit: {} KiB)", limit >> 10),
-                )
-            } else {
-                Problem::bad_request("the body ended early")
-            }
-        })?;
+        .map_err(|why| unreadable(&why, limit))?;
     String::from_utf8(bytes.into())
         .map_err(|_| Problem::bad_request("the body is not JSON: it is not UTF-8"))
+}
+
+/// Returns the problem for a body that could not be read within `limit` bytes.
+fn unreadable(error: &axum::Error, limit: usize) -> Problem {
+    let cause = error.source();
+    if cause.is_some_and(|cause| cause.is::<LengthLimitError>()) {
+        let detail = format!("the body is too large (limit: {} KiB)", limit >> 10);
+        Problem::new(StatusCode::PAYLOAD_TOO_LARGE, detail)
+    } else {
+        Problem::bad_request("the body ended early")
+    }
 }

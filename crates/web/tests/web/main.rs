@@ -4,6 +4,7 @@
 mod access;
 mod account;
 mod announcements;
+mod body_limits;
 mod browser;
 mod bulk_change;
 mod changes;
