@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use agent::handle::{NodeHandle, found_by};
+use agent::handle::{DeleteOutcome, NodeHandle, PutOutcome, found_by};
 use base::Version;
 use config_reader::Diagnostic;
 use discovery::config::FOUND_BY;
-use health::{Answer, Definition, Locations, Row, Source, View};
+use health::{Definition, Locations, Row, Source, View};
 use serde_json::Value;
 
 use super::effects::{self, Edit};
@@ -35,10 +35,10 @@ pub async fn put(
     };
 
     let handle = &service.handle;
-    let mut definition = parse(&handle.view.load(), name, body, &keys)?;
+    let mut definition = parse(&handle.view(), name, body, &keys)?;
     // A client that does not know `notify` must not cut a target off from its sinks.
     if keys.get("notify").is_none() {
-        definition = match handle.view.load().get(name) {
+        definition = match handle.view().get(name) {
             Some(current) => definition.with_notify(current.definition().notify().to_vec()),
             None => definition.with_notify(Routing::of(handle).defaults()),
         };
@@ -50,7 +50,7 @@ pub async fn put(
 
 /// What replacing the present target with `new` would detach or attach.
 pub(super) fn effect(handle: &NodeHandle, new: &Definition) -> Vec<String> {
-    let Some(old) = handle.view.load().get(&new.name).map(Row::definition) else {
+    let Some(old) = handle.view().get(&new.name).map(Row::definition) else {
         return Vec::new();
     };
 
@@ -116,30 +116,22 @@ impl Editor {
         reject_reserved_label(&definition)?;
         reject_program(&definition).map_err(|error| Error::refused(vec![error]))?;
         reject_discovered(handle, name)?;
-        titles::admit(&handle.view.load(), &definition)?;
-        titles::resolve_dependencies(&handle.view.load(), &mut definition);
+        titles::admit(&handle.view(), &definition)?;
+        titles::resolve_dependencies(&handle.view(), &mut definition);
 
-        let old = handle.view.load().get(name).map(Row::definition);
+        let old = handle.view().get(name).map(Row::definition);
         assign_node(handle, &mut definition);
-        let answer = handle
-            .put(definition.clone())
-            .await?
-            .map_err(Error::refused)?;
-        let is_new = matches!(answer, Answer::Created(_));
-        let version = match answer {
-            Answer::Created(version) | Answer::Replaced(version) | Answer::Deleted(version) => {
-                version
-            }
-            Answer::NotFound => return Err(Error::no_target(name)),
-            Answer::FromFile => return Err(from_file(name)),
-            Answer::Full => return Err(full()),
-            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-                unreachable!("not a response to a put")
-            }
+        let outcome = handle.put(definition.clone()).await?;
+        let is_new = matches!(outcome, PutOutcome::Created(_));
+        let version = match outcome {
+            PutOutcome::Created(version) | PutOutcome::Replaced(version) => version,
+            PutOutcome::FromFile => return Err(from_file(name)),
+            PutOutcome::Full => return Err(full()),
+            PutOutcome::Refused(why) => return Err(Error::refused(vec![why])),
         };
 
         tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_defined", target = name, %version, by, "target defined through the API");
-        let old = old.as_deref().map(|it| (it, TargetVersion::of(it)));
+        let old = old.as_deref().map(|old| (old, TargetVersion::of(old)));
         change_log::target(handle, old, Some(&definition), by).await;
         Ok(Defined { is_new, version })
     }
@@ -150,16 +142,16 @@ pub(super) fn assign_node(handle: &NodeHandle, definition: &mut Definition) {
     if definition.from.is_some() || !probes::needs_node(&definition.probe) {
         return;
     }
-    let view = handle.view.load();
+    let view = handle.view();
     let old = view.get(&definition.name).and_then(Row::locations);
     let old = old.filter(|from| from.node().is_some() && view.cluster_view().is_some());
-    definition.from = Some(old.unwrap_or_else(|| Locations::on_node(&handle.identity.name)));
+    definition.from = Some(old.unwrap_or_else(|| Locations::on_node(&handle.identity().name)));
 }
 
 /// Rejects a newly named sink that would receive nothing. The name of a deleted sink may stay, so that
 /// undoing the deletion restores its alerts.
 fn reject_unknown_sinks(handle: &NodeHandle, new: &Definition) -> Result<(), Error> {
-    let old = handle.view.load().get(&new.name).map(Row::definition);
+    let old = handle.view().get(&new.name).map(Row::definition);
     let known = old.as_deref().map(Definition::notify).unwrap_or_default();
     let mut added = new.notify().iter().filter(|name| !known.contains(name));
     match added.find(|name| !can_be_named(handle, name)) {
@@ -186,7 +178,7 @@ pub fn reject_reserved_label(definition: &Definition) -> Result<(), Error> {
 
 /// Rejects a change to a discovered target, which the next discovery run would undo.
 pub fn reject_discovered(handle: &NodeHandle, name: &str) -> Result<(), Error> {
-    let definition = handle.view.load().get(name).map(Row::definition);
+    let definition = handle.view().get(name).map(Row::definition);
     match definition.as_deref().and_then(found_by) {
         None => Ok(()),
         Some(list) => Err(Error::conflict(format!(
@@ -203,42 +195,32 @@ impl Editor {
         reject_discovered(handle, name)?;
 
         // The view does not have the API's definition of a target that the file overrides.
-        let view = handle.view.load_full();
-        let row = view.get(name).filter(|it| it.source == Source::Api);
+        let view = handle.view_owned();
+        let row = view.get(name).filter(|row| row.source == Source::Api);
         let old = row.map(Row::definition);
         let old = old
             .as_deref()
-            .map(|it| (it, TargetVersion::before_deletion(handle, it)));
+            .map(|old| (old, TargetVersion::before_deletion(handle, old)));
 
-        match handle.delete(name).await? {
-            Answer::Deleted(version) | Answer::Created(version) | Answer::Replaced(version) => {
-                tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
-                match old {
-                    Some(_) => change_log::target(handle, old, None, by).await,
-                    None => {
-                        change_log::event(
-                            handle,
-                            (change_log::TARGETS, name, None),
-                            [Some(Value::Null), None],
-                            by,
-                        )
-                        .await
-                    }
-                }
+        let version = match handle.delete(name).await? {
+            DeleteOutcome::Deleted(version) => version,
+            DeleteOutcome::NotFound => return Err(Error::no_target(name)),
+            DeleteOutcome::FromFile => return Err(from_file(name)),
+        };
 
-                pauses::forget(handle, name).await;
-                if handle.view.load().get(name).is_none() {
-                    pages::drop_entries(self, name).await?;
-                }
-                Ok(version)
-            }
-            Answer::NotFound => Err(Error::no_target(name)),
-            Answer::FromFile => Err(from_file(name)),
-            Answer::Full => Err(full()),
-            Answer::Accepted | Answer::NoCluster | Answer::Alive => {
-                unreachable!("not a response to a delete")
-            }
+        tracing::info!(target: "roundsman_agent::web::api::writes", event = "target_removed", target = name, %version, by, "target removed through the API");
+        if old.is_some() {
+            change_log::target(handle, old, None, by).await;
+        } else {
+            let subject = (change_log::TARGETS, name, None);
+            change_log::event(handle, subject, [Some(Value::Null), None], by).await;
         }
+
+        pauses::forget(handle, name).await;
+        if handle.view().get(name).is_none() {
+            pages::drop_entries(self, name).await?;
+        }
+        Ok(version)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use agent::handle::NodeHandle;
+use agent::handle::{NodeHandle, Wait};
 use base::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -15,10 +15,14 @@ use crate::random::{random, uuid};
 /// How long a response waits for its record. The write continues afterwards.
 const RECORD_WAIT: Duration = Duration::from_millis(500);
 /// How long a duplicate waits for another node, which may have died.
-const CLAIM_WAIT: Duration = Duration::from_secs(5);
-const CLAIM_POLL: Duration = Duration::from_millis(20);
+const CLAIM_WAIT: Wait = Wait {
+    at_most: Duration::from_secs(5),
+    poll_every: Duration::from_millis(20),
+};
 
 tokio::task_local! {
+    /// The submission whose handler this task runs. It makes [`unique`] repeatable without a
+    /// parameter on every edit; see "The path of an edit" in ARCHITECTURE.md.
     static CURRENT: Option<Submission>;
 }
 
@@ -81,14 +85,11 @@ impl Submission {
     pub async fn recorded(self, handle: &NodeHandle) -> Option<String> {
         let claim = self.claim_name();
         let record = self.name();
-        let has = |name: &str| SUBMITTED_FORMS.has(&handle.items.load(), name);
-        let outcome = async {
-            while has(&claim) && !has(&record) {
-                tokio::time::sleep(CLAIM_POLL).await;
-            }
-        };
-        let _ = tokio::time::timeout(CLAIM_WAIT, outcome).await;
-        SUBMITTED_FORMS.get(&handle.items.load(), &record)?.next
+        let has = |name: &str| SUBMITTED_FORMS.has(&handle.items(), name);
+        let is_decided = || !has(&claim) || has(&record);
+        handle.wait_until(CLAIM_WAIT, is_decided).await;
+
+        SUBMITTED_FORMS.get(&handle.items(), &record)?.next
     }
 
     /// Records that this submission has taken effect. A failure only weakens the protection.
@@ -112,8 +113,8 @@ impl Submission {
 
 /// Makes room for a record. The next submission repeats the deletions that fail.
 fn delete_oldest(handle: &Arc<NodeHandle>) {
-    let items = handle.items.load_full();
-    let now = handle.clock.wall();
+    let items = handle.items_owned();
+    let now = handle.clock().wall();
     let mut all = Vec::from_iter(SUBMITTED_FORMS.items(&items));
     all.sort_by_key(|(_, item)| item.at);
     let expired = all.partition_point(|(_, item)| item.at.0 < now.0 - FORM_AGE_MAX_MS);

@@ -7,7 +7,7 @@ pub(crate) mod uptime;
 mod version;
 pub(crate) mod writes;
 
-use agent::handle::{NodeHandle, latency};
+use agent::handle::{NodeHandle, Wait, latency};
 use api::{Coverage, TargetList};
 use axum::Json;
 use axum::extract::State;
@@ -43,11 +43,11 @@ pub(super) async fn list(State(app): App, query: Query) -> Result<Response, Prob
 
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let (rows, next) = page.of(handle, &view, &filter);
     latency::refresh(handle, &view, &rows, latency_timeout(&query)).await;
 
-    let now = handle.clock.now();
+    let now = handle.clock().now();
     let rows: Vec<OpenRow> = rows.into_iter().map(Row::open).collect();
     let overview = app.overview(Freshness::Recent);
     let targets = view.len();
@@ -85,15 +85,17 @@ async fn wait_for_version(handle: &NodeHandle, query: &Parameters) -> Result<(),
         return Ok(());
     };
     let version = version::parse(handle, text)?;
-    let end = handle.clock.now() + within;
-    while handle.view.load().reach(version) != Reach::Shown {
-        let left = end.since(handle.clock.now());
-        if left.is_zero() {
-            return Err(version::late(handle, version, within));
-        }
-        tokio::time::sleep(left.min(POLL_INTERVAL)).await;
+
+    let wait = Wait {
+        at_most: within,
+        poll_every: POLL_INTERVAL,
+    };
+    let is_shown = || handle.view().reach(version) == Reach::Shown;
+    if handle.wait_until(wait, is_shown).await {
+        Ok(())
+    } else {
+        Err(version::late(handle, version, within))
     }
-    Ok(())
 }
 
 /// A client that sets 'within' has a deadline, so it gets the cached latencies without a wait.
@@ -143,7 +145,7 @@ impl Page {
         view: &'a View,
         filter: &Filter,
     ) -> (Vec<&'a Row>, Option<String>) {
-        let now = handle.clock.now();
+        let now = handle.clock().now();
         let after = self.after.as_deref();
         // Stale targets are rare, and a scan would judge every other target on its way to them.
         let overview =
@@ -185,13 +187,13 @@ pub(super) async fn one(
     query.allow(&["min_version", "within"], &[])?;
     let handle = &*app.handle;
     wait_for_version(handle, &query).await?;
-    let view = handle.view.load_full();
+    let view = handle.view_owned();
     let row = view.get(&name).ok_or_else(|| Problem::no_target(&name))?;
     latency::refresh(handle, &view, &[row], latency_timeout(&query)).await;
     Ok(Json(targets::of(
         handle,
         &row.open(),
-        handle.clock.now(),
+        handle.clock().now(),
         query.audience(),
     ))
     .into_response())

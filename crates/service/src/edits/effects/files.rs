@@ -16,7 +16,7 @@ use crate::items::PAGE;
 
 /// The warnings about loading `config`, which would make `changes`. This blocks, and may visit every target.
 #[must_use]
-pub fn of_config(
+pub(crate) fn of_config(
     handle: &NodeHandle,
     view: &View,
     config: &Config,
@@ -67,7 +67,7 @@ fn filters_after(
         let name = change.name.as_deref().unwrap_or(PAGE);
         match item_of(config, section, name) {
             Some(item) => {
-                let now = handle.clock.wall();
+                let now = handle.clock().wall();
                 after.replace(section, name, Filter::of_item(&item, now).into_iter());
             }
             None => {
