@@ -790,7 +790,7 @@ impl Alerts {
             silences.remove(&id);
         }
 
-        // Discard the queued alerts, because the changed silence may cover some of them.
+        // Discard the queued alerts, because the changed silence may suppress some of them.
         for delivery in self.deliveries.values_mut() {
             delivery.queue.clear();
             if let Some(due) = &mut delivery.evaluation {

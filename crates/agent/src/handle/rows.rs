@@ -62,7 +62,7 @@ impl NodeHandle {
             .open()
             .subject(now, probes::PROBE_KINDS);
         let patterns = Patterns(notify::pattern_matches);
-        open.any(|window| window.covers(&subject, Kind::Outage, now, patterns))
+        open.any(|window| window.suppresses(&subject, Kind::Outage, now, patterns))
     }
 
     /// Whether `row` has no recent result.

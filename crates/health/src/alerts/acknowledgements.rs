@@ -2,7 +2,7 @@
 //!
 //! A target's status separates one outage from the next. Nothing does that for gaps, lost nodes and most
 //! warnings, and their start differs between nodes and after a restart. Two rules keep an acknowledgement from
-//! covering the next such incident:
+//! suppressing the next such incident:
 //!
 //! - The incident, or one of its delivery records, must have begun before it was acknowledged.
 //! - A failing sink keeps its record into the next incident, so a sender ends the acknowledgement as soon as a
@@ -52,19 +52,19 @@ impl<'a> Acknowledgements<'a> {
         self.by_name.get(name).into_iter().flatten()
     }
 
-    pub(super) fn cover(&self, alert: &OpenAlert) -> bool {
-        // A notified dependent has reached a sink that its dependency's acknowledgement does not cover.
+    pub(super) fn suppress(&self, alert: &OpenAlert) -> bool {
+        // A notified dependent has reached a sink that its dependency's acknowledgement does not suppress.
         self.named(&alert.id.name)
             .filter(|(scope, _)| scope.cause.is_none() || alert.keys.is_empty())
             .any(|(scope, silence)| self.applies(scope, silence, alert))
     }
 
-    /// Whether the acknowledgement `silence`, whose scope is `scope`, covers `alert`.
+    /// Whether the acknowledgement `silence`, whose scope is `scope`, suppresses `alert`.
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
         let subject = &alert.subject;
         let kind = alert.id.kind.incident();
         if scope.follows_status() {
-            return silence.covers(subject, kind, self.wall, self.alerts.quiet.patterns);
+            return silence.suppresses(subject, kind, self.wall, self.alerts.quiet.patterns);
         }
         if scope.alert != alert.id {
             return false;
@@ -72,7 +72,7 @@ impl<'a> Acknowledgements<'a> {
 
         // The acknowledgement of a dependent ends with that of its dependency.
         if let Some(cause) = &scope.cause
-            && !self.cover_cause(cause)
+            && !self.is_cause_acknowledged(cause)
         {
             return false;
         }
@@ -81,7 +81,7 @@ impl<'a> Acknowledgements<'a> {
             return scope.began == alert.began;
         }
 
-        // The acknowledgement must not cover the next incident; see the module documentation.
+        // The acknowledgement must not suppress the next incident; see the module documentation.
         let is_current = subject
             .incident(kind)
             .is_none_or(|incident| scope.began >= subject.floor(incident));
@@ -90,7 +90,7 @@ impl<'a> Acknowledgements<'a> {
     }
 
     /// Whether a dependency is still out, and has an acknowledgement of its own.
-    fn cover_cause(&self, cause: &AlertId) -> bool {
+    fn is_cause_acknowledged(&self, cause: &AlertId) -> bool {
         let Some(alert) = self.alerts.open_alert(cause, self.wall) else {
             return false;
         };
@@ -166,14 +166,14 @@ impl Alerts {
             return alerts;
         }
 
-        let is_covered = |(id, record): (&Arc<str>, &DeliveryRecord)| {
+        let is_suppressed = |(id, record): (&Arc<str>, &DeliveryRecord)| {
             let alert = self.alert_of(id, record.kind, wall);
             // A gap that an older release has sent gets no spare record, so its key must stay unacknowledged.
             let has_spare = |alert: &OpenAlert| alert.id.kind != AlertKind::Gap || record.is_gap;
-            alert.is_some_and(|alert| has_spare(&alert) && all.cover(&alert))
+            alert.is_some_and(|alert| has_spare(&alert) && all.suppress(&alert))
         };
         for &group in delivery.members.keys() {
-            if !delivery.members(group).all(is_covered) {
+            if !delivery.members(group).all(is_suppressed) {
                 continue;
             }
 

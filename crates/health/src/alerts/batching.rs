@@ -13,7 +13,7 @@ use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
 use super::retry::{Retries, Retry};
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
-use super::silences::Coverage;
+use super::silences::Suppression;
 use super::{Act, Alerts, Hours, Kind, SLICE_EVERY, Sink, after};
 use crate::defect::Defect;
 use crate::timing::{
@@ -281,11 +281,11 @@ impl Alerts {
                 return true;
             };
 
-            let coverage = self
-                .silences
-                .coverage(&alert.id, subject, (alert.record.kind, None));
-            due.is_incomplete |= coverage == Coverage::Unknown;
-            coverage == Coverage::Clear
+            let suppression =
+                self.silences
+                    .suppression(&alert.id, subject, (alert.record.kind, None));
+            due.is_incomplete |= suppression == Suppression::Unknown;
+            suppression == Suppression::Clear
         });
     }
 

@@ -13,7 +13,7 @@ use super::cursor::{Cursor, following};
 use super::delivery::{Alert, Delivery, add_member};
 use super::groups::Groups;
 use super::record::{DeliveryRecord, Ring};
-use super::silences::{Coverage, Silences};
+use super::silences::{Silences, Suppression};
 use super::{
     Act, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject,
     after, is_node,
@@ -199,24 +199,24 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Whether an acknowledgement or a silence covers an incident at the time `at`. `None` means now.
-    fn coverage(
+    /// Whether an acknowledgement or a silence suppresses an incident at the time `at`. `None` means now.
+    fn suppression(
         &mut self,
         id: &Arc<str>,
         subject: &Subject,
         kind: Kind,
         at: Option<Wall>,
-    ) -> Coverage {
+    ) -> Suppression {
         let receives = |cause: &str| self.receives_outage(cause);
         if at.is_none()
             && let Some(title) = self.silences.acknowledgement(id, subject, kind, receives)
         {
-            return Coverage::Silenced(Arc::clone(title));
+            return Suppression::Silenced(Arc::clone(title));
         }
 
-        let coverage = self.silences.coverage(id, subject, (kind, at));
-        self.due.is_incomplete |= coverage == Coverage::Unknown;
-        coverage
+        let suppression = self.silences.suppression(id, subject, (kind, at));
+        self.due.is_incomplete |= suppression == Suppression::Unknown;
+        suppression
     }
 
     /// The delivery record for an alert about `incident`, if one is due and not silenced.
@@ -244,13 +244,13 @@ impl Evaluation<'_> {
             return None;
         }
 
-        match self.coverage(id, subject, incident.kind, None) {
-            Coverage::Clear => Some(record),
-            Coverage::Silenced(title) if !record.is_delivered => {
+        match self.suppression(id, subject, incident.kind, None) {
+            Suppression::Clear => Some(record),
+            Suppression::Silenced(title) if !record.is_delivered => {
                 self.due.held.push((Arc::clone(id), title));
                 None
             }
-            Coverage::Silenced(_) | Coverage::Unknown => None,
+            Suppression::Silenced(_) | Suppression::Unknown => None,
         }
     }
 
@@ -370,7 +370,9 @@ impl Evaluation<'_> {
     fn flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
         let flapping = subject.flapping?;
         for began in subject.outages.starts().take(FLAPS) {
-            if let Coverage::Silenced(_) = self.coverage(id, subject, Kind::Outage, Some(began)) {
+            if let Suppression::Silenced(_) =
+                self.suppression(id, subject, Kind::Outage, Some(began))
+            {
                 return None;
             }
         }
@@ -456,7 +458,7 @@ impl Evaluation<'_> {
             return true;
         }
         self.is_for_sink(subject, outage)
-            && self.coverage(id, subject, Kind::Outage, None) == Coverage::Clear
+            && self.suppression(id, subject, Kind::Outage, None) == Suppression::Clear
     }
 
     /// Whether the sink gets the warning that this target is flapping.
@@ -475,14 +477,13 @@ impl Evaluation<'_> {
 
     /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.
     fn flaps_outside_silences(&mut self, id: &Arc<str>, subject: &Subject) -> bool {
-        if self.coverage(id, subject, Kind::Flapping, None) != Coverage::Clear {
+        if self.suppression(id, subject, Kind::Flapping, None) != Suppression::Clear {
             return false;
         }
 
-        let unsilenced = subject
-            .downs
-            .iter()
-            .filter(|at| self.coverage(id, subject, Kind::Outage, Some(**at)) == Coverage::Clear);
+        let unsilenced = subject.downs.iter().filter(|at| {
+            self.suppression(id, subject, Kind::Outage, Some(**at)) == Suppression::Clear
+        });
         unsilenced.count() >= FLAPS
     }
 

@@ -6,8 +6,8 @@
 //! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
 //! where the last one stopped. Start reading at [`Groups::arrange`].
 
+mod correlation;
 mod sharing;
-mod ties;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

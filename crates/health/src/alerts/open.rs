@@ -48,7 +48,7 @@ pub struct OpenAlert {
     /// The dependency or zone that suppresses this alert. The acknowledgement ends with that one's, so that a
     /// dependent which stays down is still notified. It applies only to the sinks that receive the cause's alert.
     pub cause: Option<AlertId>,
-    /// Whether an acknowledgement covers it.
+    /// Whether an acknowledgement suppresses it.
     pub is_acknowledged: bool,
 }
 
@@ -246,7 +246,7 @@ impl Search<'_> {
         if !self.seen.insert(alert.id.clone()) {
             return;
         }
-        alert.is_acknowledged = self.acknowledgements.cover(&alert);
+        alert.is_acknowledged = self.acknowledgements.suppress(&alert);
         self.unacknowledged += usize::from(!alert.is_acknowledged);
         self.found.has_more = self.unacknowledged > OpenAlerts::LIMIT;
         if !self.found.has_more {
@@ -280,7 +280,7 @@ impl Search<'_> {
             return;
         };
 
-        // While an outage lasts, its acknowledgement covers the target's warnings too.
+        // While an outage lasts, its acknowledgement suppresses the target's warnings too.
         let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
         let mut has_outage = false;
         for &kind in Kind::ALL {

@@ -19,9 +19,9 @@ const FEW: u64 = 16;
 
 /// Whether an incident is silenced.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Coverage {
+pub(super) enum Suppression {
     Clear,
-    /// The incident is covered by the silence with this title.
+    /// The incident is suppressed by the silence with this title.
     Silenced(Arc<str>),
     /// The answer is not known yet, because this turn has used up its `BUDGET` for matching silences.
     Unknown,
@@ -49,7 +49,7 @@ enum Cached {
     SilencedBy(u64),
 }
 
-/// An index of the silences, and a cache of which subjects they cover.
+/// An index of the silences, and a cache of which subjects they suppress.
 #[derive(Debug, Default)]
 pub(super) struct Silences {
     pub(super) patterns: Patterns,
@@ -154,28 +154,33 @@ impl Silences {
         !self.backlog.is_empty()
     }
 
-    /// Looks up the incidents that were left as [`Coverage::Unknown`], until this turn's [`BUDGET`] is spent.
+    /// Looks up the incidents that were left as [`Suppression::Unknown`], until this turn's [`BUDGET`] is spent.
     pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
         {
             if let Some(subject) = subjects.get(&id) {
-                self.coverage(&id, subject, query);
+                self.suppression(&id, subject, query);
             }
             self.spent += 1;
         }
     }
 
-    /// Whether a silence covers an incident. If the cache has no answer and this turn's budget is spent, the
+    /// Whether a silence suppresses an incident. If the cache has no answer and this turn's budget is spent, the
     /// query is left for [`Self::resume`].
-    pub(super) fn coverage(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Coverage {
+    pub(super) fn suppression(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        query: Query,
+    ) -> Suppression {
         if self.rules.is_empty() {
-            return Coverage::Clear;
+            return Suppression::Clear;
         }
 
-        let silenced = |(silence, _): &Rule| Coverage::Silenced(Arc::clone(silence.title()));
+        let silenced = |(silence, _): &Rule| Suppression::Silenced(Arc::clone(silence.title()));
         let checked_up_to = match self.cached(id, query) {
-            Some(Cached::ClearUpTo(last)) if last == self.last => return Coverage::Clear,
+            Some(Cached::ClearUpTo(last)) if last == self.last => return Suppression::Clear,
             Some(Cached::ClearUpTo(last)) => last,
             Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
                 Some(rule) => return silenced(rule),
@@ -186,7 +191,7 @@ impl Silences {
         };
         if self.spent >= BUDGET {
             self.backlog.push((Arc::clone(id), query));
-            return Coverage::Unknown;
+            return Suppression::Unknown;
         }
 
         match self.search(subject, query, checked_up_to) {
@@ -196,7 +201,7 @@ impl Silences {
             }
             None => {
                 self.remember(id, query, Cached::ClearUpTo(self.last));
-                Coverage::Clear
+                Suppression::Clear
             }
         }
     }
@@ -214,7 +219,7 @@ impl Silences {
         results.push((query, result));
     }
 
-    /// The title of the acknowledgement that covers an incident at one sink, which [`Self::coverage`] omits.
+    /// The title of the acknowledgement that suppresses an incident at one sink, which [`Self::suppression`] omits.
     ///
     /// The acknowledgement of a dependency or zone counts only if the sink `receives` its alert. Any other sink
     /// may belong to another team, which knows of neither.
@@ -242,7 +247,7 @@ impl Silences {
             .map(|acknowledged| &acknowledged.title)
     }
 
-    /// Returns the key in `self.rules` of a silence that covers `subject`. Skips the keys up to `checked`.
+    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to `checked`.
     fn search(&mut self, subject: &Subject, query: Query, checked: u64) -> Option<u64> {
         let (kind, at) = query;
         let labels = Labels::of(subject, kind);
@@ -281,10 +286,10 @@ impl Silences {
 
             // If `at` is set, the caller asks whether the outage at that time counts towards flapping. An
             // outage during a silence or maintenance window does not count. An acknowledged outage does,
-            // because an acknowledgement covers only one outage.
+            // because an acknowledgement suppresses only one outage.
             let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
             let applies = if at.is_some() { is_planned } else { *is_active };
-            applies && silence.covers(subject, kind, at.unwrap_or(silence.from), self.patterns)
+            applies && silence.suppresses(subject, kind, at.unwrap_or(silence.from), self.patterns)
         })
     }
 }

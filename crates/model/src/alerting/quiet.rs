@@ -79,7 +79,7 @@ impl Silence {
 
     /// Whether the silence suppresses notifications of this incident now.
     #[must_use]
-    pub fn covers(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
+    pub fn suppresses(&self, subject: &Subject, kind: Kind, now: Wall, patterns: Patterns) -> bool {
         let is_its_outage = match self.kind {
             Quieting::Acknowledgement(outage) => {
                 // An acknowledgement applies to one target. Its matchers could also match a second target
@@ -161,7 +161,7 @@ impl Silence {
     }
 }
 
-/// The earliest outage whose acknowledgement covers an incident of this kind.
+/// The earliest outage whose acknowledgement suppresses an incident of this kind.
 fn outage_floor(subject: &Subject, kind: Kind, now: Wall) -> Option<Wall> {
     if let Some(outage) = subject.incident(Kind::Outage) {
         return Some(subject.floor(outage));
@@ -187,7 +187,7 @@ impl Quiet {
     #[must_use]
     pub fn over(&self, subject: &Subject, kind: Kind, now: Wall) -> Option<&Arc<Silence>> {
         let all = self.silences.values().chain(&self.windows);
-        all.filter(|silence| silence.covers(subject, kind, now, self.patterns))
+        all.filter(|silence| silence.suppresses(subject, kind, now, self.patterns))
             .max_by_key(|silence| silence.until)
     }
 

@@ -105,7 +105,7 @@ fn outage_in_view(handle: &NodeHandle, name: &str) -> Option<OpenAlert> {
     let board = handle.board.load();
     alert.is_acknowledged = board.quiet.silences.values().any(|it| {
         matches!(it.kind, Quieting::Acknowledgement(_))
-            && it.covers(&alert.subject, Kind::Outage, now, board.quiet.patterns)
+            && it.suppresses(&alert.subject, Kind::Outage, now, board.quiet.patterns)
     });
     Some(alert)
 }

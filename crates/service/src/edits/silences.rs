@@ -44,7 +44,7 @@ pub fn has_recovered(handle: &NodeHandle, silence: &Silence) -> bool {
     row.is_none_or(|row| {
         let now = handle.clock.wall();
         let subject = row.open().subject(now, probes::PROBE_KINDS);
-        !silence.covers(&subject, Kind::Outage, now, Patterns::default())
+        !silence.suppresses(&subject, Kind::Outage, now, Patterns::default())
     })
 }
 

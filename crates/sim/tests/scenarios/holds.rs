@@ -9,8 +9,8 @@ use crate::script::{alerts, simulate};
 const CLUSTERS: [&str; 2] = ["node n1", "node n count=3"];
 const HOURLY: &str = "interval=3600s fall=1";
 
-/// The ways to cover all targets from 8 to `end` seconds.
-fn covers(end: u64) -> [String; 4] {
+/// The ways to suppress the alerts of all targets from 8 to `end` seconds.
+fn suppressions(end: u64) -> [String; 4] {
     let forever = "8s..9000s put-window work targets=*";
     [
         format!("8s..{end}s put-window work targets=*"),
@@ -27,7 +27,7 @@ fn run(parts: &[&str]) -> Run {
 
 /// Runs for 200 seconds, with a window that ends after 100.
 fn with_window(nodes: &str, services: &str, step: &str) -> Run {
-    run(&["end 200s", nodes, services, &covers(100)[0], step])
+    run(&["end 200s", nodes, services, &suppressions(100)[0], step])
 }
 
 /// The seconds at which the sink was notified of an outage of the targets whose names start with `prefix`.
@@ -60,14 +60,14 @@ fn services(settings: &str) -> String {
 }
 
 #[test]
-fn only_services_that_still_fail_are_notified_when_a_cover_ends() {
+fn only_services_that_still_fail_are_notified_when_a_suppression_ends() {
     for nodes in CLUSTERS {
-        for (nth, cover) in covers(100).iter().enumerate() {
+        for (nth, suppression) in suppressions(100).iter().enumerate() {
             let rise = format!("{HOURLY} rise={}", 1 + nth % 2 * 2);
-            let run = run(&["end 200s", nodes, &services(&rise), cover]);
+            let run = run(&["end 200s", nodes, &services(&rise), suppression]);
             assert_paged(&run, "back", 0, 0..0);
             assert_paged(&run, "broken", 4, 100..110);
-            assert_eq!(run.record.notifications.len(), 1, "{cover}");
+            assert_eq!(run.record.notifications.len(), 1, "{suppression}");
         }
     }
 }
@@ -115,8 +115,8 @@ fn a_restart_or_takeover_around_the_end_changes_only_the_delay() {
 fn an_owner_on_an_older_release_is_given_the_time_of_its_regular_checks() {
     let services = services("interval=60s fall=1 rise=2");
     let older = "0s.. older n2,n3 edition=5";
-    let cover = "8s..70s put-window work targets=* by=n1";
-    let run = run(&["end 300s", CLUSTERS[1], &services, cover, older]);
+    let suppression = "8s..70s put-window work targets=* by=n1";
+    let run = run(&["end 300s", CLUSTERS[1], &services, suppression, older]);
     assert_paged(&run, "back", 0, 0..0);
     assert_paged(&run, "broken", 4, 70..225);
 }
@@ -129,7 +129,7 @@ fn a_target_that_cannot_be_checked_after_the_end_is_notified() {
             "end 250s",
             nodes,
             &services,
-            &covers(100)[0],
+            &suppressions(100)[0],
             "90s.. no-descriptors *",
         ]);
         assert_paged(&run, "broken", 4, 100..160);
@@ -140,7 +140,7 @@ fn a_target_that_cannot_be_checked_after_the_end_is_notified() {
 fn a_failure_is_notified_after_checks_that_were_inconclusive_only_for_a_while() {
     // The seed decides which checks lack a descriptor.
     for seed in 0..20 {
-        let (services, window) = (services(HOURLY), &covers(100)[0]);
+        let (services, window) = (services(HOURLY), &suppressions(100)[0]);
         let run = simulate(&format!(
             "seed {seed}\nend 180s\nnode n count=3\nsink hook\n{services}\n{window}
             90s.. no-descriptors *"
@@ -163,8 +163,8 @@ fn a_target_with_checks_from_each_zone_waits_for_its_zones() {
 #[test]
 fn an_alert_from_before_the_window_gets_its_recovery() {
     for nodes in CLUSTERS {
-        let cover = "50s..100s put-window work targets=*";
-        let run = run(&["end 200s", nodes, &services(HOURLY), cover]);
+        let suppression = "50s..100s put-window work targets=*";
+        let run = run(&["end 200s", nodes, &services(HOURLY), suppression]);
         let ends = crate::script::received(&run.record, "").filter(|it| it.end.is_some());
         assert_eq!(ends.count(), 4);
     }
@@ -193,18 +193,21 @@ fn jobs(settings: &str) -> String {
 }
 
 #[test]
-fn a_job_has_until_its_next_run_after_a_cover() {
+fn a_job_has_until_its_next_run_after_a_suppression() {
     for nodes in CLUSTERS {
-        // The run is due at 70 s, so its grace ends inside the cover or after it.
+        // The run is due at 70 s, so its grace ends inside the suppression or after it.
         for end in [73, 100] {
-            for cover in &covers(end)[..3] {
+            for suppression in &suppressions(end)[..3] {
                 let steps = format!("end {}s\n{}s succeed back*", end + 100, end + 50);
-                let run = run(&[nodes, &jobs(""), cover, &steps]);
+                let run = run(&[nodes, &jobs(""), suppression, &steps]);
                 assert_paged(&run, "back", 0, 0..0);
                 assert_paged(&run, "lost", 3, end + 65..end + 80);
-                if cover.contains("window") {
+                if suppression.contains("window") {
                     let down = downtime(&run, "back1").as_secs();
-                    assert!(down <= end.saturating_sub(76), "{nodes}, {cover}: {down}");
+                    assert!(
+                        down <= end.saturating_sub(76),
+                        "{nodes}, {suppression}: {down}"
+                    );
                 }
             }
         }
@@ -218,7 +221,7 @@ fn a_scheduled_job_has_until_its_next_run_even_across_a_restart() {
         for (restart, due) in [(145, 160), (159, 220)] {
             let (end, back) = (due + 40, restart + 3);
             let steps = format!("end {end}s\n{restart}s..{back}s kill *\n{due}.5s succeed back*");
-            let run = run(&[nodes, &jobs("cron=true"), &covers(140)[2], &steps]);
+            let run = run(&[nodes, &jobs("cron=true"), &suppressions(140)[2], &steps]);
             assert_paged(&run, "back", 0, 0..0);
             assert_paged(&run, "lost", 3, due + 5..due + 25);
         }
@@ -229,7 +232,7 @@ fn a_scheduled_job_has_until_its_next_run_even_across_a_restart() {
 fn a_job_is_notified_at_once_only_for_a_failure_that_it_reports_after_the_window() {
     for nodes in CLUSTERS {
         let steps = "end 160s\n90s fail back*,lost*\n120s succeed back*\n120s fail lost*";
-        let run = run(&[nodes, &jobs(""), &covers(100)[0], steps]);
+        let run = run(&[nodes, &jobs(""), &suppressions(100)[0], steps]);
         assert_paged(&run, "back", 0, 0..0);
         assert_paged(&run, "lost", 3, 120..130);
     }
@@ -279,8 +282,9 @@ fn a_dependency_does_not_hold_a_failure_that_the_job_reported_before_its_outage(
 
 #[test]
 fn the_end_of_a_silence_inside_a_window_releases_nothing_when_the_window_is_deleted() {
-    let covers = "8s..9000s put-window work targets=*\n8s..50s silence *\n80s delete-window work";
-    let run = run(&["end 200s", CLUSTERS[1], &services(HOURLY), covers]);
+    let suppressions =
+        "8s..9000s put-window work targets=*\n8s..50s silence *\n80s delete-window work";
+    let run = run(&["end 200s", CLUSTERS[1], &services(HOURLY), suppressions]);
     assert_paged(&run, "back", 0, 0..0);
     assert_paged(&run, "broken", 4, 80..100);
 }

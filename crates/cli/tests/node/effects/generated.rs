@@ -17,7 +17,7 @@ const CASES: usize = 45;
 const TARGETS: usize = 3;
 const VALUES: [&str; 3] = ["a", "b.c", "d e"];
 
-/// The pairs of a sink, page or cover and the name of a target to which it applies.
+/// The pairs of a sink, page or suppression and the name of a target to which it applies.
 type Pairs = BTreeSet<(String, String)>;
 
 /// The generated setups.
@@ -29,7 +29,7 @@ struct Fleet {
     titles: BTreeMap<String, String>,
     sinks: Vec<String>,
     /// The request that ends each window, silence and pause.
-    covers: Vec<(&'static str, String, Value)>,
+    suppressions: Vec<(&'static str, String, Value)>,
 }
 
 fn target_name(case: usize, index: usize) -> String {
@@ -102,8 +102,8 @@ impl Fleet {
         put(&self.node, &format!("/v1/status-pages/page{case}"), &page);
     }
 
-    /// Adds a window, a silence or a pause. A target shows only one cover, so each case has one.
-    fn add_cover(&mut self, case: usize) {
+    /// Adds a window, a silence or a pause. A target shows only one suppression, so each case has one.
+    fn add_suppression(&mut self, case: usize) {
         let filter = self.filter(case);
         let end = match self.rng.below(4) {
             0 => {
@@ -120,7 +120,7 @@ impl Fleet {
                 ("DELETE", path, Value::Null)
             }
         };
-        self.covers.push(end);
+        self.suppressions.push(end);
     }
 
     /// Adds a silence, which may negate a label, and returns its path.
@@ -203,12 +203,12 @@ impl Fleet {
     }
 
     /// The targets that are in a window, silenced, paused or published.
-    fn covered_and_published(&self) -> Pairs {
+    fn suppressed_and_published(&self) -> Pairs {
         let mut pairs = Pairs::new();
         for (name, title) in &self.titles {
             let target = self.node.get(&format!("/v1/targets/{name}"));
             if !target["quiet"].is_null() || !target["pause"].is_null() {
-                pairs.insert(("cover".to_owned(), name.clone()));
+                pairs.insert(("suppression".to_owned(), name.clone()));
             }
 
             let page = format!("page{}", case_of(name));
@@ -220,14 +220,14 @@ impl Fleet {
     }
 }
 
-/// The sink, page or cover that a warning is about, and whether it gains the target.
+/// The sink, page or suppression that a warning is about, and whether it gains the target.
 fn read_warning(warning: &str) -> Option<(String, bool)> {
     let is_named =
         warning.starts_with("the notification") || warning.starts_with("the status page");
     let owner = if is_named {
         warning.split('\'').nth(1)?
     } else {
-        "cover"
+        "suppression"
     };
 
     let is_gained = warning.contains(" now ");
@@ -244,7 +244,7 @@ fn the_warnings_of_generated_edits_equal_the_real_difference() {
         rng: Rng::new(first_seed.parse().unwrap_or(1)),
         titles: BTreeMap::new(),
         sinks: Vec::new(),
-        covers: Vec::new(),
+        suppressions: Vec::new(),
     };
     let targets = || (0..CASES).flat_map(|case| (0..TARGETS).map(move |index| (case, index)));
 
@@ -254,8 +254,8 @@ fn the_warnings_of_generated_edits_equal_the_real_difference() {
     put(&fleet.node, "/v1/targets/last", &last);
 
     let mut before = fleet.notified();
-    (0..CASES).for_each(|case| fleet.add_cover(case));
-    before.extend(fleet.covered_and_published());
+    (0..CASES).for_each(|case| fleet.add_suppression(case));
+    before.extend(fleet.suppressed_and_published());
 
     let [mut lost, mut gained] = [Pairs::new(), Pairs::new()];
     for (case, index) in targets() {
@@ -266,15 +266,15 @@ fn the_warnings_of_generated_edits_equal_the_real_difference() {
         }
     }
 
-    let mut after = fleet.covered_and_published();
-    for (method, path, body) in &fleet.covers {
+    let mut after = fleet.suppressed_and_published();
+    for (method, path, body) in &fleet.suppressions {
         fleet.node.send(method, path, &body.to_string());
     }
     after.extend(fleet.notified());
 
     assert_eq!(lost, &before - &after);
     assert_eq!(gained, &after - &before);
-    for kind in ["sink", "page", "cover"] {
+    for kind in ["sink", "page", "suppression"] {
         let has_kind = |pairs: &Pairs| pairs.iter().any(|(owner, _)| owner.starts_with(kind));
         assert!(has_kind(&lost) && has_kind(&gained), "{kind}");
     }

@@ -1,6 +1,6 @@
 //! Names an alert, and stores its acknowledgement as a silence.
 //!
-//! The acknowledgement of a target's outage has one matcher, and [`Silence::covers`] applies it. Any other has
+//! The acknowledgement of a target's outage has one matcher, and [`Silence::suppresses`] applies it. Any other has
 //! further matchers, for labels that no alert has. Releases up to 0.3.0 therefore ignore it, instead of
 //! applying it to a later outage.
 
@@ -129,7 +129,7 @@ impl fmt::Display for AlertId {
     }
 }
 
-/// What an acknowledgement covers.
+/// What an acknowledgement suppresses.
 #[derive(Clone, Debug)]
 pub struct Scope {
     /// The acknowledged alert.

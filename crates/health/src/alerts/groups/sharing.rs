@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::Wall;
 use model::State;
 
-use super::ties::{Tie, ties};
+use super::correlation::{CorrelationKey, correlation_keys};
 use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Kind, Subject, after};
 use crate::defect::Defect;
@@ -122,7 +122,7 @@ impl Sharing {
 
 /// The outages that a later one is compared with, by their possible causes.
 #[derive(Debug, Default)]
-pub(super) struct Causes(BTreeMap<Tie, Vec<(Moment, u64)>>);
+pub(super) struct Causes(BTreeMap<CorrelationKey, Vec<(Moment, u64)>>);
 
 impl Causes {
     /// Adds a target of a first message, or one that waits for its recheck. The latter stands in for the
@@ -135,8 +135,8 @@ impl Causes {
             return;
         };
 
-        for tie in ties(subject) {
-            self.0.entry(tie).or_default().push((moment, record.group));
+        for key in correlation_keys(subject) {
+            self.0.entry(key).or_default().push((moment, record.group));
         }
     }
 
@@ -159,19 +159,21 @@ impl Causes {
         defect: Option<Defect>,
     ) -> impl Iterator<Item = u64> + use<'a> {
         let own = Moment::of(subject);
-        ties(subject).into_iter().filter_map(move |tie| {
-            let own = own?;
-            let outages = self.0.get(&tie)?;
-            if !tie.may_be_cause(subjects) {
-                return None;
-            }
+        correlation_keys(subject)
+            .into_iter()
+            .filter_map(move |key| {
+                let own = own?;
+                let outages = self.0.get(&key)?;
+                if !key.may_be_cause(subjects) {
+                    return None;
+                }
 
-            // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
-            // latest, so no other can overlap if that one does not.
-            let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
-            let (other, group) = outages[..count].last()?;
-            let overlaps = own.passed_at <= other.failed_at;
-            (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
-        })
+                // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
+                // latest, so no other can overlap if that one does not.
+                let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
+                let (other, group) = outages[..count].last()?;
+                let overlaps = own.passed_at <= other.failed_at;
+                (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
+            })
     }
 }

@@ -1,15 +1,15 @@
-//! Holds a target's alert until it fails again, after a cover or a shared ring has ended or a dependency has
+//! Holds a target's alert until it fails again, after a suppression or a shared ring has ended or a dependency has
 //! recovered.
 //!
-//! Every node finds the same ends, in `holds/covers.rs` or in the delivery records, and puts the affected
+//! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts the affected
 //! targets on hold here. The owner checks at once, or waits for a job's next run, and tells the other nodes
 //! through [`Status::resumed`] (`holds/release.rs`). Holds are kept even without sinks, because the time on
 //! hold after a maintenance window is not downtime. Start reading at [`Holds::advance`].
 //!
 //! [`Status::resumed`]: model::Status::resumed
 
-mod covers;
 mod release;
+mod suppressions;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,10 +24,10 @@ use crate::heartbeats::{Heartbeats, Runs};
 use crate::targets::{OpenRow, Row};
 use crate::timing::{BOOT_WAIT, NEWS_MAX};
 use crate::verdicts::Verdicts;
-use covers::{Covers, End, EndTime, is_window};
 use release::Hold;
+use suppressions::{End, EndTime, Suppressions, is_window};
 
-/// Matching a target against this many covers counts as much as examining it.
+/// Matching a target against this many suppressions counts as much as examining it.
 const MATCHES_PER_TARGET: usize = 16;
 
 /// An action that [`Holds`] requests from the rest of the node.
@@ -60,7 +60,7 @@ struct Watched {
     gap: Option<Wall>,
     /// The [`End::number`] up to which ends have been applied.
     seen: u64,
-    /// A window has excused the job's run, but the job is still covered by another one.
+    /// A window has excused the job's run, but the job is still suppressed by another one.
     is_excused: bool,
     /// The last recheck after a shared ring that has been applied.
     rechecked_at: Option<Wall>,
@@ -86,7 +86,7 @@ struct Recovery {
 /// The targets on hold, and the state that is needed to find them.
 #[derive(Debug, Default)]
 pub(crate) struct Holds {
-    covers: Covers,
+    suppressions: Suppressions,
     watched: BTreeMap<Slot, Watched>,
     /// The watched targets by the names of their dependencies.
     dependents: BTreeSet<(Arc<str>, Slot)>,
@@ -101,7 +101,7 @@ pub(crate) struct Holds {
     announced: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
-    /// How many covers have been matched in this turn.
+    /// How many suppressions have been matched in this turn.
     matches: usize,
     effects: VecDeque<Effect>,
 }
@@ -203,7 +203,7 @@ impl Holds {
             .is_some_and(|hold| hold.is_active && hold.is_excused)
     }
 
-    /// Finds the covers that have ended, and examines up to `slice` of the targets that may be affected.
+    /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may be affected.
     pub(super) fn advance(
         &mut self,
         cx: &Context<'_>,
@@ -211,8 +211,8 @@ impl Holds {
         sources: &Sources<'_>,
         slice: usize,
     ) {
-        let has_cover_ended = self.covers.update(sources.alerts, cx.now, cx.wall());
-        if has_cover_ended {
+        let has_suppression_ended = self.suppressions.update(sources.alerts, cx.now, cx.wall());
+        if has_suppression_ended {
             self.queue.extend(self.watched.keys());
         }
 
@@ -224,7 +224,7 @@ impl Holds {
             }
         }
 
-        // The work of a turn is counted in matches, so a target with many covers uses more of the
+        // The work of a turn is counted in matches, so a target with many suppressions uses more of the
         // slice.
         self.matches = 0;
         while self.matches / MATCHES_PER_TARGET < slice
@@ -264,7 +264,7 @@ impl Holds {
         for name in &watched.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
         }
-        watched.seen = self.covers.last_number();
+        watched.seen = self.suppressions.last_number();
         self.watched.insert(slot, watched);
     }
 
@@ -299,7 +299,7 @@ impl Holds {
         let dependents = self.dependents.range(range).map(|(_, slot)| *slot);
         self.queue.extend(dependents);
 
-        recovery.end.number = self.covers.next_number();
+        recovery.end.number = self.suppressions.next_number();
         self.recoveries.insert(name, recovery);
     }
 
@@ -334,7 +334,7 @@ impl Holds {
             return self.end_hold(slot);
         }
 
-        // A per-zone check has the covers and the dependencies of its target.
+        // A per-zone check has the suppressions and the dependencies of its target.
         let parent = parent_row(cx, row);
         let subject = parent.as_ref().unwrap_or(row).subject(wall, probes);
         let mut watched = Watched {
@@ -409,11 +409,11 @@ impl Holds {
         Some(at)
     }
 
-    /// Moves the start of `end` past the covers that ended between `began` and it. The owner's
+    /// Moves the start of `end` past the suppressions that ended between `began` and it. The owner's
     /// report about an earlier end must not be taken for one about this end.
     fn without_earlier_ends(&self, mut end: End, began: Wall) -> End {
         let previous = self
-            .covers
+            .suppressions
             .ended_after(began)
             .iter()
             .map(|(other, _)| other.at)
@@ -455,21 +455,21 @@ impl Holds {
         }
 
         // A job gets one wait until it succeeds, or recurring windows could hide it for ever. So the wait
-        // begins only when the last cover has ended.
-        if !self.is_still_covered(subject, watched) {
+        // begins only when the last suppression has ended.
+        if !self.is_still_suppressed(subject, watched) {
             self.hold_until_next_run(cx, sources, row, watched, latest);
         }
     }
 
-    /// Whether an active cover selects a job. Once a window has excused the job's run, only windows
+    /// Whether an active suppression selects a job. Once a window has excused the job's run, only windows
     /// count.
-    fn is_still_covered(&mut self, subject: &Subject, watched: &Watched) -> bool {
-        let active = self.covers.active();
-        let patterns = self.covers.quiet().patterns;
+    fn is_still_suppressed(&mut self, subject: &Subject, watched: &Watched) -> bool {
+        let active = self.suppressions.active();
+        let patterns = self.suppressions.quiet().patterns;
         self.matches += active.len();
-        active.iter().any(|cover| {
-            let counts = is_window(cover) || !watched.is_excused;
-            counts && cover.covers(subject, Kind::Outage, cover.from, patterns)
+        active.iter().any(|suppression| {
+            let counts = is_window(suppression) || !watched.is_excused;
+            counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
         })
     }
 
@@ -528,11 +528,13 @@ impl Holds {
             }
         }
 
-        let ended = self.covers.ended_after(began);
-        let patterns = self.covers.quiet().patterns;
+        let ended = self.suppressions.ended_after(began);
+        let patterns = self.suppressions.quiet().patterns;
         self.matches += ended.len();
-        for (end, cover) in ended {
-            if is_new(end) && cover.covers(subject, Kind::Outage, cover.from, patterns) {
+        for (end, suppression) in ended {
+            if is_new(end)
+                && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
+            {
                 ends.push(*end);
             }
         }
@@ -561,7 +563,7 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
 
 /// Whether what has ended explains the run that a job `missed` or failed at this time.
 fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, watched: &Watched) -> bool {
-    // A run that was due before a cover, and whose grace ends after it, has not been missed during
+    // A run that was due before a suppression, and whose grace ends after it, has not been missed during
     // it.
     let was_down_before_end = watched.outage.is_some_and(|began| began < end.at);
     let was_affected = end.from <= missed || was_down_before_end || watched.is_excused;

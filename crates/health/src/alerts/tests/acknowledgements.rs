@@ -1,4 +1,4 @@
-//! Tests of what an acknowledgement covers. `chat` is notified at once, and `pager` after ten minutes.
+//! Tests of what an acknowledgement suppresses. `chat` is notified at once, and `pager` after ten minutes.
 
 use model::ProbeKinds;
 
@@ -104,7 +104,7 @@ fn an_incident_that_was_acknowledged_before_any_alert_does_not_hide_the_next() {
 }
 
 #[test]
-fn no_other_acknowledgement_covers_an_outage() {
+fn no_other_acknowledgement_suppresses_an_outage() {
     for alert in UNSEPARATED {
         let mut harness = escalating();
         harness.observe(alert, State::Down);
@@ -224,7 +224,7 @@ fn an_acknowledged_zone_does_not_cancel_the_page_of_a_sink_that_ignores_zones() 
 }
 
 #[test]
-fn an_acknowledged_zone_covers_the_gaps_that_its_loss_causes_later() {
+fn an_acknowledged_zone_suppresses_the_gaps_that_its_loss_causes_later() {
     let mut harness = escalating();
     harness.observe("zone/eu", State::Down);
     harness.acknowledge(&named("eu"));

@@ -49,7 +49,7 @@ fn a_flapping_target_causes_one_alert_one_warning_and_their_recoveries() {
 }
 
 #[test]
-fn an_acknowledgement_covers_further_short_outages_but_not_a_lasting_one() {
+fn an_acknowledgement_suppresses_further_short_outages_but_not_a_lasting_one() {
     let mut sink = Sink::new("pager");
     sink.subscriptions.warning = false;
     sink.remind = Some(Duration::from_mins(3));

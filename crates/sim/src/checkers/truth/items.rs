@@ -83,17 +83,17 @@ impl Truth<'_> {
         let failures = others
             .filter(|it| *it != target)
             .map(|it| self.healthy(it).complement());
-        let covered = Spans::from_iter(failures)
+        let suppressed = Spans::from_iter(failures)
             | &self.windows(target)
             | &self.spans(Action::Silence, target);
         let span = self.bound(target);
-        covered.recently(span) & &self.healthy(target).complement().recently(span)
+        suppressed.recently(span) & &self.healthy(target).complement().recently(span)
     }
 
-    /// Extends `covered` by the time for which a job may then wait for its next run. A restart adds a run.
-    pub(crate) fn until_next_run(&self, target: usize, covered: &Spans) -> Spans {
+    /// Extends `suppressed` by the time for which a job may then wait for its next run. A restart adds a run.
+    pub(crate) fn until_next_run(&self, target: usize, suppressed: &Spans) -> Spans {
         let job = self.env.original(target);
-        covered.recently((job.every * 2 + Target::GRACE) * u32::from(job.is_job()))
+        suppressed.recently((job.every * 2 + Target::GRACE) * u32::from(job.is_job()))
     }
 
     /// Returns the times when a silence, an acknowledgement, a window or a version of the sink may suppress

@@ -213,13 +213,13 @@ impl Truth<'_> {
         one.iter().any(|a| other.iter().any(|b| is_shared(a, b)))
     }
 
-    /// Returns the times when an acknowledgement covers the target's outage or gap.
+    /// Returns the times when an acknowledgement suppresses the target's outage or gap.
     pub(crate) fn acknowledged(&self, target: usize) -> Spans {
         let is_acknowledgement = |write: &&Write| {
             let action = self.env.effects[write.effect].step.action;
             action == Action::Acknowledge && write.target == target
         };
-        let covers = |write: &Write| {
+        let suppressed = |write: &Write| {
             let since_write = |until| Spans::from_iter([(write.at, until)]);
             let down = self.any_shows(target, |status| status.state.is_outage());
 
@@ -232,7 +232,7 @@ impl Truth<'_> {
         };
 
         let writes = self.record.writes.iter();
-        writes.filter(is_acknowledgement).map(covers).collect()
+        writes.filter(is_acknowledgement).map(suppressed).collect()
     }
 }
 

@@ -6,7 +6,7 @@
 use base::{Duration, Slot, Time, Wall};
 use model::{State, Status};
 
-use super::covers::End;
+use super::suppressions::End;
 use super::{Effect, Holds, Sources};
 use crate::alerts::after;
 use crate::context::Context;
@@ -14,7 +14,7 @@ use crate::targets::{OpenRow, Role};
 use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
 use crate::verdicts::Verdicts;
 
-/// How much earlier than this node the owner may have learned that a cover was deleted, in milliseconds.
+/// How much earlier than this node the owner may have learned that a suppression was deleted, in milliseconds.
 const OWNER_AHEAD: i64 = 60_000;
 
 /// The reason why a target's alert is held.
@@ -28,7 +28,7 @@ pub(super) struct Hold {
     pub(super) is_active: bool,
     /// This node has confirmed the outage, so it writes `resumed` if it is the owner.
     is_confirmed: bool,
-    /// The cover was a maintenance window.
+    /// The suppression was a maintenance window.
     pub(super) is_excused: bool,
     /// This wait for a run replaces an earlier one, whose end the status may still have.
     pub(super) is_renewal: bool,

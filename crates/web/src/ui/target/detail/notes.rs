@@ -27,7 +27,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
 
     let silences = board.quiet.silences.values();
     let silences = silences.filter(|it| {
-        it.covers(&subject, Kind::Outage, now, PATTERNS)
+        it.suppresses(&subject, Kind::Outage, now, PATTERNS)
             || scope_on(handle, it, row.name()).is_some()
     });
     let dependency =
@@ -58,7 +58,7 @@ pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<
     let board = handle.board.load();
     let subject = row.subject(now, probes::PROBE_KINDS);
     let begun = board.quiet.windows.iter().filter(|it| it.from <= now);
-    let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
+    let covering = begun.filter(|it| it.suppresses(&subject, Kind::Outage, it.from, PATTERNS));
     covering.cloned().collect()
 }
 

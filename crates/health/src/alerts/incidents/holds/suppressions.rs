@@ -1,7 +1,7 @@
-//! Notices when a *cover* ends: a maintenance window, a silence or an acknowledgement.
+//! Notices when a *suppression* ends: a maintenance window, a silence or an acknowledgement.
 //!
-//! A cover ends on schedule, or early because it was deleted, shortened or given other matchers. Does not
-//! know which targets a cover selects.
+//! A suppression ends on schedule, or early because it was deleted, shortened or given other matchers. Does not
+//! know which targets a suppression selects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use base::{Time, Wall};
 
 use crate::alerts::{Alerts, Quiet, Silence, after};
 
-/// The end of a cover, of a dependency's outage, or of the wait after a shared ring.
+/// The end of a suppression, of a dependency's outage, or of the wait after a shared ring.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct End {
     /// Counts the ends in the order in which this node learned of them.
     pub(super) number: u64,
-    /// When the cover or outage began.
+    /// When the suppression or outage began.
     pub(super) from: Wall,
     pub(super) at: Wall,
     /// Whether all nodes have the same `at`. If not, it is the time at which this node learned of the end.
@@ -62,9 +62,9 @@ impl End {
     }
 }
 
-/// The covers that are active or have recently ended.
+/// The suppressions that are active or have recently ended.
 #[derive(Debug, Default)]
-pub(super) struct Covers {
+pub(super) struct Suppressions {
     quiet: Arc<Quiet>,
     /// `active` is valid from this time until `valid_until`.
     valid_from: Wall,
@@ -72,15 +72,15 @@ pub(super) struct Covers {
     /// When the first active silence ends on the monotonic clock.
     elapses_at: Option<Time>,
     active: Vec<Arc<Silence>>,
-    /// By name, since when each active cover has been active, even if an edit has moved its start.
+    /// By name, since when each active suppression has been active, even if an edit has moved its start.
     opened: BTreeMap<Arc<str>, Wall>,
     /// Sorted by [`End::at`].
     ended: Vec<(End, Arc<Silence>)>,
     last: u64,
 }
 
-pub(super) const fn is_window(cover: &Silence) -> bool {
-    cover.kind.is_window()
+pub(super) const fn is_window(suppression: &Silence) -> bool {
+    suppression.kind.is_window()
 }
 
 /// Whether an end at this time still matters. The plan lists a closed window for this long, so a
@@ -89,15 +89,15 @@ fn is_recent(at: Wall, wall: Wall) -> bool {
     at <= wall && wall < after(at, Silence::AFFECTS_FLAPPING)
 }
 
-/// When a cover became active, given the starts that were `opened` before an edit could move them.
-fn start_of(cover: &Silence, opened: &BTreeMap<Arc<str>, Wall>) -> Wall {
+/// When a suppression became active, given the starts that were `opened` before an edit could move them.
+fn start_of(suppression: &Silence, opened: &BTreeMap<Arc<str>, Wall>) -> Wall {
     opened
-        .get(&cover.id)
-        .map_or(cover.from, |at| cover.from.min(*at))
+        .get(&suppression.id)
+        .map_or(suppression.from, |at| suppression.from.min(*at))
 }
 
-impl Covers {
-    /// Returns whether a cover has ended since the last call.
+impl Suppressions {
+    /// Returns whether a suppression has ended since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
         if self.is_current(quiet, now, wall) {
@@ -114,29 +114,34 @@ impl Covers {
         self.elapses_at = self
             .active
             .iter()
-            .filter_map(|cover| alerts.elapses_at(cover))
+            .filter_map(|suppression| alerts.elapses_at(suppression))
             .min();
-        for cover in &self.active {
-            self.opened
-                .insert(Arc::clone(&cover.id), start_of(cover, &was_opened));
+        for suppression in &self.active {
+            self.opened.insert(
+                Arc::clone(&suppression.id),
+                start_of(suppression, &was_opened),
+            );
         }
 
         let expired = self.newly_expired(wall);
         let cut_short = self.cut_short(was_active, wall);
         let has_ended = !expired.is_empty() || !cut_short.is_empty();
-        for cover in expired {
-            let end = End::new(start_of(&cover, &was_opened), EndTime::Shared(cover.until));
-            self.add_end(end, cover);
+        for suppression in expired {
+            let end = End::new(
+                start_of(&suppression, &was_opened),
+                EndTime::Shared(suppression.until),
+            );
+            self.add_end(end, suppression);
         }
-        for cover in cut_short {
-            let end = End::new(start_of(&cover, &was_opened), EndTime::Local(wall));
-            self.add_end(end, cover);
+        for suppression in cut_short {
+            let end = End::new(start_of(&suppression, &was_opened), EndTime::Local(wall));
+            self.add_end(end, suppression);
         }
         self.ended.sort_by_key(|(end, _)| end.at);
         has_ended
     }
 
-    /// Whether no cover can have begun or ended since the last update.
+    /// Whether no suppression can have begun or ended since the last update.
     fn is_current(&self, quiet: &Arc<Quiet>, now: Time, wall: Wall) -> bool {
         let is_valid = self.valid_from <= wall && self.valid_until.is_none_or(|until| wall < until);
         let has_elapsed = self.elapses_at.is_some_and(|at| at <= now);
@@ -148,62 +153,66 @@ impl Covers {
         self.quiet.silences.values().chain(&self.quiet.windows)
     }
 
-    /// The covers that are active by both the wall clock and the monotonic clock, sorted by name.
+    /// The suppressions that are active by both the wall clock and the monotonic clock, sorted by name.
     fn find_active(&self, alerts: &Alerts, now: Time, wall: Wall) -> Vec<Arc<Silence>> {
         let mut active: Vec<_> = self
             .listed()
-            .filter(|cover| cover.is_active(wall))
-            .filter(|cover| alerts.elapses_at(cover).is_none_or(|at| now < at))
+            .filter(|suppression| suppression.is_active(wall))
+            .filter(|suppression| alerts.elapses_at(suppression).is_none_or(|at| now < at))
             .cloned()
             .collect();
         active.sort_by(|a, b| a.id.cmp(&b.id));
         active
     }
 
-    /// The covers that have recently ended on schedule, and whose ends are not recorded yet.
+    /// The suppressions that have recently ended on schedule, and whose ends are not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
         // A silence that has elapsed on the monotonic clock ends again at the time that other nodes know.
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
             .filter(|(end, _)| end.is_shared)
-            .map(|(_, cover)| (&cover.id, cover.until))
+            .map(|(_, suppression)| (&suppression.id, suppression.until))
             .collect();
 
         self.listed()
-            .filter(|cover| cover.from < cover.until && is_recent(cover.until, wall))
-            .filter(|cover| !recorded.contains(&(&cover.id, cover.until)))
+            .filter(|suppression| {
+                suppression.from < suppression.until && is_recent(suppression.until, wall)
+            })
+            .filter(|suppression| !recorded.contains(&(&suppression.id, suppression.until)))
             .cloned()
             .collect()
     }
 
-    /// Of the covers that were active before this update, those that have ended ahead of their
+    /// Of the suppressions that were active before this update, those that have ended ahead of their
     /// schedule.
-    fn cut_short(&self, mut covers: Vec<Arc<Silence>>, wall: Wall) -> Vec<Arc<Silence>> {
+    fn cut_short(&self, mut suppressions: Vec<Arc<Silence>>, wall: Wall) -> Vec<Arc<Silence>> {
         let listed: BTreeSet<_> = self
             .listed()
-            .map(|cover| (&cover.id, cover.until))
+            .map(|suppression| (&suppression.id, suppression.until))
             .collect();
-        covers.retain(|old| {
+        suppressions.retain(|old| {
             let has_expired = old.until <= wall && listed.contains(&(&old.id, old.until));
             !has_expired && !self.continues(old)
         });
-        covers
+        suppressions
     }
 
-    fn add_end(&mut self, mut end: End, cover: Arc<Silence>) {
+    fn add_end(&mut self, mut end: End, suppression: Arc<Silence>) {
         end.number = self.next_number();
-        end.is_window = is_window(&cover);
-        self.ended.push((end, cover));
+        end.is_window = is_window(&suppression);
+        self.ended.push((end, suppression));
     }
 
-    /// Whether an active cover has the name and the matchers of `old`.
+    /// Whether an active suppression has the name and the matchers of `old`.
     fn continues(&self, old: &Silence) -> bool {
-        let first = self.active.partition_point(|cover| cover.id < old.id);
+        let first = self
+            .active
+            .partition_point(|suppression| suppression.id < old.id);
         let mut named = self.active[first..]
             .iter()
-            .take_while(|cover| cover.id == old.id);
-        named.any(|cover| cover.of == old.of)
+            .take_while(|suppression| suppression.id == old.id);
+        named.any(|suppression| suppression.of == old.of)
     }
 
     pub(super) const fn next_number(&mut self) -> u64 {
@@ -223,7 +232,7 @@ impl Covers {
         &self.active
     }
 
-    /// The covers that have ended later than `since`.
+    /// The suppressions that have ended later than `since`.
     pub(super) fn ended_after(&self, since: Wall) -> &[(End, Arc<Silence>)] {
         &self.ended[self.ended.partition_point(|(end, _)| end.at <= since)..]
     }

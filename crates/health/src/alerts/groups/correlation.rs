@@ -19,7 +19,7 @@ static DOMAIN_FAILURES: LazyLock<[String; 3]> = LazyLock::new(|| {
 
 /// A possible cause of a target's failure.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Tie {
+pub(super) enum CorrelationKey {
     /// The target itself, or a dependency.
     Target(Arc<str>),
     /// The host in the probe's address, if the check has not resolved it.
@@ -34,7 +34,7 @@ pub(super) enum Tie {
     SilentNetworks(Option<Zones>),
 }
 
-impl Tie {
+impl CorrelationKey {
     /// A dependency explains nothing unless it is down, because all targets may depend on one router.
     pub(super) fn may_be_cause(&self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> bool {
         let Self::Target(name) = self else {
@@ -47,13 +47,13 @@ impl Tie {
 }
 
 /// The possible causes of a target's outage or gap. Nodes and jobs have none.
-pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
+pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
     if subject.is_node || subject.is_job {
         return Vec::new();
     }
 
     if subject.is_unchecked && *subject.reason == *SILENT_NETWORK {
-        return vec![Tie::SilentNetworks(subject.zones.clone())];
+        return vec![CorrelationKey::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
         let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
@@ -61,20 +61,26 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
             .detail
             .clone()
             .filter(|detail| !names_target(detail));
-        return vec![Tie::Gap(Arc::clone(&subject.reason), detail)];
+        return vec![CorrelationKey::Gap(Arc::clone(&subject.reason), detail)];
     }
 
-    let mut ties = Vec::with_capacity(subject.depends_on.len() + 3);
-    ties.push(Tie::Target(Arc::clone(&subject.name)));
-    ties.extend(subject.depends_on.iter().cloned().map(Tie::Target));
+    let mut keys = Vec::with_capacity(subject.depends_on.len() + 3);
+    keys.push(CorrelationKey::Target(Arc::clone(&subject.name)));
+    keys.extend(
+        subject
+            .depends_on
+            .iter()
+            .cloned()
+            .map(CorrelationKey::Target),
+    );
 
     if let Some(address) = subject.onset.and_then(|onset| onset.address) {
         let is_public = Scope::of(address) == Scope::Public;
         let zones = subject.zones.clone().filter(|_| !is_public);
-        ties.push(Tie::Subnet(Network::of(address), zones));
+        keys.push(CorrelationKey::Subnet(Network::of(address), zones));
     } else if let Some(host) = subject.host().filter(|_| subject.address.contains(':')) {
         // Without a scheme or a port, the address may be a plugin that checks many hosts.
-        ties.push(Tie::Host(host.into(), subject.zones.clone()));
+        keys.push(CorrelationKey::Host(host.into(), subject.zones.clone()));
     }
 
     if DOMAIN_FAILURES
@@ -82,12 +88,12 @@ pub(super) fn ties(subject: &Subject) -> Vec<Tie> {
         .any(|failure| *failure == *subject.reason)
         && let Some(host) = subject.host()
     {
-        ties.push(Tie::Domain(
+        keys.push(CorrelationKey::Domain(
             domain(host).into(),
             Arc::clone(&subject.reason),
         ));
     }
-    ties
+    keys
 }
 
 /// A name without its first label, unless the rest may be a public suffix such as `org` or `co.uk`.
