@@ -9,6 +9,7 @@ mod matcher;
 mod message;
 mod plan;
 mod quiet;
+mod reason;
 mod subject;
 mod warning;
 
@@ -21,8 +22,9 @@ pub use matcher::{Labels, Matcher, Patterns, alert_name, label_name};
 pub use message::{Act, Answer, End, Item, Message};
 pub use plan::{Plan, Sink, Subscriptions};
 pub use quiet::{Quiet, Quieting, Silence};
+pub use reason::{AlertReason, LostPath};
 pub use subject::{
-    CERTAIN, Incident, NO_UPLINK, PENDING, SILENT_NETWORK, Subject, UNCERTAIN, after, fault_id,
-    is_node, node_as_zone, node_id, node_of_fault, outage, zone_as_node,
+    CERTAIN, Incident, PENDING, Subject, UNCERTAIN, after, fault_id, is_node, node_as_zone,
+    node_id, node_of_fault, outage, zone_as_node,
 };
 pub use warning::{FLAPS, FLAPS_FOR, STEPS, Warning, flaps};

@@ -15,8 +15,8 @@ use super::groups::Groups;
 use super::record::{DeliveryRecord, Ring};
 use super::silences::{Silences, Suppression};
 use super::{
-    Act, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS, Sink, Subject,
-    after, is_node,
+    Act, AlertReason, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS,
+    Sink, Subject, after, is_node,
 };
 use crate::defect::Defect;
 use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTER};
@@ -443,9 +443,10 @@ impl Evaluation<'_> {
             // The verdict is pending. A domain whose renewal is merely unpaid will be up.
             return subject.state == State::Unknown;
         };
-        let is_caused_by_expiry = [Reason::CertExpired, Reason::DomainExpired]
-            .iter()
-            .any(|reason| *subject.reason == reason.description());
+        let is_caused_by_expiry = matches!(
+            subject.typed_reason,
+            AlertReason::Status(Reason::CertExpired | Reason::DomainExpired)
+        );
         if !is_caused_by_expiry {
             return false;
         }

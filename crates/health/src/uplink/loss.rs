@@ -6,14 +6,14 @@
 use std::sync::Arc;
 
 use base::Slot;
-use model::alerting::{NO_UPLINK, SILENT_NETWORK};
+use model::alerting::LostPath;
 
 use super::{PUBLIC, Path, PathId, Uplink, Witness, is_link, is_private};
 
 /// The reason and the detail of a gap.
 #[derive(Debug)]
 pub(crate) struct Loss {
-    pub(crate) reason: &'static str,
+    pub(crate) reason: LostPath,
     pub(crate) detail: Option<Arc<str>>,
 }
 
@@ -29,7 +29,7 @@ impl Uplink {
                 None => self.describe_silence(path),
             };
             return Loss {
-                reason: SILENT_NETWORK,
+                reason: LostPath::Network,
                 detail: Some(detail.into()),
             };
         }
@@ -37,7 +37,7 @@ impl Uplink {
         let uplink = self.outermost().find(|it| it.is_cut());
         let path = if self.is_lost { uplink } else { own.or(uplink) };
         Loss {
-            reason: NO_UPLINK,
+            reason: LostPath::Uplink,
             detail: path.map(|it| self.describe_silence(it).into()),
         }
     }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use base::Time;
-use model::alerting::{NO_UPLINK, SILENT_NETWORK};
+use model::alerting::LostPath;
 use model::{Connection, Server, host_id};
 
 use super::witness::{LOSSES_MAX, Witness};
@@ -160,11 +160,14 @@ impl Uplink {
             let is_silent = is_certain && it.finding == Some(Finding::Silent);
             if is_silent || it.refuses() && path.is_lost() || now < path.hold.0 {
                 let loss = if is_private(path.id) {
-                    SILENT_NETWORK
+                    LostPath::Network
                 } else {
-                    NO_UPLINK
+                    LostPath::Uplink
                 };
-                let error = it.error.clone().unwrap_or_else(|| loss.into());
+                let error = it
+                    .error
+                    .clone()
+                    .unwrap_or_else(|| loss.description().into());
                 avoided.unreachable.insert(server.clone(), error);
             } else {
                 reachable.push(server);

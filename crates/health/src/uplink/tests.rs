@@ -174,7 +174,7 @@ fn all_targets_of_a_silent_network_name_it() {
     assert!(!are_down(&mut uplink, &VPN, &[]));
     for slot in [Slot(0), Slot(1)] {
         let loss = uplink.describe_loss(slot, Some(PRIVATE));
-        assert_eq!(loss.reason, "network unreachable");
+        assert_eq!(loss.reason.description(), "network unreachable");
         assert_eq!(loss.detail.as_deref(), Some("no response from 10.8.0.0/24"));
     }
 }
@@ -185,7 +185,7 @@ fn the_network_of_node_uplink_is_the_uplink_even_if_it_was_lost_before_the_first
     uplink.handle(Time::ZERO, Input::Configured(vec!["10.8.0.1:443".into()]));
     assert!(!are_down(&mut uplink, &VPN, &[]));
     let loss = uplink.describe_loss(Slot(0), Some(PRIVATE));
-    assert_eq!(loss.reason, "no uplink");
+    assert_eq!(loss.reason.description(), "no uplink");
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use base::Duration;
-use model::alerting::{NO_UPLINK, SILENT_NETWORK};
-use model::{InconclusiveReason, Reason};
+use model::InconclusiveReason;
+use model::alerting::{AlertReason, LostPath};
 
 /// The maximum number of characters in a cause's detail.
 const DETAIL_MAX: usize = 200;
@@ -15,8 +15,8 @@ pub(crate) const NO_PEER: &str = "no other node responds";
 /// Why a target cannot be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Cause {
-    /// A short description, which is the same for all targets with this cause.
-    pub(crate) reason: Arc<str>,
+    /// The part that is the same for all targets with this cause.
+    pub(crate) reason: AlertReason,
     pub(crate) detail: Option<Arc<str>>,
     /// How long the target has already been without a result. The gap becomes an incident that much sooner.
     pub(crate) delay: Duration,
@@ -26,25 +26,25 @@ impl Cause {
     /// The cause of an inconclusive check.
     pub(crate) fn of(inconclusive: InconclusiveReason, detail: Option<Arc<str>>) -> Self {
         let reason = match (inconclusive, &detail) {
-            (InconclusiveReason::NothingAnswers, None) => NO_UPLINK,
-            (InconclusiveReason::NothingAnswers, Some(_)) => "node unreachable",
-            _ => inconclusive.description(),
+            (InconclusiveReason::NothingAnswers, None) => AlertReason::LostPath(LostPath::Uplink),
+            (InconclusiveReason::NothingAnswers, Some(_)) => AlertReason::NodeUnreachable,
+            _ => AlertReason::from(inconclusive),
         };
         let detail = detail.map(|text| String::from_iter(text.chars().take(DETAIL_MAX)).into());
         Self::new(reason, detail)
     }
 
-    pub(crate) fn new(reason: &str, detail: Option<Arc<str>>) -> Self {
+    pub(crate) const fn new(reason: AlertReason, detail: Option<Arc<str>>) -> Self {
         Self {
-            reason: reason.into(),
+            reason,
             detail,
             delay: Duration::ZERO,
         }
     }
 
     /// None of the target's zones has a live node.
-    pub(crate) fn no_live_node(detail: Option<Arc<str>>) -> Self {
-        Self::new(&Reason::NoLiveNode.description(), detail)
+    pub(crate) const fn no_live_node(detail: Option<Arc<str>>) -> Self {
+        Self::new(AlertReason::NO_LIVE_NODE, detail)
     }
 
     /// The target's owner is alive, but its results do not arrive.
@@ -54,25 +54,25 @@ impl Cause {
     }
 
     /// The target can be checked again, but has no result yet.
-    pub(crate) fn no_result() -> Self {
-        Self::new(&Reason::Unchecked.description(), None)
+    pub(crate) const fn no_result() -> Self {
+        Self::new(AlertReason::NO_RESULT, None)
     }
 
     /// Whether a lost path is the cause: the whole uplink, or the way to one network.
-    pub(crate) fn is_no_uplink(&self) -> bool {
-        [NO_UPLINK, SILENT_NETWORK].contains(&&*self.reason)
+    pub(crate) const fn is_no_uplink(&self) -> bool {
+        self.reason.is_lost_path()
     }
 
     /// The reason under which gaps are timed together. A lost network may turn out to be a lost uplink.
-    pub(crate) fn class(&self) -> Arc<str> {
-        if *self.reason == *SILENT_NETWORK {
-            NO_UPLINK.into()
+    pub(crate) fn class(&self) -> AlertReason {
+        if self.reason.is_lost_path() {
+            AlertReason::LostPath(LostPath::Uplink)
         } else {
-            Arc::clone(&self.reason)
+            self.reason.clone()
         }
     }
 
     pub(crate) fn is_no_live_node(&self) -> bool {
-        *self.reason == Reason::NoLiveNode.description()
+        self.reason == AlertReason::NO_LIVE_NODE
     }
 }

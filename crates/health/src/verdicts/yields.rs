@@ -178,7 +178,7 @@ fn registry_retry(now: Time, slot: Slot) -> Time {
 /// `cause.delay` is the time since results stopped, so it is omitted if this node has never had a result.
 fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
     let mut w = Writer::new();
-    w.bytes(cause.reason.as_bytes());
+    w.bytes(cause.reason.description().as_bytes());
     w.bytes(cause.detail.as_deref().unwrap_or_default().as_bytes());
     if had_results {
         w.number(cause.delay.as_secs());
@@ -189,7 +189,7 @@ fn encode(cause: &Cause, had_results: bool) -> Vec<u8> {
 /// Decodes the cause of a yield, and its delay if [`encode`] has included one.
 fn decode(bytes: &[u8]) -> Option<(Cause, Option<Duration>)> {
     let mut r = Reader::new(bytes);
-    let reason = r.text().ok()?;
+    let reason = model::alerting::AlertReason::of_stored_gap(r.text().ok()?);
     let detail = r.text().ok().filter(|text| !text.is_empty());
     let seconds = r
         .number()

@@ -10,6 +10,7 @@ use base::{Duration, Wall};
 use super::course::RecentOutages;
 use super::flapping::{Flapping, LASTING};
 use super::kind::{Fault, Kind};
+use super::reason::AlertReason;
 use super::warning::{FLAPS_FOR, Warning, flaps};
 use crate::definition::{Definition, Locations, ProbeKinds, Zones};
 use crate::detail::Detail;
@@ -60,8 +61,10 @@ pub struct Subject {
     pub state: State,
     /// When the subject entered `state`.
     pub since: Wall,
-    /// The description of the failure; empty while the subject is up.
+    /// The description of `typed_reason`, which messages show; empty while the subject is up.
     pub reason: Arc<str>,
+    /// Why the subject fails, for the rules that depend on it.
+    pub typed_reason: AlertReason,
     /// Values that explain the failure.
     pub detail: Option<Arc<str>>,
     /// The target's latency and its `warn.latency`, while the target is too slow.
@@ -128,10 +131,6 @@ pub const PENDING: u8 = 0;
 pub const UNCERTAIN: u8 = 1;
 /// The level of a confirmed outage.
 pub const CERTAIN: u8 = 2;
-/// The [`Subject::reason`] of a target that cannot be checked because this node has lost its uplink.
-pub const NO_UPLINK: &str = "no uplink";
-/// The reason if the internet responds, but no host of the target's network does.
-pub const SILENT_NETWORK: &str = "network unreachable";
 
 impl Subject {
     /// Whether the target's host did not respond at all.
@@ -215,6 +214,7 @@ impl Subject {
                 Reason::None => "".into(),
                 reason => reason.description().into(),
             },
+            typed_reason: AlertReason::Status(status.reason),
             detail: status.detail.as_ref().map(crate::Private::for_sink),
             slow: warnings.iter().find_map(|warning| match *warning {
                 Warning::Slow(_, took, most) => Some((took, most)),
@@ -276,8 +276,10 @@ impl Subject {
     /// depend on `zones`, so that a sink gets one alert for a lost zone or node instead of one per target.
     pub fn unchecked(
         self,
-        (began, floor): (Wall, Wall),
-        (reason, detail): (Arc<str>, Option<Arc<str>>),
+        began: Wall,
+        floor: Wall,
+        reason: AlertReason,
+        detail: Option<Arc<str>>,
         zones: &[Arc<str>],
     ) -> Self {
         let outage = Incident {
@@ -295,7 +297,8 @@ impl Subject {
             is_overall: false,
             state: State::Unknown,
             since: outage.began,
-            reason,
+            reason: reason.description().into(),
+            typed_reason: reason,
             detail,
             depends_on: self.depends_on.into_iter().chain(zones).collect(),
             incidents: [outage].into_iter().chain(self.incidents).collect(),
@@ -314,6 +317,7 @@ impl Subject {
             state: State::Down,
             since: began,
             reason: reason.description().into(),
+            typed_reason: AlertReason::Status(reason),
             incidents: [outage].into_iter().chain(self.incidents).collect(),
             ..self
         }
@@ -345,8 +349,8 @@ impl Subject {
     }
 
     /// Whether the target cannot be checked because this node has lost the path to it.
-    pub fn lacks_uplink(&self) -> bool {
-        self.is_unchecked && [NO_UPLINK, SILENT_NETWORK].contains(&&*self.reason)
+    pub const fn lacks_uplink(&self) -> bool {
+        self.is_unchecked && self.typed_reason.is_lost_path()
     }
 
     /// What messages call the targets that this subject depends on, without nodes and zones.
@@ -369,6 +373,7 @@ impl Subject {
             floor: Wall(i64::MIN),
         };
         let zone = name.strip_prefix(ZONE);
+        let reason: Arc<str> = why.into();
         Self {
             name: zone.unwrap_or(name).into(),
             title: None,
@@ -389,7 +394,8 @@ impl Subject {
             address: "".into(),
             state: State::Down,
             since,
-            reason: why.into(),
+            reason: Arc::clone(&reason),
+            typed_reason: AlertReason::Other(reason),
             detail: None,
             slow: None,
             asset_name: None,

@@ -1,21 +1,18 @@
 //! What two failing targets must share to have one cause.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use model::{Network, Reason, Scope, Zones};
 
-use crate::alerts::{Kind, SILENT_NETWORK, Subject};
+use crate::alerts::{AlertReason, Kind, LostPath, Subject};
 
-/// The descriptions of the failures that can affect all names of a domain, wherever they are served.
-static DOMAIN_FAILURES: LazyLock<[String; 3]> = LazyLock::new(|| {
-    [
-        Reason::NameNotFound,
-        Reason::NameServer,
-        Reason::CertExpired,
-    ]
-    .map(Reason::description)
-});
+/// The failures that can affect all names of a domain, wherever they are served.
+const DOMAIN_FAILURES: [Reason; 3] = [
+    Reason::NameNotFound,
+    Reason::NameServer,
+    Reason::CertExpired,
+];
 
 /// A possible cause of a target's failure.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,9 +24,9 @@ pub(super) enum CorrelationKey {
     /// Two sites may use the same private addresses, so a private subnet includes the target's `from`.
     Subnet(Network, Option<Zones>),
     /// A domain, and one of the [`DOMAIN_FAILURES`].
-    Domain(Box<str>, Arc<str>),
+    Domain(Box<str>, Reason),
     /// The reason of a gap, and its detail unless that is about the target's own host.
-    Gap(Arc<str>, Option<Arc<str>>),
+    Gap(AlertReason, Option<Arc<str>>),
     /// The silent networks of one site. Those behind one lost VPN each have their own detail.
     SilentNetworks(Option<Zones>),
 }
@@ -52,7 +49,7 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         return Vec::new();
     }
 
-    if subject.is_unchecked && *subject.reason == *SILENT_NETWORK {
+    if subject.is_unchecked && subject.typed_reason == AlertReason::LostPath(LostPath::Network) {
         return vec![CorrelationKey::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
@@ -61,7 +58,7 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
             .detail
             .clone()
             .filter(|detail| !names_target(detail));
-        return vec![CorrelationKey::Gap(Arc::clone(&subject.reason), detail)];
+        return vec![CorrelationKey::Gap(subject.typed_reason.clone(), detail)];
     }
 
     let mut keys = Vec::with_capacity(subject.depends_on.len() + 3);
@@ -83,15 +80,11 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         keys.push(CorrelationKey::Host(host.into(), subject.zones.clone()));
     }
 
-    if DOMAIN_FAILURES
-        .iter()
-        .any(|failure| *failure == *subject.reason)
+    if let AlertReason::Status(failure) = subject.typed_reason
+        && DOMAIN_FAILURES.contains(&failure)
         && let Some(host) = subject.host()
     {
-        keys.push(CorrelationKey::Domain(
-            domain(host).into(),
-            Arc::clone(&subject.reason),
-        ));
+        keys.push(CorrelationKey::Domain(domain(host).into(), failure));
     }
     keys
 }

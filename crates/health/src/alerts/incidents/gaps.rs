@@ -5,14 +5,15 @@
 //! disconnected node must not overwrite the status of a target that others can check. Each node stores one
 //! start time per cause of gaps, so that a restart does not postpone the incidents.
 
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use base::wire::{Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
-use model::{Definition, ProbeSpec, Reason};
+use model::{Definition, ProbeSpec};
 
-use crate::alerts::after;
+use crate::alerts::{AlertReason, after};
 use crate::timing::{DOMAIN_GAP_GRACE, GAP_GRACE, JOB_GAP_GRACE, NEWS_MAX, PEER_TIMEOUT, STARTUP};
 use crate::verdicts::{Cause, NO_PEER};
 
@@ -32,7 +33,7 @@ struct Gap {
     since: Wall,
     /// From this time on, the gap becomes an incident as soon as another gap with the same reason does.
     joins_at: Time,
-    reason: Arc<str>,
+    reason: AlertReason,
     /// When the gap becomes an incident; `None` once it has.
     due: Option<Time>,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
@@ -130,8 +131,9 @@ impl Waits {
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
     timers: BTreeSet<(Time, Slot)>,
-    groups: BTreeMap<Arc<str>, Group>,
-    /// The summaries of the gaps that were open before the restart, by reason.
+    groups: BTreeMap<AlertReason, Group>,
+    /// The summaries of the gaps that were open before the restart, by the description of their
+    /// reason, which is their key in the store.
     inherited: BTreeMap<Arc<str>, Inherited>,
     stored: Vec<u8>,
 }
@@ -175,8 +177,7 @@ impl Gaps {
             self.timers.insert((sooner, slot));
         }
 
-        let has_returned =
-            !cause.is_no_live_node() && *gap.reason == Reason::NoLiveNode.description();
+        let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
         gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
         gap.due.is_none().then_some(gap.since)
     }
@@ -185,7 +186,7 @@ impl Gaps {
     /// unless the gap continues one from before the restart.
     fn join_group(
         &mut self,
-        reason: &Arc<str>,
+        reason: &AlertReason,
         wall: Wall,
         floor: Wall,
         definition: &Definition,
@@ -195,12 +196,12 @@ impl Gaps {
         let max_age = waits.full.max(waits.least) + NEWS_MAX;
         let continued = self
             .inherited
-            .get(reason)
+            .get(&*reason.description())
             .map(|inherited| &inherited.group)
             .filter(|old| old.has_incident || after(old.since, max_age) > wall);
         let since = continued.map_or(wall, |old| old.since.max(floor).min(wall));
 
-        let group = self.groups.entry(Arc::clone(reason)).or_default();
+        let group = self.groups.entry(reason.clone()).or_default();
         group.count += 1;
         group.since = group.since.max(since);
         group.found_within = group.found_within.max(definition.interval + waits.grace);
@@ -268,14 +269,16 @@ impl Gaps {
             .collect();
 
         // What this process knows replaces what it has inherited under the same key.
-        let mut groups: BTreeMap<&Arc<str>, &Group> = BTreeMap::new();
-        groups.extend(
-            self.inherited
-                .iter()
-                .map(|(key, inherited)| (key, &inherited.group)),
-        );
-        groups.extend(&self.groups);
-        groups.extend(facts.iter().map(|(key, group)| (key, group)));
+        let mut groups: BTreeMap<Cow<'_, str>, &Group> = BTreeMap::new();
+        for (key, inherited) in &self.inherited {
+            groups.insert(Cow::Borrowed(key), &inherited.group);
+        }
+        for (reason, group) in &self.groups {
+            groups.insert(reason.description(), group);
+        }
+        for (key, group) in &facts {
+            groups.insert(Cow::Borrowed(key), group);
+        }
 
         let mut writer = Writer::new();
         for (key, group) in groups {
@@ -312,7 +315,7 @@ impl Gaps {
         group.count -= 1;
         if group.count == 0 {
             self.groups.remove(&gap.reason);
-            self.inherited.remove(&gap.reason);
+            self.inherited.remove(&*gap.reason.description());
         }
     }
 
@@ -321,7 +324,7 @@ impl Gaps {
     pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
         let reasons: BTreeSet<_> = expired
-            .map(|(_, slot)| Arc::clone(&self.open[slot].reason))
+            .map(|(_, slot)| self.open[slot].reason.clone())
             .collect();
         if reasons.is_empty() {
             return Vec::new();

@@ -284,8 +284,7 @@ impl Incidents {
                 self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
             }
             Condition::AwaitingResult => {
-                let why = (cause.reason, cause.detail);
-                subject.unchecked((cx.wall(), gap_floor(&row)), why, &[])
+                subject.unchecked(cx.wall(), gap_floor(&row), cause.reason, cause.detail, &[])
             }
         };
 
@@ -351,10 +350,11 @@ impl Incidents {
         subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
 
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
-        let why = (cause.reason, cause.detail);
         subject.unchecked(
-            (since, gap_floor(row)),
-            why,
+            since,
+            gap_floor(row),
+            cause.reason,
+            cause.detail,
             lost_zones.map_or(&[], |zones| zones),
         )
     }

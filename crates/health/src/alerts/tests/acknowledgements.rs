@@ -214,8 +214,10 @@ fn an_acknowledged_zone_does_not_cancel_the_page_of_a_sink_that_ignores_zones() 
     harness.observe("zone/eu", State::Down);
     harness.set_state_with("web", State::Up, |it| {
         *it = it.clone().unchecked(
-            (it.since, Wall(0)),
-            ("no live node".into(), None),
+            it.since,
+            Wall(0),
+            AlertReason::NO_LIVE_NODE,
+            None,
             &["eu".into()],
         );
     });
@@ -230,8 +232,10 @@ fn an_acknowledged_zone_suppresses_the_gaps_that_its_loss_causes_later() {
     harness.acknowledge(&named("eu"));
     harness.set_state_with("web", State::Up, |it| {
         *it = it.clone().unchecked(
-            (it.since, Wall(0)),
-            ("no live node".into(), None),
+            it.since,
+            Wall(0),
+            AlertReason::NO_LIVE_NODE,
+            None,
             &["eu".into()],
         );
     });

@@ -45,7 +45,7 @@ fn targets_without_an_ip_address_share_a_key_only_for_one_host_or_one_failing_do
         for (name, address) in ["first", "second"].into_iter().zip(addresses) {
             harness.set_state_with(name, State::Down, |it| {
                 it.address = address.into();
-                it.reason = reason.description().into();
+                it.typed_reason = AlertReason::Status(reason);
                 it.onset = Some(onset);
             });
             harness.run_minutes(1);

@@ -280,8 +280,10 @@ fn an_outage_after_an_acknowledged_gap_rings_except_at_alertmanager() {
         harness.run_minutes(1);
         let began = harness.wall();
         let gap = subject_of(&status, began).unchecked(
-            (began, status.since),
-            (NO_UPLINK.into(), None),
+            began,
+            status.since,
+            LostPath::Uplink.into(),
+            None,
             &[],
         );
         harness.seconds(45);
@@ -329,7 +331,7 @@ fn silent_networks_and_private_subnets_of_two_sites_are_unrelated() {
             for (name, site) in [("first", "home"), ("later", site)] {
                 harness.set_state_with(name, State::Down, |subject| {
                     subject.is_unchecked = is_gap;
-                    subject.reason = SILENT_NETWORK.into();
+                    subject.typed_reason = LostPath::Network.into();
                     subject.zones = Some([site.into()].into());
                     subject.onset = Some(Onset {
                         passed_at: Wall(0),
@@ -396,7 +398,7 @@ fn a_gap_that_joins_an_acknowledged_key_leaves_an_older_release_another_key() {
             began,
             ProbeKinds::default(),
         );
-        let mut gap = subject.unchecked((began, status.since), (NO_UPLINK.into(), None), &[]);
+        let mut gap = subject.unchecked(began, status.since, LostPath::Uplink.into(), None, &[]);
         gap.onset = Some(Onset {
             passed_at: status.since,
             failed_at: began,

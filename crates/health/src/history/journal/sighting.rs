@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
-use model::Reason;
+use model::alerting::AlertReason;
 use model::alerting::Subject;
 
 use super::{Acknowledgement, Ending, Incident, IncidentKind, Notification, Observation};
@@ -61,9 +61,7 @@ impl Cause {
     pub(crate) fn of(subject: &Subject) -> Self {
         match &subject.detail {
             // This detail repeats the reason, and only adds the zones.
-            Some(detail) if *subject.reason == *Reason::NoLiveNode.description() => {
-                Self::new(detail)
-            }
+            Some(detail) if subject.typed_reason == AlertReason::NO_LIVE_NODE => Self::new(detail),
             detail => Self {
                 detail: detail.clone(),
                 ..Self::new(&subject.reason)
