@@ -179,12 +179,12 @@ pub(crate) struct Alerts {
     pub(crate) needs_zones: bool,
     /// After a stall or a reconnection, no message starts before this time, so that the writes of peers can
     /// arrive first.
-    hold_until: Time,
+    catch_up_until: Time,
     /// An input has arrived since the last search for due alerts began.
     is_dirty: bool,
     evaluated_at: Time,
     /// When the next search for due alerts is needed even if no input arrives.
-    wake: Option<Time>,
+    evaluation_due: Option<Time>,
     /// The maximum number of targets and nodes that one turn searches for due alerts, per sink. If more
     /// remain, the search continues at the time `next_slice`.
     slice: usize,
@@ -192,9 +192,9 @@ pub(crate) struct Alerts {
     /// When `dispatch` must next run, to send the queued messages or to time out those in flight.
     next_dispatch: Option<Time>,
     /// When this node last saw a target whose checks were failing but that was not marked as down yet.
-    failing: Option<Time>,
+    failing_seen_at: Option<Time>,
     /// The last number that was given to a store write or a message.
-    last: u64,
+    last_number: u64,
     status: Arc<AlertStatus>,
     outputs: VecDeque<Output>,
     defect: Option<Defect>,
@@ -239,7 +239,7 @@ impl Alerts {
     }
 
     /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for it.
-    pub(crate) fn knows(&self, id: &str) -> bool {
+    pub(crate) fn is_tracked(&self, id: &str) -> bool {
         let mut deliveries = self.deliveries.values();
         self.subjects.contains_key(id)
             || deliveries.any(|delivery| delivery.records.contains_key(id))
@@ -251,11 +251,11 @@ impl Alerts {
     }
 
     pub(crate) fn has_outage(&self, id: &str) -> bool {
-        self.known_outage(id).is_some()
+        self.known_outage_start(id).is_some()
     }
 
     /// When the outage of the target or node `id` began, if this process knows of one.
-    pub(crate) fn known_outage(&self, id: &str) -> Option<Wall> {
+    pub(crate) fn known_outage_start(&self, id: &str) -> Option<Wall> {
         Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
     }
 
@@ -274,7 +274,7 @@ impl Alerts {
     }
 
     /// Whether the target or node `id` has an outage, or a sink may have been notified of one.
-    pub(crate) fn is_out(&self, id: &str) -> bool {
+    pub(crate) fn has_outage_or_record(&self, id: &str) -> bool {
         let mut records = self
             .deliveries
             .values()
@@ -298,7 +298,7 @@ impl Alerts {
     }
 
     /// The start time of the latest outage of `id` that any sink may have been notified of.
-    pub(crate) fn outage_began(&self, id: &str) -> Option<Wall> {
+    pub(crate) fn notified_outage_start(&self, id: &str) -> Option<Wall> {
         let records = self
             .deliveries
             .values()
@@ -355,7 +355,7 @@ impl Alerts {
     pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
         self.is_dirty = true;
         match input {
-            Input::Plan(plan) => self.plan(&plan, wall),
+            Input::Plan(plan) => self.apply_plan(&plan, wall),
             Input::Members(members) => {
                 if self.members.is_none() {
                     self.backlog_until = now + STARTUP;
@@ -363,10 +363,10 @@ impl Alerts {
                 self.members = Some(members);
                 self.order_senders(wall);
             }
-            Input::Subject(id, subject) => self.subject(now, wall, id, subject),
+            Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
-            Input::Stored(key, entries) => self.stored(now, wall, key, &entries),
-            Input::Safe(write) => self.safe(now, write),
+            Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
+            Input::Safe(write) => self.confirm_write(now, write),
             Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
             Input::Avoid(servers) => self.avoid(servers),
             Input::Restored => self.mark_restored(),
@@ -375,13 +375,13 @@ impl Alerts {
                 self.withdraw(wall);
             }
             Input::StoodStill => {
-                self.hold_until = now + CATCH_UP;
+                self.catch_up_until = now + CATCH_UP;
                 self.withdraw(wall);
             }
-            // Each reconnection pauses sending until `hold_until`. Ignore a reconnection during or just after
+            // Each reconnection pauses sending until `catch_up_until`. Ignore a reconnection during or just after
             // a pause, so that a peer that keeps reconnecting cannot block all alerts.
-            Input::Reconnected if now < self.hold_until + SPREAD / 2 => {}
-            Input::Reconnected => self.hold_until = now + SPREAD,
+            Input::Reconnected if now < self.catch_up_until + SPREAD / 2 => {}
+            Input::Reconnected => self.catch_up_until = now + SPREAD,
         }
     }
 
@@ -390,7 +390,7 @@ impl Alerts {
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
         self.stable_at.retain(|_, until| *until > now);
         if let Some(until) = self.stable_at.values().min() {
-            self.wake(*until);
+            self.evaluate_at(*until);
         }
 
         let mut next_expiry: Option<Wall> = None;
@@ -417,7 +417,7 @@ impl Alerts {
         }
 
         if let Some(at) = next_expiry {
-            self.wake_at(now, wall, at);
+            self.evaluate_at_wall(now, wall, at);
         }
     }
 
@@ -466,17 +466,17 @@ impl Alerts {
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
         let failures = &delivery.failures;
         let requested_pause = delivery
-            .postponed
+            .requested_pause
             .as_ref()
             .map(|(_, failure)| failure)
             .filter(|failure| !failure.is_partial);
         let failure = requested_pause
             .or(failures.get(sender::THROTTLED))
-            .or(failures.of_all(&delivery.order))
+            .or(failures.shared_by_all(&delivery.senders))
             .or(failures.get(sender::FAILING))
             .or(delivery.unserved.as_ref());
 
-        let may_have_backlog = delivery.settled_at.max(self.backlog_until) > self.evaluated_at;
+        let may_have_backlog = delivery.backlog_until.max(self.backlog_until) > self.evaluated_at;
         let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
             self.avoided.error(sink).is_some()
                 || delivery.avoided_since.is_some()
@@ -485,7 +485,7 @@ impl Alerts {
 
         Standing {
             name: Arc::clone(name),
-            sender: failures.sender(&delivery.order).cloned(),
+            sender: failures.sender(&delivery.senders).cloned(),
             failure: failure.cloned(),
             rejected: failures.get(sender::REJECTED).cloned(),
             is_avoided,
@@ -513,19 +513,19 @@ impl Alerts {
         let wanted = if self.is_dirty {
             Time::ZERO
         } else {
-            self.wake?
+            self.evaluation_due?
         };
-        Some(wanted.max(self.evaluated_at + self.pause()))
+        Some(wanted.max(self.evaluated_at + self.evaluation_interval()))
     }
 
     /// The least time between two searches for due alerts. Each search visits every tracked target and node.
-    fn pause(&self) -> Duration {
+    fn evaluation_interval(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
         EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
     }
 
     /// Applies the sinks and maintenance windows of a config.
-    fn plan(&mut self, plan: &Plan, wall: Wall) {
+    fn apply_plan(&mut self, plan: &Plan, wall: Wall) {
         for delivery in self.deliveries.values_mut() {
             // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
             // must keep matching the store. Reset only the sink's config and the pending work.
@@ -546,7 +546,7 @@ impl Alerts {
             delivery.sink = Some(Arc::new(sink.clone()));
             if plan.is_new {
                 delivery.retries = Retries::default();
-                delivery.postponed = None;
+                delivery.requested_pause = None;
             }
         }
 
@@ -572,12 +572,12 @@ impl Alerts {
     fn order_senders(&mut self, wall: Wall) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
-            delivery.order = self.order(name, |able| able.knows(name));
+            delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
             if delivery.is_elsewhere {
-                delivery.order.retain(|node| *node != self.me);
+                delivery.senders.retain(|node| *node != self.me);
             }
 
-            if delivery.is_elsewhere && delivery.order.is_empty() {
+            if delivery.is_elsewhere && delivery.senders.is_empty() {
                 delivery.unserved.get_or_insert_with(|| Failure {
                     at: wall,
                     since: wall,
@@ -593,7 +593,7 @@ impl Alerts {
     }
 
     /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of the string `of`.
-    fn order(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
+    fn rank_nodes(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
         };
@@ -606,7 +606,7 @@ impl Alerts {
     pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
         self.deliveries
             .values()
-            .flat_map(|delivery| delivery.order.iter().take(3))
+            .flat_map(|delivery| delivery.senders.iter().take(3))
     }
 
     /// The names of all sinks in the config.
@@ -619,7 +619,13 @@ impl Alerts {
     }
 
     /// Applies the current state of a target or node; see [`Input::Subject`].
-    fn subject(&mut self, now: Time, wall: Wall, id: Arc<str>, subject: Option<Arc<Subject>>) {
+    fn apply_subject(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        id: Arc<str>,
+        subject: Option<Arc<Subject>>,
+    ) {
         let before = self.subjects.get(&id).cloned();
         let subject = match (subject, &before) {
             // Other targets may join a recovered target's group until its recovery is sent.
@@ -665,7 +671,7 @@ impl Alerts {
             }
             delivery.invalidate(id);
             if delivery.records(id).iter().all(has_incident) {
-                delivery.awaited.remove(id);
+                delivery.awaited_incidents.remove(id);
             }
         }
     }
@@ -705,10 +711,10 @@ impl Alerts {
     }
 
     /// Applies the current values of a store key; see [`Input::Stored`].
-    fn stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
+    fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
         let newest = entries.last();
         match key {
-            Key::Delivery(sink, id) => self.stored_records(now, wall, sink, id, entries),
+            Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
             Key::OpenGroup(sink, group) => {
                 let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
                 match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
@@ -721,7 +727,7 @@ impl Alerts {
                 let delivery = self.deliveries.entry(sink).or_default();
                 delivery.failures.set(&node, failure, now);
             }
-            Key::Silence(id) => self.stored_silence(now, id, entries),
+            Key::Silence(id) => self.apply_silence(now, id, entries),
             Key::Warnings(_)
             | Key::Heartbeat(_)
             | Key::Container(_)
@@ -734,7 +740,7 @@ impl Alerts {
     }
 
     /// Replaces a sink's delivery records about the target or node `id` with the stored ones.
-    fn stored_records(
+    fn apply_records(
         &mut self,
         now: Time,
         wall: Wall,
@@ -746,7 +752,7 @@ impl Alerts {
         let delivery = self.deliveries.entry(sink).or_default();
         delivery.invalidate(&id);
         if records.is_empty() {
-            delivery.awaited.remove(&id);
+            delivery.awaited_incidents.remove(&id);
             delivery.records.remove(&id);
             return;
         }
@@ -769,14 +775,16 @@ impl Alerts {
         if let Some(early) = early {
             let age = Duration::from_millis(wall.0.abs_diff(early.at.0));
             let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
-            delivery.awaited.insert(Arc::clone(&id), now + wait);
+            delivery
+                .awaited_incidents
+                .insert(Arc::clone(&id), now + wait);
         }
 
         delivery.records.insert(id, records);
     }
 
     /// Adds, replaces or removes a silence. Of concurrent values, the one that was updated last wins.
-    fn stored_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
+    fn apply_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
         let latest = entries
             .iter()
             .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
@@ -794,15 +802,15 @@ impl Alerts {
         for delivery in self.deliveries.values_mut() {
             delivery.queue.clear();
             if let Some(due) = &mut delivery.evaluation {
-                due.are_silences_old = true;
+                due.have_silences_changed = true;
             }
         }
         self.dispatch_at(now + SLICE_EVERY);
     }
 
     /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
-    /// The callback `fails` returns whether any target is failing but has no verdict yet.
-    pub(crate) fn turn(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
+    /// The callback `is_any_failing` returns whether any target is failing but has no verdict yet.
+    pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
         if self.deadline().is_none_or(|due| due > now) {
             return;
         }
@@ -818,13 +826,13 @@ impl Alerts {
             self.is_dirty = true;
         }
         if self.next_slice.is_some_and(|at| at <= now) {
-            self.continue_search(now, wall, fails);
+            self.continue_search(now, wall, is_any_failing);
         }
         if self.silences.has_backlog() {
             self.dispatch_at(now + SLICE_EVERY);
         }
 
-        self.each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
+        self.for_each_sink(|this, sink, delivery| this.dispatch(sink, delivery, now, wall));
         self.publish_status();
     }
 
@@ -832,26 +840,26 @@ impl Alerts {
     fn begin_search(&mut self, now: Time, wall: Wall) {
         self.evaluated_at = now;
         self.is_dirty = false;
-        self.wake = None;
+        self.evaluation_due = None;
 
         self.expire_flapping(now, wall);
         self.forget_old_silences(now, wall);
         self.review_acknowledgements(now, wall);
         self.refresh_silences(now, wall);
 
-        self.each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
+        self.for_each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
         self.next_slice = Some(now);
         if let Some(next) = self.quiet.next(wall) {
-            self.wake_at(now, wall, next);
+            self.evaluate_at_wall(now, wall, next);
         }
     }
 
     /// Runs one slice of each sink's evaluation.
-    fn continue_search(&mut self, now: Time, wall: Wall, fails: &dyn Fn() -> bool) {
+    fn continue_search(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
         // Each evaluation that remains unfinished sets `next_slice` again.
         self.next_slice = None;
-        self.each_sink(|this, sink, delivery| {
-            this.continue_evaluation(sink, delivery, now, wall, fails)
+        self.for_each_sink(|this, sink, delivery| {
+            this.continue_evaluation(sink, delivery, now, wall, is_any_failing)
         });
 
         if self.next_slice.is_none() {
@@ -867,7 +875,7 @@ impl Alerts {
     }
 
     /// Calls `visit` for each sink that this node can send to. `self.deliveries` is empty during the calls.
-    fn each_sink(&mut self, mut visit: impl FnMut(&mut Self, &Sink, &mut Delivery)) {
+    fn for_each_sink(&mut self, mut visit: impl FnMut(&mut Self, &Sink, &mut Delivery)) {
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for delivery in deliveries.values_mut() {
             if let Some(sink) = delivery.sink.clone() {
@@ -883,23 +891,25 @@ impl Alerts {
         self.next_dispatch = Some(self.next_dispatch.map_or(at, |next| next.min(at)));
     }
 
-    fn wake(&mut self, at: Time) {
-        self.wake = Some(self.wake.map_or(at, |wake| wake.min(at)));
+    fn evaluate_at(&mut self, at: Time) {
+        self.evaluation_due = Some(self.evaluation_due.map_or(at, |due| due.min(at)));
     }
 
-    fn wake_at(&mut self, now: Time, wall: Wall, at: Wall) {
+    fn evaluate_at_wall(&mut self, now: Time, wall: Wall, at: Wall) {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
         // Wake after at most 15 s, because the wall clock may be corrected during a long wait.
-        self.wake(now + Duration::from_millis(millis.clamp(10, 15_000)));
+        self.evaluate_at(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
 
     /// Notes that a write is durable. If a message has waited only for that write, it can be sent.
-    fn safe(&mut self, now: Time, write: u64) {
+    fn confirm_write(&mut self, now: Time, write: u64) {
         let is_message_ready = self
             .deliveries
             .values_mut()
             .flat_map(|delivery| &mut delivery.attempts)
-            .any(|attempt| attempt.waits.remove(&write) && attempt.waits.is_empty());
+            .any(|attempt| {
+                attempt.unconfirmed_writes.remove(&write) && attempt.unconfirmed_writes.is_empty()
+            });
         if is_message_ready {
             self.dispatch_at(now);
         }

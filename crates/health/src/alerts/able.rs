@@ -22,7 +22,7 @@ pub(crate) struct Able {
     sinks: BTreeSet<u64>,
     /// The node's release can alert on gaps (times in which no node can check a target). An older release
     /// would see the delivery record of a gap, find no outage, and send a false recovery.
-    pub(crate) knows_gaps: bool,
+    pub(crate) supports_gaps: bool,
 }
 
 impl Able {
@@ -31,12 +31,12 @@ impl Able {
         Self {
             incarnation,
             sinks,
-            knows_gaps: true,
+            supports_gaps: true,
         }
     }
 
     /// Whether the node's running process, whose incarnation number is `incarnation`, wrote this entry.
-    pub(crate) const fn is_of(&self, incarnation: u64) -> bool {
+    pub(crate) const fn is_from_process(&self, incarnation: u64) -> bool {
         self.incarnation <= incarnation && incarnation - self.incarnation < INCARNATIONS_PER_BOOT
     }
 
@@ -45,10 +45,10 @@ impl Able {
     pub(crate) fn is_current(&self, wanted: &Self) -> bool {
         let is_fresh = self.incarnation <= wanted.incarnation
             && wanted.incarnation - self.incarnation < INCARNATIONS_PER_BOOT / 2;
-        is_fresh && self.sinks == wanted.sinks && self.knows_gaps
+        is_fresh && self.sinks == wanted.sinks && self.supports_gaps
     }
 
-    pub(crate) fn knows(&self, sink: &str) -> bool {
+    pub(crate) fn has_sink(&self, sink: &str) -> bool {
         self.sinks.contains(&hash64(sink.as_bytes()))
     }
 
@@ -58,7 +58,7 @@ impl Able {
         for sink in &self.sinks {
             w.field_number(2, *sink);
         }
-        w.field_number(3, self.knows_gaps.into());
+        w.field_number(3, self.supports_gaps.into());
         w.finish()
     }
 
@@ -71,7 +71,7 @@ impl Able {
                 2 => {
                     able.sinks.insert(field.number()?);
                 }
-                3 => able.knows_gaps = field.number()? > 0,
+                3 => able.supports_gaps = field.number()? > 0,
                 _ => {}
             }
         }
@@ -87,8 +87,9 @@ mod tests {
     fn an_entry_is_valid_only_for_the_process_that_wrote_it() {
         let able = Able::new(5_000, ["chat", "pager"].into_iter());
         assert_eq!(Able::decode(&able.encode()), Ok(able.clone()));
-        assert!(able.knows("chat") && !able.knows("mail"));
-        let matches = [4_999, 5_000, 5_999, 6_000].map(|incarnation| able.is_of(incarnation));
+        assert!(able.has_sink("chat") && !able.has_sink("mail"));
+        let matches =
+            [4_999, 5_000, 5_999, 6_000].map(|incarnation| able.is_from_process(incarnation));
         assert_eq!(matches, [false, true, true, false]);
         let later = |incarnation| Able {
             incarnation,

@@ -143,7 +143,7 @@ impl Alerts {
         // Apply each end here at once, so that the coming evaluation need not wait for the store.
         for silence in ended {
             let key = Key::Silence(Arc::clone(&silence.id));
-            self.stored(now, wall, key.clone(), &[silence.encode()]);
+            self.apply_stored(now, wall, key.clone(), &[silence.encode()]);
             self.write(key, Some(silence.encode()));
         }
     }
@@ -196,7 +196,7 @@ impl Alerts {
             .subjects
             .get(id)
             .is_some_and(|subject| subject.incident(kind).is_none());
-        if !is_over || !self.is_complete || now < self.hold_until {
+        if !is_over || !self.is_complete || now < self.catch_up_until {
             return false;
         }
 
@@ -206,7 +206,8 @@ impl Alerts {
                 .iter()
                 .any(|record| record.kind == kind);
             let is_removed = delivery.sink.is_none() && !delivery.is_elsewhere;
-            let sends_recovery = || self.is_sender(delivery) && !delivery.awaited.contains_key(id);
+            let sends_recovery =
+                || self.is_sender(delivery) && !delivery.awaited_incidents.contains_key(id);
             has_record && (is_removed || sends_recovery())
         })
     }

@@ -64,14 +64,16 @@ impl Alerts {
     ) {
         delivery.queue.clear();
         delivery.outdated.clear();
-        delivery.held.retain(|id, _| self.subjects.contains_key(id));
+        delivery
+            .silenced_by
+            .retain(|id, _| self.subjects.contains_key(id));
         self.expire_awaited(sink, delivery, now);
         self.track_backlog(sink, delivery, now, wall);
 
-        if !self.is_complete || now < self.hold_until {
+        if !self.is_complete || now < self.catch_up_until {
             // This node may not know all incidents yet. Try again later, because a missing incident would be
             // mistaken for a recovery.
-            self.wake(self.hold_until.max(now + POLL_EVERY));
+            self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
             return;
         }
 
@@ -87,20 +89,20 @@ impl Alerts {
         self.schedule_repeats(sink, delivery, now);
         // The sink's hours may begin or end at the next full minute.
         if sink.hours.is_some() && !self.subjects.is_empty() {
-            self.wake_at(now, wall, Hours::next_minute(wall));
+            self.evaluate_at_wall(now, wall, Hours::next_minute(wall));
         }
 
-        delivery.groups.clear();
+        delivery.open_kinds.clear();
         delivery.members.clear();
         delivery.evaluation = Some(Due::new(sink, delivery, wall));
     }
 
-    /// Removes the expired entries of [`Delivery::awaited`], which delays the recovery of a delivery record
+    /// Removes the expired entries of [`Delivery::awaited_incidents`], which delays the recovery of a delivery record
     /// that arrived before its incident.
     fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
-            delivery.awaited.retain(|id, until| {
+            delivery.awaited_incidents.retain(|id, until| {
                 let mut records = delivery.records.get(id).into_iter().flatten();
                 // No check on this node would find a peer's fault, so only that peer can report it.
                 let is_fault =
@@ -116,8 +118,8 @@ impl Alerts {
             });
         }
 
-        if let Some(until) = delivery.awaited.values().min() {
-            self.wake((*until).max(now + POLL_EVERY * 4));
+        if let Some(until) = delivery.awaited_incidents.values().min() {
+            self.evaluate_at((*until).max(now + POLL_EVERY * 4));
         }
     }
 
@@ -130,7 +132,7 @@ impl Alerts {
         } else if let Some(since) = delivery.avoided_since.take()
             && now.since(since) >= SETTLE
         {
-            delivery.settled_at = now + BACKLOG;
+            delivery.backlog_until = now + BACKLOG;
         }
 
         // A failure of all nodes to reach the sink suspends the calls to every sink.
@@ -141,17 +143,17 @@ impl Alerts {
         delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
 
         if self.backlog_until > now {
-            self.wake(self.backlog_until);
+            self.evaluate_at(self.backlog_until);
         }
-        if delivery.settled_at > now {
-            self.wake(delivery.settled_at);
+        if delivery.backlog_until > now {
+            self.evaluate_at(delivery.backlog_until);
         }
     }
 
     /// Deletes the oldest stored failure if it has expired, so that its node may become the sender again.
     fn expire_oldest_failure(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         if let Some((at, node)) = delivery.failures.next_expiry() {
-            self.wake(at);
+            self.evaluate_at(at);
             if at <= now {
                 self.set_failure(sink, delivery, now, node, None);
             }
@@ -167,7 +169,7 @@ impl Alerts {
             delivery.repeat_at = now + every;
             delivery.repeated.clear();
         }
-        self.wake(delivery.repeat_at);
+        self.evaluate_at(delivery.repeat_at);
     }
 
     /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
@@ -177,7 +179,7 @@ impl Alerts {
         delivery: &mut Delivery,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) {
         let Some(mut due) = delivery.evaluation.take() else {
             return;
@@ -198,12 +200,12 @@ impl Alerts {
         // Store the records that this slice has given the time of their recheck.
         for (id, record) in due.rechecks.drain(..) {
             delivery.outdated.insert(Arc::clone(&id));
-            delivery.put(&id, record);
+            delivery.put_record(&id, record);
             self.write_records(sink, delivery, &id);
         }
 
         if is_finished {
-            self.finish_evaluation(sink, delivery, due, now, wall, fails);
+            self.finish_evaluation(sink, delivery, due, now, wall, is_any_failing);
         } else {
             delivery.evaluation = Some(due);
             self.next_slice = Some(now + SLICE_EVERY);
@@ -218,12 +220,12 @@ impl Alerts {
         mut due: Due,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) {
         delivery.count_recoveries(&due.alerts);
         self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
         if let Some(next) = due.next {
-            self.wake_at(now, wall, next);
+            self.evaluate_at_wall(now, wall, next);
         }
 
         restore_groups_of_retries(delivery, &mut due.alerts);
@@ -238,12 +240,12 @@ impl Alerts {
         // Hold back the alerts that wait for more changes of their group, and the warnings that wait for others.
         let groups = std::mem::take(&mut due.groups);
         if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
-            self.wake_at(now, wall, next);
+            self.evaluate_at_wall(now, wall, next);
         }
         self.is_dirty |= !delivery.rechecks.is_empty();
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
 
-        self.enqueue(sink, delivery, due, now, wall, fails);
+        self.enqueue(sink, delivery, due, now, wall, is_any_failing);
     }
 
     /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
@@ -259,7 +261,7 @@ impl Alerts {
         due.alerts
             .retain(|alert| !delivery.outdated.contains(&alert.id));
 
-        if due.are_silences_old {
+        if due.have_silences_changed {
             self.refresh_silences(now, wall);
             self.drop_silenced_alerts(due);
         }
@@ -312,7 +314,7 @@ impl Alerts {
     /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
-        if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
+        if is_idle && delivery.senders.len() > 1 && self.avoided.is_lossy(sink) {
             let failure = Failure {
                 at: delivery.failures.timestamp(wall),
                 since: delivery.failing_since().unwrap_or(wall),
@@ -326,7 +328,7 @@ impl Alerts {
 
     /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
     /// them. Those releases do not know gaps or targets that are restricted to zones (`from`), and would send
-    /// false recoveries for both. Only the first up-to-date node in `delivery.order` stores the failures.
+    /// false recoveries for both. Only the first up-to-date node in `delivery.senders` stores the failures.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -339,11 +341,11 @@ impl Alerts {
             .iter()
             .flatten()
             .filter(|(member, able)| {
-                !able.knows_gaps || (self.needs_zones && !member.supports_zones)
+                !able.supports_gaps || (self.needs_zones && !member.supports_zones)
             })
             .map(|(member, _)| Arc::clone(&member.name))
             .collect();
-        let first_up_to_date = delivery.order.iter().find(|node| !older.contains(node));
+        let first_up_to_date = delivery.senders.iter().find(|node| !older.contains(node));
         if first_up_to_date != Some(&self.me) {
             return;
         }
@@ -366,15 +368,15 @@ impl Alerts {
     pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
         match Defect::of(self.defect) {
             Some(Defect::AllNodesSend) => true,
-            Some(Defect::NoSenderTakesOver) => delivery.order.first() == Some(&self.me),
-            _ => delivery.failures.sender(&delivery.order) == Some(&self.me),
+            Some(Defect::NoSenderTakesOver) => delivery.senders.first() == Some(&self.me),
+            _ => delivery.failures.sender(&delivery.senders) == Some(&self.me),
         }
     }
 
     /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
-        if let Some((_, failure)) = &mut delivery.postponed {
+        if let Some((_, failure)) = &mut delivery.requested_pause {
             // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
             failure.is_partial = true;
         }
@@ -403,7 +405,7 @@ impl Alerts {
             let is_needless =
                 alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
             if is_needless {
-                delivery.take(&alert.id, &alert.record);
+                delivery.remove_record(&alert.id, &alert.record);
                 self.close_group(sink, delivery, alert.record.group);
                 self.write_records(sink, delivery, &alert.id);
             }
@@ -419,7 +421,7 @@ impl Alerts {
 
         !is_wanted
             || delivery.retries.is_exhausted(sink, recovery)
-            || self.abandons_recovery(recovery)
+            || self.should_abandon_recovery(recovery)
             || (!record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect))
     }
 
@@ -431,11 +433,11 @@ impl Alerts {
         due: Due,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) {
-        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, fails);
+        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_failing);
         if waiting.outages || waiting.recoveries {
-            self.wake(now + POLL_EVERY);
+            self.evaluate_at(now + POLL_EVERY);
         }
 
         let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
@@ -444,11 +446,11 @@ impl Alerts {
             if let Some(retry) = retry
                 && retry.not_before > now
             {
-                self.wake(retry.not_before);
+                self.evaluate_at(retry.not_before);
                 continue;
             }
             if let Some(at) = alert.doubt().and_then(|doubt| doubt.wait_until(wall)) {
-                self.wake_at(now, wall, at);
+                self.evaluate_at_wall(now, wall, at);
                 continue;
             }
             if let Some(key) = self.batch_key(sink, delivery, &alert, retry, &waiting) {
@@ -467,7 +469,7 @@ impl Alerts {
         due: &Due,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) -> Waiting {
         let unattempted = |act| -> Vec<&Alert> {
             due.alerts
@@ -489,17 +491,19 @@ impl Alerts {
         begins.retain(|alert| alert.record.kind == Kind::Outage);
         ends.retain(|alert| alert.record.kind == Kind::Outage);
 
-        let outages = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
-            if awaits_known_alerts(sink, due, waited, wall) {
-                return true;
-            }
-            !self.is_any_overdue(sink, &begins, wall)
-                && self.expects_more(&begins, waited, now, wall, fails)
-        });
-        let recoveries = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
-            ends.iter()
-                .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
-        });
+        let outages =
+            track_wait(&mut delivery.outages_waiting_since, &begins, now).is_some_and(|waited| {
+                if awaits_known_alerts(sink, due, waited, wall) {
+                    return true;
+                }
+                !self.is_any_overdue(sink, &begins, wall)
+                    && self.expects_more_outages(&begins, waited, now, wall, is_any_failing)
+            });
+        let recoveries = track_wait(&mut delivery.recoveries_waiting_since, &ends, now)
+            .is_some_and(|waited| {
+                ends.iter()
+                    .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
+            });
         Waiting {
             outages,
             recoveries,
@@ -582,13 +586,13 @@ impl Alerts {
     /// Whether the new alerts (`begins`) should wait because more targets are likely to go down. Returns true
     /// if checks are failing on this node. This node cannot see the checks of other nodes, so it also returns
     /// true for about one check interval if `begins` holds at least two recent outages.
-    fn expects_more(
+    fn expects_more_outages(
         &mut self,
         begins: &[&Alert],
         waited: Duration,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) -> bool {
         let mut recent = begins.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
@@ -602,17 +606,17 @@ impl Alerts {
             return true;
         }
 
-        if fails() {
-            self.failing = Some(now);
+        if is_any_failing() {
+            self.failing_seen_at = Some(now);
         }
-        self.failing
+        self.failing_seen_at
             .is_some_and(|at| now.since(at) < PEER_VERDICT_WAIT)
     }
 }
 
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
 /// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
-fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
+fn track_wait(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
     if alerts.is_empty() {
         *since = None;
         return None;
@@ -635,13 +639,13 @@ fn awaits_known_alerts(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> 
 
 /// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.
 fn reset_sender_state(delivery: &mut Delivery, now: Time) {
-    delivery.begins_since = None;
-    delivery.ends_since = None;
-    delivery.warnings_since.clear();
+    delivery.outages_waiting_since = None;
+    delivery.recoveries_waiting_since = None;
+    delivery.warnings_waiting_since.clear();
     delivery.rechecks.clear();
     delivery.repeat_at = now;
-    delivery.postponed = None;
-    delivery.explained.clear();
+    delivery.requested_pause = None;
+    delivery.suppressed_dependents.clear();
 }
 
 /// Gives each retried alert the group of its first attempt, whose failure has deleted the delivery record.
@@ -656,7 +660,7 @@ fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
     delivery
         .left_open
         .iter()
-        .filter(|(group, _)| !delivery.groups.contains_key(group))
+        .filter(|(group, _)| !delivery.open_kinds.contains_key(group))
         .map(|(_, recovery)| recovery.clone())
 }
 

@@ -117,7 +117,7 @@ pub struct Subscription {
     /// The last write, and when to repeat it.
     written: Option<(Record, Time)>,
     nodes: Vec<Arc<str>>,
-    settled: Time,
+    settled_at: Time,
     /// The next bulletin and the serial number of the latest attempt, and since when both are unchanged.
     waiting: Option<((u64, u64), Time)>,
     deadline: Option<Time>,
@@ -135,7 +135,7 @@ impl Subscription {
             record: None,
             written: None,
             nodes: Vec::new(),
-            settled: Time::ZERO,
+            settled_at: Time::ZERO,
             waiting: None,
             deadline: None,
             in_flight: None,
@@ -146,12 +146,12 @@ impl Subscription {
     /// Handles an event.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
-            Input::Seen(seen) => self.see(now, &seen),
+            Input::Seen(snapshot) => self.apply_snapshot(now, &snapshot),
             Input::Answered(wall, answer) => {
                 if let Some((id, news)) = self.in_flight.take()
                     && let Some(record) = &mut self.record
                 {
-                    conclude(record, id, news, wall, answer);
+                    record_answer(record, id, news, wall, answer);
                     self.store(now);
                 }
             }
@@ -170,31 +170,31 @@ impl Subscription {
     }
 
     /// Merges the stored record into this node's, and starts a delivery if one is due.
-    fn see(&mut self, now: Time, seen: &Snapshot) {
+    fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
 
-        if let Some(stored) = &seen.stored {
+        if let Some(stored) = &snapshot.stored {
             match &mut self.record {
                 Some(own) => own.merge(stored),
                 None => self.record = Some(stored.clone()),
             }
         } else if self.record.is_none()
-            && let Some(periods) = &seen.periods
+            && let Some(periods) = &snapshot.periods
         {
             self.record = Some(Record::new(self.began, periods));
         }
-        if self.record != seen.stored {
+        if self.record != snapshot.stored {
             self.store(now);
         }
 
         // A node may have returned, so wait for the records of what was sent in the meantime.
-        if self.nodes != seen.nodes {
-            let is_alone = self.nodes.is_empty() && seen.nodes == [Arc::clone(&self.node)];
-            self.settled = if is_alone { now } else { now + BULLETIN_SETTLE };
-            self.nodes.clone_from(&seen.nodes);
+        if self.nodes != snapshot.nodes {
+            let is_alone = self.nodes.is_empty() && snapshot.nodes == [Arc::clone(&self.node)];
+            self.settled_at = if is_alone { now } else { now + BULLETIN_SETTLE };
+            self.nodes.clone_from(&snapshot.nodes);
         }
 
-        self.send(now, seen);
+        self.send_if_due(now, snapshot);
     }
 
     /// Writes the record, unless the same one was written recently.
@@ -211,15 +211,15 @@ impl Subscription {
     }
 
     /// Sends the next bulletin if it is this node's turn, or else sets the deadline to that turn.
-    fn send(&mut self, now: Time, seen: &Snapshot) {
+    fn send_if_due(&mut self, now: Time, snapshot: &Snapshot) {
         let waiting = self.waiting.take();
         if self.in_flight.is_some() {
             return;
         }
-        let (Some(record), Some(timeout)) = (&self.record, seen.timeout) else {
+        let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
-        let Some((id, news)) = due(record, seen) else {
+        let Some((id, news)) = next_bulletin(record, snapshot) else {
             return;
         };
 
@@ -232,18 +232,18 @@ impl Subscription {
         self.waiting = Some((key, since));
 
         // Each node leaves the nodes before it enough time to send the bulletin and to record the result.
-        let attempt = record.attempt.of(id);
+        let attempt = record.attempt.progress_of(id);
         let delay = match news {
             News::Post(_) => BULLETIN_DELAY,
             News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
         };
-        let first_turn = (since + delay.max(attempt.pause)).max(self.settled);
+        let first_turn = (since + delay.max(attempt.pause)).max(self.settled_at);
         let own_turn = first_turn + (timeout + BULLETIN_TAKEOVER) * self.rank(attempt.failures);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
         }
-        if seen.is_unsettled {
+        if snapshot.is_unsettled {
             return;
         }
 
@@ -264,18 +264,22 @@ impl Subscription {
 }
 
 /// The next bulletin, with its ID.
-fn due(record: &Record, seen: &Snapshot) -> Option<(u64, News)> {
-    let oldest = record.since.max(Wall(seen.wall.0 - AGE_MAX_MS));
+fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
+    let oldest = record.since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
     let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
-    if let Some(post) = seen.posts.iter().find(is_due) {
+    if let Some(post) = snapshot.posts.iter().find(is_due) {
         return Some((post.id, News::Post(*post)));
     }
 
-    due_maintenance(record, seen.periods.as_ref()?, seen.wall)
+    next_maintenance_bulletin(record, snapshot.periods.as_ref()?, snapshot.wall)
 }
 
 /// The next bulletin about maintenance, with its ID. New periods are announced before any is withdrawn.
-fn due_maintenance(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
+fn next_maintenance_bulletin(
+    record: &Record,
+    shown: &[Planned],
+    wall: Wall,
+) -> Option<(u64, News)> {
     let unended = record
         .periods
         .iter()
@@ -321,12 +325,12 @@ fn period_id(record: &Record, span: Span) -> u64 {
 }
 
 /// Records the result of an attempt.
-fn conclude(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
+fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
         id,
         failure: record.attempt.failure.clone(),
-        ..record.attempt.of(id)
+        ..record.attempt.progress_of(id)
     };
     // Assume a failure. After a success, the bulletin is no longer due, so its count and pause are not used.
     attempt.failures += 1;

@@ -27,18 +27,18 @@ pub(super) struct Delivery {
     /// The error to show while no live node can send to the sink.
     pub(super) unserved: Option<Failure>,
     /// The nodes that can send to the sink, in the order in which they take over.
-    pub(super) order: Vec<Arc<str>>,
+    pub(super) senders: Vec<Arc<str>>,
     /// What the sink has or may have received, by the id of the target or node.
     pub(super) records: BTreeMap<Arc<str>, Vec<DeliveryRecord>>,
     /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
     /// or node with such a record, this holds the time until which no recovery is sent.
-    pub(super) awaited: BTreeMap<Arc<str>, Time>,
+    pub(super) awaited_incidents: BTreeMap<Arc<str>, Time>,
     pub(super) failures: Failures,
     /// When the sink last accepted a message from this process.
     pub(super) delivered_at: Option<Wall>,
     pub(super) retries: Retries,
     /// The sink has requested a pause until this time.
-    pub(super) postponed: Option<(Time, Failure)>,
+    pub(super) requested_pause: Option<(Time, Failure)>,
 
     /// The search for due alerts that is in progress. `queue` is empty meanwhile.
     pub(super) evaluation: Option<Due>,
@@ -49,7 +49,7 @@ pub(super) struct Delivery {
     pub(super) outdated: BTreeSet<Arc<str>>,
     /// Incidents that were first sent in one message form a *group*. This maps each group id to the most
     /// severe kind of incident in the group that was delivered and has not ended, or to `None`.
-    pub(super) groups: BTreeMap<u64, Option<Kind>>,
+    pub(super) open_kinds: BTreeMap<u64, Option<Kind>>,
     /// The targets and nodes whose alerts keep each group open, beginning with those of its first message.
     pub(super) members: Members,
     /// How many recoveries of each group are due, but have not been attempted. The last of them closes the group.
@@ -63,27 +63,27 @@ pub(super) struct Delivery {
     pub(super) left_open: BTreeMap<u64, Alert>,
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
-    pub(super) late: VecDeque<Attempt>,
+    pub(super) timed_out: VecDeque<Attempt>,
 
     /// By target or node, the title of the silence that last suppressed its alert.
-    pub(super) held: BTreeMap<Arc<str>, Arc<str>>,
+    pub(super) silenced_by: BTreeMap<Arc<str>, Arc<str>>,
     /// Targets and nodes whose outage alert is suppressed because something they depend on is down.
-    pub(super) explained: BTreeSet<Arc<str>>,
+    pub(super) suppressed_dependents: BTreeSet<Arc<str>>,
     /// When this node first saw that a target can be checked again, while that recovery waits for its group.
     pub(super) gaps_ended: BTreeMap<Arc<str>, Wall>,
     /// Since when new outage alerts have waited for others to be batched with them.
-    pub(super) begins_since: Option<Time>,
+    pub(super) outages_waiting_since: Option<Time>,
     /// Since when the sink's servers have failed this node's uplink tests.
     pub(super) avoided_since: Option<Time>,
     /// No node has reached the sink for a long time, so many alerts may have piled up.
     pub(super) has_backlog: bool,
     /// When this node resumes its regular calls to the sink after the sink was unreachable. This applies only
     /// to a dead man's switch, which is an external monitor that expects such calls.
-    pub(super) settled_at: Time,
+    pub(super) backlog_until: Time,
     /// Since when the recoveries of outages have waited to be batched.
-    pub(super) ends_since: Option<Time>,
+    pub(super) recoveries_waiting_since: Option<Time>,
     /// The same for each kind of warning.
-    pub(super) warnings_since: BTreeMap<Collection, Time>,
+    pub(super) warnings_waiting_since: BTreeMap<Collection, Time>,
     /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
@@ -179,10 +179,10 @@ pub(super) struct Attempt {
     pub(super) unsent: Option<Box<Message>>,
     pub(super) batch: Batch,
     /// The store writes that must be durable before the message is sent.
-    pub(super) waits: BTreeSet<u64>,
+    pub(super) unconfirmed_writes: BTreeSet<u64>,
     pub(super) started: Time,
-    /// The deadline for the writes in `waits`, or for the response once the message is sent.
-    pub(super) until: Time,
+    /// The deadline for the writes in `unconfirmed_writes`, or for the response once the message is sent.
+    pub(super) deadline: Time,
 }
 
 impl Delivery {
@@ -192,7 +192,7 @@ impl Delivery {
 
     /// Whether a group has an alert that was delivered and has not ended.
     pub(super) fn is_open(&self, group: u64) -> bool {
-        self.groups.get(&group).is_some_and(Option::is_some)
+        self.open_kinds.get(&group).is_some_and(Option::is_some)
     }
 
     /// Whether a group needs a further recovery, after those that have been attempted.
@@ -224,7 +224,7 @@ impl Delivery {
     }
 
     /// Notes the first attempt to send the recoveries in `batch`.
-    pub(super) fn start_recoveries(&mut self, batch: &Batch) {
+    pub(super) fn count_started_recoveries(&mut self, batch: &Batch) {
         if batch.failures.is_some() {
             return;
         }
@@ -266,20 +266,20 @@ impl Delivery {
             && self.retries.get(alert).is_none()
     }
 
-    pub(super) fn record(&self, alert: &Alert) -> Option<&DeliveryRecord> {
+    pub(super) fn record_of(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())
     }
 
     /// Inserts a record, or replaces the record with the same key.
-    pub(super) fn put(&mut self, id: &Arc<str>, record: DeliveryRecord) {
+    pub(super) fn put_record(&mut self, id: &Arc<str>, record: DeliveryRecord) {
         let all = self.records.entry(Arc::clone(id)).or_default();
         all.retain(|one| one.key() != record.key());
         all.reserve_exact(1);
         all.push(record);
     }
 
-    pub(super) fn take(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
+    pub(super) fn remove_record(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         if let Some(all) = self.records.get_mut(id) {
             all.retain(|one| one.key() != record.key());
             if all.is_empty() {

@@ -24,11 +24,11 @@ impl Alerts {
             // If the sink is known to be unreachable, fail the message without sending it. A request could
             // hang until the uplink returns, and then deliver outdated alerts.
             if let Some(error) = self.avoided.error(sink) {
-                delivery.retries.started(&batch);
+                delivery.retries.record_start(&batch);
                 self.conclude(sink, delivery, now, wall, &batch, &Answer::Refused(error));
                 self.is_dirty = true;
             } else {
-                self.start(sink, delivery, now, wall, batch);
+                self.start_attempt(sink, delivery, now, wall, batch);
             }
             self.dispatch_at(now + SLOW_SINK);
         }
@@ -38,14 +38,14 @@ impl Alerts {
 
     /// Counts the requests whose response is overdue as lost, but keeps them in case it still arrives.
     fn time_out_attempts(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
-        let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.until <= now;
+        let is_overdue = |attempt: &Attempt| attempt.unsent.is_none() && attempt.deadline <= now;
         while let Some(index) = delivery.attempts.iter().position(is_overdue) {
             let attempt = delivery.attempts.remove(index);
             let answer = Answer::Lost("the request timed out".into());
             self.conclude(sink, delivery, now, wall, &attempt.batch, &answer);
 
-            delivery.late.push_front(attempt);
-            delivery.late.truncate(LATE_MAX);
+            delivery.timed_out.push_front(attempt);
+            delivery.timed_out.truncate(LATE_MAX);
             self.is_dirty = true;
         }
     }
@@ -53,19 +53,19 @@ impl Alerts {
     /// Hands over the messages whose delivery records are durable, or that have waited [`SAFE_AFTER`] for that.
     fn send_ready_messages(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         for attempt in &mut delivery.attempts {
-            let is_ready = attempt.waits.is_empty() || attempt.until <= now;
+            let is_ready = attempt.unconfirmed_writes.is_empty() || attempt.deadline <= now;
             if is_ready && let Some(message) = attempt.unsent.take() {
-                attempt.until = now + sink.deadline + RESULT_GRACE;
+                attempt.deadline = now + sink.deadline + RESULT_GRACE;
                 self.outputs.push_back(Output::Send(message));
             }
-            self.dispatch_at(attempt.until);
+            self.dispatch_at(attempt.deadline);
         }
     }
 
     /// Takes the most urgent message that may be sent now.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
-        let is_held = now < self.hold_until || self.is_stopping;
+        let is_held = now < self.catch_up_until || self.is_stopping;
         if delivery.queue.is_empty() || is_held || !self.is_sender(delivery) {
             return None;
         }
@@ -76,7 +76,7 @@ impl Alerts {
             .attempts
             .last()
             .map(|last| last.started + SLOW_SINK);
-        let resumes_at = delivery.postponed.as_ref().map(|(until, _)| *until);
+        let resumes_at = delivery.requested_pause.as_ref().map(|(until, _)| *until);
         let agreed_at = self.members.is_some().then(|| usable_since + SPREAD);
         if let Some(at) = overtakes_at.max(resumes_at).max(agreed_at)
             && at > now
@@ -101,21 +101,21 @@ impl Alerts {
         }
 
         match content(batch) {
-            (Act::Begins, Kind::Outage) => delivery.begins_since = None,
-            (Act::Ends, Kind::Outage) => delivery.ends_since = None,
+            (Act::Begins, Kind::Outage) => delivery.outages_waiting_since = None,
+            (Act::Ends, Kind::Outage) => delivery.recoveries_waiting_since = None,
             _ => {
                 // A reminder belongs to no collection, so it does not postpone the warnings that wait.
                 let mut alerts = batch.alerts.iter();
                 if let Some(collection) = alerts.find_map(|alert| self.collection(delivery, alert))
                 {
-                    delivery.warnings_since.remove(&collection);
+                    delivery.warnings_waiting_since.remove(&collection);
                 }
             }
         }
     }
 
     /// Builds a message and writes delivery records for the incidents that are new.
-    fn start(
+    fn start_attempt(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -123,11 +123,11 @@ impl Alerts {
         wall: Wall,
         mut batch: Batch,
     ) {
-        delivery.retries.started(&batch);
-        delivery.start_recoveries(&batch);
+        delivery.retries.record_start(&batch);
+        delivery.count_started_recoveries(&batch);
         self.restart_wait(delivery, &batch);
 
-        let mut waits = BTreeSet::new();
+        let mut unconfirmed_writes = BTreeSet::new();
         let mut group = None;
         // Give the new incidents a shared `group` id, which identifies the message that first reported them.
         // A retried alert keeps its id, even if the alert is now batched with other alerts.
@@ -139,8 +139,8 @@ impl Alerts {
             if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
                 // Store the record before sending. If this node dies, the next sender then knows that the
                 // sink may need a recovery.
-                delivery.put(&alert.id, alert.record.clone());
-                waits.insert(self.write_records(sink, delivery, &alert.id));
+                delivery.put_record(&alert.id, alert.record.clone());
+                unconfirmed_writes.insert(self.write_records(sink, delivery, &alert.id));
             }
         }
 
@@ -150,9 +150,9 @@ impl Alerts {
             id: message.id,
             unsent: Some(Box::new(message)),
             batch,
-            waits,
+            unconfirmed_writes,
             started: now,
-            until: now + SAFE_AFTER,
+            deadline: now + SAFE_AFTER,
         });
     }
 }
@@ -192,11 +192,11 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
 /// The index of the first queued message that may start now. One that yields to others is the last choice.
 fn next_in_queue(delivery: &Delivery, now: Time) -> Option<usize> {
     let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
-        delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allow(batch, now)
+        delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allows(batch, now)
     });
     let preferred = allowed
         .clone()
-        .find(|(_, batch)| !delivery.retries.yields(batch));
+        .find(|(_, batch)| !delivery.retries.should_go_last(batch));
     let (index, _) = preferred.or_else(|| allowed.next())?;
     Some(index)
 }

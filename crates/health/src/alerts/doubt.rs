@@ -76,7 +76,7 @@ impl Alerts {
         batch: &Batch,
         why: &Arc<str>,
     ) {
-        delivery.retries.succeeded(&batch.alerts);
+        delivery.retries.record_success(&batch.alerts);
         let since = delivery.failing_since();
         let failure = failure(wall, since.unwrap_or(wall), why);
         self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
@@ -101,7 +101,7 @@ impl Alerts {
     }
 
     /// Whether a doubtful recovery is not sent again. During the next incident, it would mislead its recipients.
-    pub(super) fn abandons_recovery(&self, alert: &Alert) -> bool {
+    pub(super) fn should_abandon_recovery(&self, alert: &Alert) -> bool {
         alert.doubt().is_some_and(|doubt| {
             let subject = self.subjects.get(&alert.id);
             doubt.attempts >= RECOVERIES_MAX

@@ -43,7 +43,7 @@ pub(super) struct Due {
     /// Some incidents have not been matched against the silences yet.
     pub(super) is_incomplete: bool,
     /// A silence has changed since the evaluation began.
-    pub(super) are_silences_old: bool,
+    pub(super) have_silences_changed: bool,
     /// An alert that the sink has not received is on hold until a check result confirms the incident.
     pub(super) has_pending: bool,
     /// Some alert waits for a check; see [`Subject::awaits_check`].
@@ -52,28 +52,28 @@ pub(super) struct Due {
     pub(super) awaits_rechecks: bool,
     /// The records of the current slice that have received the time of their recheck, and must be stored.
     pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
-    /// The last ids that the search has visited: `subject` in `Evaluation::subjects`, and `record` in
+    /// The last ids that the search has visited: `last_subject` in `Evaluation::subjects`, and `last_record` in
     /// `Delivery::records`. The next slice of the search continues after these ids.
-    subject: Option<Arc<str>>,
-    record: Option<Arc<str>>,
-    /// The current slice's additions to `Delivery::held`.
-    held: Vec<(Arc<str>, Arc<str>)>,
+    last_subject: Option<Arc<str>>,
+    last_record: Option<Arc<str>>,
+    /// The current slice's additions to `Delivery::silenced_by`.
+    silenced_by: Vec<(Arc<str>, Arc<str>)>,
     /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
     imminent: BTreeSet<Arc<str>>,
     has_dependents: bool,
     has_all_problems: bool,
     /// The sink is outside its hours.
-    is_closed: bool,
+    is_outside_hours: bool,
     /// When the hours ended, if deliveries were failing then.
-    closed_failing_at: Option<Wall>,
+    hours_ended_failing_at: Option<Wall>,
 }
 
 impl Due {
     pub(super) fn new(sink: &Sink, delivery: &Delivery, wall: Wall) -> Self {
         let closed = sink.hours.as_ref().filter(|hours| !hours.includes(wall));
         Self {
-            is_closed: closed.is_some(),
-            closed_failing_at: closed
+            is_outside_hours: closed.is_some(),
+            hours_ended_failing_at: closed
                 .and_then(|hours| hours.last_end(delivery.failures.since(None)?, wall)),
             ..Self::default()
         }
@@ -92,7 +92,7 @@ impl Outage<'_> {
         delivery
             .records(self.id)
             .iter()
-            .any(|record| record.is_delivered && record.is(self.subject, self.incident))
+            .any(|record| record.is_delivered && record.is_about(self.subject, self.incident))
     }
 }
 
@@ -110,19 +110,20 @@ impl Evaluation<'_> {
             self.due.groups = Groups::new(&self.due.alerts, self.defect);
         }
 
-        self.recoveries_and_repeats(delivery, slice)
+        self.find_recoveries_and_repeats(delivery, slice)
     }
 
     /// Finds the due alerts about the open incidents of the next `slice` targets and nodes. Returns whether
     /// all have now been visited.
     fn find_problems(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let mut subjects = following(self.subjects, self.due.subject.as_deref());
+        let mut subjects = following(self.subjects, self.due.last_subject.as_deref());
         let mut records = Cursor::new(&delivery.records);
         let mut last = None;
         for (id, subject) in subjects.by_ref().take(slice) {
             let records = records.get(id).map_or(&[][..], Vec::as_slice);
             for incident in &subject.incidents {
-                if let Some(record) = self.problem(delivery, id, records, subject, incident) {
+                if let Some(record) = self.record_to_send(delivery, id, records, subject, incident)
+                {
                     self.push(id, Act::Begins, record);
                 }
             }
@@ -133,8 +134,8 @@ impl Evaluation<'_> {
             last = Some(id);
         }
 
-        self.due.subject = last.cloned();
-        delivery.held.extend(self.due.held.drain(..));
+        self.due.last_subject = last.cloned();
+        delivery.silenced_by.extend(self.due.silenced_by.drain(..));
         subjects.next().is_none()
     }
 
@@ -177,10 +178,10 @@ impl Evaluation<'_> {
     }
 
     fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {
-        is_subscribed(self.sink, subject, incident) && self.matches(subject, incident.kind)
+        is_subscribed(self.sink, subject, incident) && self.is_routed(subject, incident.kind)
     }
 
-    fn matches(&self, subject: &Subject, kind: Kind) -> bool {
+    fn is_routed(&self, subject: &Subject, kind: Kind) -> bool {
         let patterns = self.silences.patterns;
         self.sink.is_routed(&subject.notify, |matcher| {
             matcher.holds(subject, kind, patterns)
@@ -192,7 +193,7 @@ impl Evaluation<'_> {
         self.subjects.get(id).is_some_and(|cause| {
             // An outage is pending for a moment after a restart, which must not release its dependents.
             let outage = cause.incident(Kind::Outage);
-            self.matches(cause, Kind::Outage)
+            self.is_routed(cause, Kind::Outage)
                 && outage.is_none_or(|outage| {
                     outage.level == PENDING || is_subscribed(self.sink, cause, outage)
                 })
@@ -220,7 +221,7 @@ impl Evaluation<'_> {
     }
 
     /// The delivery record for an alert about `incident`, if one is due and not silenced.
-    fn problem(
+    fn record_to_send(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
@@ -231,7 +232,7 @@ impl Evaluation<'_> {
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
-                .any(|record| record.is_delivered && record.is(subject, incident));
+                .any(|record| record.is_delivered && record.is_about(subject, incident));
             self.due.has_pending |= !is_sent && !subject.is_node;
             return None;
         }
@@ -247,7 +248,7 @@ impl Evaluation<'_> {
         match self.suppression(id, subject, incident.kind, None) {
             Suppression::Clear => Some(record),
             Suppression::Silenced(title) if !record.is_delivered => {
-                self.due.held.push((Arc::clone(id), title));
+                self.due.silenced_by.push((Arc::clone(id), title));
                 None
             }
             Suppression::Silenced(_) | Suppression::Unknown => None,
@@ -265,12 +266,12 @@ impl Evaluation<'_> {
     ) -> Option<DeliveryRecord> {
         // After a partition, one incident may have a record from each side. Prefer a delivered record, then
         // the most severe, then the latest.
-        let known = records
+        let sent = records
             .iter()
-            .filter(|record| record.covers(subject, incident) && !record.is_replaced(records))
+            .filter(|record| record.suffices_for(subject, incident) && !record.is_replaced(records))
             .max_by_key(|record| (record.is_delivered, record.level, record.at));
-        if let Some(known) = known {
-            return self.again(delivery, id, known, incident);
+        if let Some(sent) = sent {
+            return self.record_to_resend(delivery, id, sent, incident);
         }
 
         let record = self.new_record(records, subject, incident);
@@ -288,7 +289,7 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> bool {
         match incident.kind {
-            Kind::Flapping => !self.flaps(delivery, id, subject),
+            Kind::Flapping => !self.gets_flapping_warning(delivery, id, subject),
             Kind::Certificate | Kind::Domain => {
                 // For these kinds, `began` is the time of the expiry.
                 let has_expired = incident.began <= self.wall;
@@ -300,14 +301,14 @@ impl Evaluation<'_> {
 
     /// Whether the sink's hours allow a new or more severe alert. Outside them, only retries are sent.
     fn may_begin(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        !self.due.is_closed || self.is_retry(delivery, id, record)
+        !self.due.is_outside_hours || self.is_retry(delivery, id, record)
     }
 
     /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
     /// record, so a new sender infers this from the stored failures.
     fn is_retry(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
         let was_due = |end| record.group == 0 && after(record.began, self.sink.after) < end;
-        self.due.closed_failing_at.is_some_and(was_due)
+        self.due.hours_ended_failing_at.is_some_and(was_due)
             || delivery.retries.has_alert(id, record.kind, record.began)
     }
 
@@ -324,7 +325,9 @@ impl Evaluation<'_> {
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
         // The keys are derived from the start. All senders find the same new one without reading a clock.
-        let outgrown = records.iter().filter(|record| record.is(subject, incident));
+        let outgrown = records
+            .iter()
+            .filter(|record| record.is_about(subject, incident));
         if let Some(began) = outgrown.map(|record| record.began).max() {
             record.began = after(began.max(incident.floor), Duration::from_millis(1));
         }
@@ -349,7 +352,7 @@ impl Evaluation<'_> {
     fn is_outage_due(&mut self, id: &Arc<str>, subject: &Subject, outage: &Incident) -> bool {
         let mut delay = self.sink.after;
         if !subject.is_unchecked
-            && let Some(flapping) = self.flapping(id, subject)
+            && let Some(flapping) = self.unsilenced_flapping(id, subject)
         {
             delay = delay.saturating_sub(flapping.downtime);
         }
@@ -367,7 +370,7 @@ impl Evaluation<'_> {
     }
 
     /// The target's flapping, unless one of its last outages began during a silence or maintenance.
-    fn flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
+    fn unsilenced_flapping(&mut self, id: &Arc<str>, subject: &Subject) -> Option<Flapping> {
         let flapping = subject.flapping?;
         for began in subject.outages.starts().take(FLAPS) {
             if let Suppression::Silenced(_) =
@@ -381,44 +384,44 @@ impl Evaluation<'_> {
 
     /// Decides whether to resend an incident that has the delivery record `known`. If a retry or reminder is
     /// due, or the incident has become more severe, returns the record for the new alert.
-    fn again(
+    fn record_to_resend(
         &mut self,
         delivery: &Delivery,
         id: &Arc<str>,
-        known: &DeliveryRecord,
+        sent: &DeliveryRecord,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        let is_worse = incident.level > known.level;
-        let is_due = !known.is_delivered
-            || (is_worse && self.may_begin(delivery, id, known))
-            || self.is_reminder_due(known, incident);
+        let is_worse = incident.level > sent.level;
+        let is_due = !sent.is_delivered
+            || (is_worse && self.may_begin(delivery, id, sent))
+            || self.is_reminder_due(sent, incident);
         if is_due {
             // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
             let is_confirmed = is_worse && incident.kind == Kind::Outage;
             return Some(DeliveryRecord {
                 level: incident.level,
-                times: if is_confirmed { 0 } else { known.times },
+                times: if is_confirmed { 0 } else { sent.times },
                 reached: Vec::new(),
                 is_ending: false,
                 is_restored: false,
-                ..*known
+                ..*sent
             });
         }
 
         // If the last message reached only some recipients, send the message again to the other recipients.
-        let has_missed_some = !known.reached.is_empty();
+        let has_missed_some = !sent.reached.is_empty();
         has_missed_some.then(|| DeliveryRecord {
-            times: known.times.saturating_sub(1),
-            ..known.clone()
+            times: sent.times.saturating_sub(1),
+            ..sent.clone()
         })
     }
 
     /// Whether a delivered alert is sent again, because of the sink's `remind` or a restore from a backup.
-    fn is_reminder_due(&mut self, known: &DeliveryRecord, incident: &Incident) -> bool {
-        if self.due.is_closed {
+    fn is_reminder_due(&mut self, sent: &DeliveryRecord, incident: &Incident) -> bool {
+        if self.due.is_outside_hours {
             return false;
         }
-        if known.is_restored && self.has_lasted(known.at, RESTORED_AFTER) {
+        if sent.is_restored && self.has_lasted(sent.at, RESTORED_AFTER) {
             return true;
         }
 
@@ -428,7 +431,7 @@ impl Evaluation<'_> {
             && self
                 .sink
                 .remind
-                .is_some_and(|span| self.has_lasted(known.at, span))
+                .is_some_and(|span| self.has_lasted(sent.at, span))
     }
 
     /// Whether the sink learns of an expiry through an outage, so that a warning would repeat it. The
@@ -454,7 +457,7 @@ impl Evaluation<'_> {
         let is_sent = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(subject, outage));
+            .any(|record| record.is_about(subject, outage));
         if is_sent || outage.level == PENDING {
             return true;
         }
@@ -463,7 +466,12 @@ impl Evaluation<'_> {
     }
 
     /// Whether the sink gets the warning that this target is flapping.
-    fn flaps(&mut self, delivery: &Delivery, id: &Arc<str>, subject: &Subject) -> bool {
+    fn gets_flapping_warning(
+        &mut self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        subject: &Subject,
+    ) -> bool {
         let Some(incident) = subject.incident(Kind::Flapping) else {
             return false;
         };
@@ -471,7 +479,7 @@ impl Evaluation<'_> {
         let is_sent = delivery
             .records(id)
             .iter()
-            .any(|record| record.is(subject, incident));
+            .any(|record| record.is_about(subject, incident));
         let counts_as_flapping = is_sent || self.flaps_outside_silences(id, subject);
         counts_as_flapping && self.is_for_sink(subject, incident)
     }
@@ -490,7 +498,7 @@ impl Evaluation<'_> {
 
     /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
     fn suppress_dependents(&mut self, delivery: &mut Delivery) {
-        delivery.explained.clear();
+        delivery.suppressed_dependents.clear();
         if !self.due.has_dependents {
             return;
         }
@@ -515,7 +523,7 @@ impl Evaluation<'_> {
             .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
             .map(|alert| &alert.id)
             .collect();
-        delivery.explained = self.explained_outages(&outages, |outage| {
+        delivery.suppressed_dependents = self.outages_with_notified_cause(&outages, |outage| {
             // The result of a dependency's check decides whether its dependents need an alert.
             outage.subject.awaits_check
                 || sending.contains(outage.id)
@@ -525,12 +533,12 @@ impl Evaluation<'_> {
         });
 
         self.due.alerts.retain(|alert| {
-            alert.record.kind != Kind::Outage || !delivery.explained.contains(&alert.id)
+            alert.record.kind != Kind::Outage || !delivery.suppressed_dependents.contains(&alert.id)
         });
     }
 
     /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
-    fn explained_outages(
+    fn outages_with_notified_cause(
         &self,
         outages: &[Outage<'_>],
         is_notified: impl Fn(&Outage<'_>) -> bool,
@@ -568,8 +576,8 @@ impl Evaluation<'_> {
 
     /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
     /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
-    fn recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let mut remaining = following(&delivery.records, self.due.record.as_deref());
+    fn find_recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
+        let mut remaining = following(&delivery.records, self.due.last_record.as_deref());
         let mut subjects = Cursor::new(self.subjects);
         let mut last = None;
         for (id, records) in remaining.by_ref().take(slice) {
@@ -582,10 +590,10 @@ impl Evaluation<'_> {
                     self.add_to_group(id, record, subject, &delivery.rechecks);
                 }
                 // Every group that has a record gets an entry, even if all of its incidents have ended.
-                let open_kind = delivery.groups.entry(record.group).or_default();
+                let open_kind = delivery.open_kinds.entry(record.group).or_default();
 
-                let has_ended =
-                    !delivery.awaited.contains_key(id) && !self.lasts(id, subject, record);
+                let has_ended = !delivery.awaited_incidents.contains_key(id)
+                    && !self.is_still_open(id, subject, record);
                 if has_ended {
                     self.push_recovery(id, record);
                     continue;
@@ -605,7 +613,7 @@ impl Evaluation<'_> {
             }
         }
 
-        self.due.record = last.cloned();
+        self.due.last_record = last.cloned();
         remaining.next().is_none()
     }
 
@@ -640,7 +648,12 @@ impl Evaluation<'_> {
     }
 
     /// Whether the incident of a record is still open.
-    fn lasts(&mut self, id: &Arc<str>, subject: Option<&Subject>, record: &DeliveryRecord) -> bool {
+    fn is_still_open(
+        &mut self,
+        id: &Arc<str>,
+        subject: Option<&Subject>,
+        record: &DeliveryRecord,
+    ) -> bool {
         let Some(subject) = subject else {
             // This process may have just started and not know the node or target yet. Keep the incident open
             // if `id` is a node, or if a pending config revision may define the target.
@@ -649,7 +662,7 @@ impl Evaluation<'_> {
         let has_incident = subject
             .incidents
             .iter()
-            .any(|incident| record.is(subject, incident));
+            .any(|incident| record.is_about(subject, incident));
         if has_incident {
             return true;
         }
@@ -686,7 +699,7 @@ impl Evaluation<'_> {
             return true;
         }
 
-        self.flapping(id, subject)
+        self.unsilenced_flapping(id, subject)
             .is_some_and(|flapping| !self.has_lasted(flapping.changed_at, FLAPS_FOR))
     }
 }

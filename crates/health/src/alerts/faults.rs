@@ -70,7 +70,7 @@ impl Faults {
 
     /// The new value of this node's store entry, if its faults have changed. After a restart, a stored fault
     /// stays in the entry until the agent reports that it is over.
-    pub(crate) fn update(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
+    pub(crate) fn changed_entry(&self, me: &str, now: Time, wall: Wall) -> Option<Vec<u8>> {
         let before = self.entries.get(me).cloned().unwrap_or_default();
         let mut entry = before.clone();
 
@@ -101,7 +101,7 @@ impl Faults {
 
     /// Applies the stored values of a node's entry. Returns the alert id and the new state of each fault that
     /// has changed. The state is `None` if the node was removed.
-    pub(crate) fn stored(
+    pub(crate) fn apply_stored(
         &mut self,
         node: &Arc<str>,
         values: &[Vec<u8>],
@@ -121,7 +121,7 @@ impl Faults {
                 continue;
             }
             let mut subject = match entry.get(&fault) {
-                Some((began, text)) => failing(node, fault, *began, text),
+                Some((began, text)) => subject_with_fault(node, fault, *began, text),
                 None => Subject::returned_node(node, wall),
             };
             subject.rises_in = GATHER;
@@ -161,7 +161,7 @@ impl Report {
     }
 }
 
-fn failing(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subject {
+fn subject_with_fault(node: &Arc<str>, fault: Fault, began: Wall, text: &Arc<str>) -> Subject {
     Subject {
         state: State::Up,
         detail: Some(Arc::clone(text)),

@@ -30,7 +30,7 @@ const LARGE_GROUP: usize = 5;
 /// The groups of outages that one sink knows.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    all: BTreeMap<u64, Group>,
+    by_key: BTreeMap<u64, Group>,
     causes: Causes,
     /// Whether any alert could join a group. If not, `causes` is not needed.
     has_candidates: bool,
@@ -63,7 +63,7 @@ struct Wait {
 }
 
 impl Wait {
-    fn and(self, other: Option<Self>) -> Self {
+    fn merged_with(self, other: Option<Self>) -> Self {
         let other = other.unwrap_or(self);
         Self {
             last_change: self.last_change.max(other.last_change),
@@ -93,7 +93,7 @@ impl Groups {
 
     /// Adds the delivery record of an outage.
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
-        let group = self.all.entry(record.group).or_default();
+        let group = self.by_key.entry(record.group).or_default();
         group.size += 1;
         group.is_acknowledged |= record.is_acknowledged;
         group.sharing.add(record, subject);
@@ -129,7 +129,7 @@ impl Groups {
         });
         delivery.rechecks.clear();
         // Alertmanager groups alerts by its own rules.
-        if self.all.is_empty() || sink.repeat.is_some() {
+        if self.by_key.is_empty() || sink.repeat.is_some() {
             return None;
         }
 
@@ -154,7 +154,7 @@ impl Groups {
         let mut next = self.end_sharing(delivery, wall);
         for alert in changes {
             let id = alert.record.group;
-            match self.all[&id].wait_until(alert.act, delivery.is_open(id), wall) {
+            match self.by_key[&id].wait_until(alert.act, delivery.is_open(id), wall) {
                 Some(end) => next = earlier(next, Some(end)),
                 None => alerts.push(alert),
             }
@@ -174,12 +174,12 @@ impl Groups {
         if !delivery.is_unattempted(alert) {
             return false;
         }
-        let Some(group) = self.all.get_mut(&alert.record.group) else {
+        let Some(group) = self.by_key.get_mut(&alert.record.group) else {
             return false;
         };
 
         match alert.act {
-            Act::Begins => group.collect(alert, subject, sink.after),
+            Act::Begins => group.collect_alert(alert, subject, sink.after),
             Act::Ends => {
                 let Some(at) = recovered_at(alert, subject, delivery, wall) else {
                     return false;
@@ -208,7 +208,8 @@ impl Groups {
             .filter(|id| !delivery.is_open(*id))
             .collect();
 
-        let is_joinable = |id| !closing.contains(&id) && self.all[&id].sharing.ring(wall).is_some();
+        let is_joinable =
+            |id| !closing.contains(&id) && self.by_key[&id].sharing.ring_for_joiner(wall).is_some();
         self.causes.index(is_joinable);
     }
 
@@ -224,23 +225,23 @@ impl Groups {
         let own = delivery.records(&alert.id);
         let found = self.causes.find(subject, subjects, self.defect).find(|id| {
             let is_member = own.iter().any(|record| record.group == *id);
-            !is_member && !self.all[id].sharing.is_outlasted_by(subject)
+            !is_member && !self.by_key[id].sharing.is_outlasted_by(subject)
         });
 
         if let Some(id) = found
-            && let Some(ring) = self.all[&id].sharing.ring(wall)
+            && let Some(ring) = self.by_key[&id].sharing.ring_for_joiner(wall)
         {
             alert.record.group = id;
             alert.record.ring = ring;
             // A gap under an acknowledged key needs its spare record too.
-            alert.record.is_acknowledged = alert.record.is_gap && self.all[&id].is_acknowledged;
+            alert.record.is_acknowledged = alert.record.is_gap && self.by_key[&id].is_acknowledged;
         }
     }
 
     /// Notes the groups whose sharing has ended. Returns when that of another ends, or its recheck is due.
     fn end_sharing(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
         let mut next = None;
-        for (id, group) in &self.all {
+        for (id, group) in &self.by_key {
             let sharing = &group.sharing;
             let is_awaited = sharing.lacks_recheck() || group.alerts.is_some();
             if !is_awaited || Defect::SharingNeverEnds.is_in(self.defect) {
@@ -298,11 +299,11 @@ impl Group {
             quiet_at: after(at, subject.falls_in.clamp(GROUP_QUIET, GROUP_QUIET * 2)),
             deadline: after(at, RECOVERIES_WAIT_MAX),
         };
-        self.recoveries = Some(wait.and(self.recoveries));
+        self.recoveries = Some(wait.merged_with(self.recoveries));
     }
 
     /// Notes a due alert about a member, and returns whether it may wait for others.
-    fn collect(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
+    fn collect_alert(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
         let proves_down = alert.record.times == 0 && self.has_undecided;
         if !alert.is_first && !proves_down {
             return false;
@@ -333,7 +334,7 @@ impl Group {
             quiet_at: after(last_change, GROUP_QUIET),
             deadline: deadline.min(after(last_change, spread)),
         };
-        self.alerts = Some(wait.and(self.alerts));
+        self.alerts = Some(wait.merged_with(self.alerts));
         true
     }
 

@@ -60,9 +60,9 @@ pub(crate) enum Effect {
 /// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Incidents {
-    core: Alerts,
+    alerts: Alerts,
     /// Whether any sink is configured.
-    is_watching: bool,
+    has_sinks: bool,
     /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
@@ -89,9 +89,9 @@ pub(crate) struct Incidents {
     dependents: Dependents,
     recurrences: Recurrences,
     pending_writes: PendingWrites<Vec<u8>>,
-    /// For each pending write of delivery records, the entries of peers that `core` had seen before it.
+    /// For each pending write of delivery records, the entries of peers that `alerts` had seen before it.
     replaced: BTreeMap<Vec<u8>, Vec<Version>>,
-    /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
+    /// The writes that are not on a second disk yet, as store version to the write's number in `alerts`.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -107,7 +107,7 @@ pub(crate) struct Incidents {
     isolated: BTreeSet<Arc<str>>,
     /// The sinks that each node has announced it can send to.
     able: BTreeMap<Arc<str>, Able>,
-    are_members_old: bool,
+    have_members_changed: bool,
     faults: Faults,
     long_pauses: LongPauses,
     probes: ProbeKinds,
@@ -125,9 +125,9 @@ impl Incidents {
         // A config revision changes `slice` targets per turn. Examine four times as many to avoid a backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
-            core: Alerts::new(me, patterns, slice, defect),
+            alerts: Alerts::new(me, patterns, slice, defect),
             slice,
-            are_members_old: true,
+            have_members_changed: true,
             probes,
             ..Self::default()
         }
@@ -149,7 +149,7 @@ impl Incidents {
 
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
-        if self.core.is_out(name) {
+        if self.alerts.has_outage_or_record(name) {
             self.relocated.insert(slot);
         }
     }
@@ -163,22 +163,22 @@ impl Incidents {
         self.watches.remove(&slot);
         self.rechecks.remove(&slot);
         self.relocated.remove(&slot);
-        if self.is_watching {
+        if self.has_sinks {
             self.gone.push(name.into());
         }
     }
 
     pub(crate) const fn members_are_old(&mut self) {
-        self.are_members_old = true;
+        self.have_members_changed = true;
     }
 
     pub(crate) const fn is_watching(&self) -> bool {
-        self.is_watching
+        self.has_sinks
     }
 
     /// Whether a notification has been sent and the sink has not responded yet.
     pub(crate) fn is_sending(&self) -> bool {
-        self.core.is_sending()
+        self.alerts.is_sending()
     }
 
     /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
@@ -188,7 +188,7 @@ impl Incidents {
     }
 
     pub(crate) const fn alerts(&self) -> &Alerts {
-        &self.core
+        &self.alerts
     }
 
     pub(crate) const fn warnings(&self) -> &Warnings {
@@ -200,12 +200,12 @@ impl Incidents {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.backlog_at.or(self.core.deadline())
+        self.backlog_at.or(self.alerts.deadline())
     }
 
     /// Whether the next turn would continue work that did not fit into one slice.
     pub(crate) fn is_slice_due(&self, now: Time) -> bool {
-        let next = self.backlog_at.or(self.core.next_slice());
+        let next = self.backlog_at.or(self.alerts.next_slice());
         next.is_some_and(|at| at <= now)
     }
 
@@ -218,14 +218,15 @@ impl Incidents {
         if let Some(at) = self.backlog_at {
             return at <= now;
         }
-        let has_changes = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
-        has_changes || self.holds.is_busy() || self.core.deadline().is_some_and(|due| due <= now)
+        let has_changes =
+            self.have_members_changed || !self.touched.is_empty() || !self.gone.is_empty();
+        has_changes || self.holds.is_busy() || self.alerts.deadline().is_some_and(|due| due <= now)
     }
 }
 
-/// Adds `node` to `nodes` if its store entry has values (`live`), and removes `node` if it has none.
-fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
-    if live.is_empty() {
+/// Adds `node` to `nodes` if its store entry has values (`values`), and removes `node` if it has none.
+fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
+    if values.is_empty() {
         nodes.remove(node);
     } else {
         nodes.insert(Arc::clone(node));
@@ -237,9 +238,9 @@ impl Incidents {
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
         self.handle(cx, alerts::Input::Plan(plan));
 
-        let was_watching = self.is_watching;
-        self.is_watching = self.core.has_sinks();
-        if self.is_watching && !was_watching {
+        let had_sinks = self.has_sinks;
+        self.has_sinks = self.alerts.has_sinks();
+        if self.has_sinks && !had_sinks {
             self.begin_watching(cx, verdicts);
         }
 
@@ -266,7 +267,7 @@ impl Incidents {
 
         // Stored warnings and the state machine may also name targets that have been removed
         // meanwhile.
-        for id in self.warnings.keys().chain(self.core.ids()) {
+        for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
             } else if alerts::node_of_fault(id).is_none() && !alerts::is_node(id) {
@@ -278,15 +279,15 @@ impl Incidents {
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
         let wall = cx.wall();
         let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
-        self.core.handle(cx.now, wall, input);
+        self.alerts.handle(cx.now, wall, input);
         if has_new_senders {
-            cx.cluster.outgoing.senders = self.core.senders().cloned().collect();
+            cx.cluster.outgoing.senders = self.alerts.senders().cloned().collect();
         }
     }
 
     /// Pauses notifications while the delivery records may be outdated.
     pub(crate) fn interrupted(&mut self, cx: &mut Context<'_>, interruption: Interruption) {
-        if self.is_watching {
+        if self.has_sinks {
             self.handle(cx, alerts::Input::StoodStill);
         }
         if interruption == Interruption::Sleep {
@@ -294,13 +295,13 @@ impl Incidents {
         }
     }
 
-    /// Passes the changed targets to the alerts state machine, and runs it. `fails` returns
+    /// Passes the changed targets to the alerts state machine, and runs it. `is_any_failing` returns
     /// whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
         (verdicts, pauses): (&Verdicts, &Pauses),
-        fails: &dyn Fn(&Context<'_>) -> bool,
+        is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
         self.is_reviewing_all &= !self.touched.is_empty();
@@ -314,20 +315,20 @@ impl Incidents {
         }
 
         let wall = cx.wall();
-        self.core.await_targets(cx.cluster.revision.is_pending);
-        self.core.needs_zones = cx.targets.has_zones();
-        self.core.turn(cx.now, wall, &|| fails(cx));
+        self.alerts.await_targets(cx.cluster.revision.is_pending);
+        self.alerts.needs_zones = cx.targets.has_zones();
+        self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
 
     /// Whether [`Self::execute_outputs`] has work.
     pub(crate) fn has_outputs(&self) -> bool {
-        !self.core.outputs.is_empty()
+        !self.alerts.outputs.is_empty()
     }
 
     /// Executes the outputs of the alerts state machine. They must not wait for a backlog, because a node
     /// that exits meanwhile would lose its delivery records.
     pub(crate) fn execute_outputs(&mut self, cx: &mut Context<'_>) {
-        while let Some(output) = self.core.poll() {
+        while let Some(output) = self.alerts.poll() {
             match output {
                 alerts::Output::Write(write, key, value) => {
                     self.write_record(cx, write, &key, value)
@@ -354,7 +355,7 @@ impl Incidents {
         let sources = Sources {
             verdicts,
             jobs,
-            alerts: &self.core,
+            alerts: &self.alerts,
         };
         self.holds.advance(cx, self.probes, &sources, self.slice);
         if is_review {
@@ -364,7 +365,7 @@ impl Incidents {
 
     /// Whether the members have changed since the last call.
     pub(crate) fn take_member_change(&mut self) -> bool {
-        std::mem::take(&mut self.are_members_old)
+        std::mem::take(&mut self.have_members_changed)
     }
 
     /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
@@ -389,7 +390,7 @@ impl Incidents {
                 // Ignore a sink list that the member published before its restart. Those sinks may
                 // be gone.
                 sinks
-                    .is_of(incarnation)
+                    .is_from_process(incarnation)
                     .then(|| (member.clone(), sinks.clone()))
             })
             .collect();
@@ -466,25 +467,25 @@ impl Incidents {
     /// Handles a change of a store entry that concerns alerts.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
-        let held = cx.cluster.store.entries(&bytes);
-        if !self.pending_writes.settle(&bytes, &held) {
+        let entries = cx.cluster.store.entries(&bytes);
+        if !self.pending_writes.settle(&bytes, &entries) {
             return;
         }
         self.replaced.remove(&bytes);
 
-        let live = held
+        let values = entries
             .iter()
             .filter_map(|entry| entry.value)
             .map(<[u8]>::to_vec)
             .collect();
-        self.apply_entry(cx, key, live);
+        self.apply_entry(cx, key, values);
     }
 
-    /// Applies a store entry to this component and to the alerts state machine. `live` has the
+    /// Applies a store entry to this component and to the alerts state machine. `values` has the
     /// entry's concurrent values, and is empty if the entry has been deleted.
-    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, live: Vec<Vec<u8>>) {
+    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
         let notified = match &key {
-            Key::Delivery(_, subject) if !live.is_empty() => Some(Arc::clone(subject)),
+            Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
             _ => None,
         };
         if let Some(subject) = &notified {
@@ -493,17 +494,17 @@ impl Incidents {
         }
 
         match &key {
-            Key::Warnings(target) => self.apply_warnings(cx, target, &live),
-            Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
-            Key::Dropped(node) => mirror(&mut self.dropped, node, &live),
-            Key::Able(node) => self.apply_sinks(node, &live),
-            Key::Faults(node) => self.apply_faults(cx, node, &live),
-            Key::Gaps(node) => self.apply_gaps(cx, node, &live),
+            Key::Warnings(target) => self.apply_warnings(cx, target, &values),
+            Key::Isolation(node) => mirror(&mut self.isolated, node, &values),
+            Key::Dropped(node) => mirror(&mut self.dropped, node, &values),
+            Key::Able(node) => self.apply_sinks(node, &values),
+            Key::Faults(node) => self.apply_faults(cx, node, &values),
+            Key::Gaps(node) => self.apply_gaps(cx, node, &values),
             // A mass recovery deletes thousands of records at once, which concerns only `relocated`.
-            Key::Delivery(..) if live.is_empty() && self.relocated.is_empty() => {}
+            Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
             // pass the target's current state to the alerts state machine.
-            Key::Delivery(_, subject) if !self.core.is_out(subject) => {
+            Key::Delivery(_, subject) if !self.alerts.has_outage_or_record(subject) => {
                 self.touch_named(cx, subject);
             }
             Key::Delivery(..)
@@ -513,18 +514,18 @@ impl Incidents {
             | Key::OpenGroup(..)
             | Key::Silence(_) => {}
         }
-        self.handle(cx, alerts::Input::Stored(key, live));
+        self.handle(cx, alerts::Input::Stored(key, values));
 
         // Only now does the state machine know whether the delivery record announces a recheck.
         if let Some(subject) = notified
-            && self.core.next_recheck(&subject, None).is_some()
+            && self.alerts.next_recheck(&subject, None).is_some()
         {
             self.holds.expect_recheck(subject);
         }
     }
 
-    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, live: &[Vec<u8>]) {
-        let merged = Warning::merge(live);
+    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, values: &[Vec<u8>]) {
+        let merged = Warning::merge(values);
         match &merged {
             Some(warnings) => self
                 .warnings
@@ -539,8 +540,8 @@ impl Incidents {
     }
 
     /// Applies a node's announcement of the sinks that it can send to.
-    fn apply_sinks(&mut self, node: &Arc<str>, live: &[Vec<u8>]) {
-        let announced = live.last().and_then(|bytes| Able::decode(bytes).ok());
+    fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
+        let announced = values.last().and_then(|bytes| Able::decode(bytes).ok());
         match announced {
             Some(able) => self.able.insert(Arc::clone(node), able),
             None => self.able.remove(node),
@@ -550,8 +551,8 @@ impl Incidents {
 
     /// Applies the start times that a node has stored. This node's own entry restores its gaps at
     /// boot. Later, a peer's entry may tell when this node's zone was lost.
-    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, live: &[Vec<u8>]) {
-        let value = live.last().map_or(&[][..], Vec::as_slice);
+    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
+        let value = values.last().map_or(&[][..], Vec::as_slice);
         let is_own = *node == cx.members().name;
         if is_own && cx.is_booting {
             self.gaps.restore(cx.now, value);

@@ -26,15 +26,15 @@ impl Alerts {
         for alert in &batch.alerts {
             let mut item = self.item(delivery, alert, wall);
             if alert.act == Act::Begins {
-                item.held_by = delivery.held.remove(&alert.id);
+                item.held_by = delivery.silenced_by.remove(&alert.id);
             }
             items.push(item);
         }
         items.sort_by_key(|item| item.began);
 
-        self.last += 1;
+        self.last_number += 1;
         let first = &batch.alerts[0];
-        let mut message = Message::new(self.last, Arc::clone(&sink.name), first.act, items);
+        let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
         message.reached.clone_from(&first.record.reached);
         // Alertmanager keeps each alert by itself.
         if sink.repeat.is_none() {
@@ -73,7 +73,7 @@ impl Alerts {
         }
         message
             .others
-            .sort_by(|one, other| order(one).cmp(&order(other)));
+            .sort_by(|one, other| listing_order(one).cmp(&listing_order(other)));
 
         let further = members.filter(|(id, _)| !listed.contains(id));
         message.other_count = message.others.len() + further.count();
@@ -128,7 +128,7 @@ impl Alerts {
 }
 
 /// Lists the targets of a first message first, because they show the cause.
-fn order(item: &Item) -> (bool, Wall, &str) {
+fn listing_order(item: &Item) -> (bool, Wall, &str) {
     (item.shares_ring, item.began, &item.subject.name)
 }
 
@@ -157,7 +157,7 @@ fn how_it_ended(subject: &Subject) -> End {
 
 /// Whether the recovery of `record` is the last of its group, the incidents that were first sent in one message.
 fn closes_group(delivery: &Delivery, record: &DeliveryRecord) -> bool {
-    match delivery.groups.get(&record.group).copied().flatten() {
+    match delivery.open_kinds.get(&record.group).copied().flatten() {
         // A group from an older release may mix outages and warnings. The recovery of its last outage closes
         // such a group, even if the warnings have not ended.
         Some(open_kind) => record.kind == Kind::Outage && open_kind != Kind::Outage,

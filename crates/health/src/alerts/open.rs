@@ -91,7 +91,7 @@ impl OpenAlert {
     fn has_record(&self, record: &DeliveryRecord) -> bool {
         let kind = self.id.kind.incident();
         if let Some(incident) = self.subject.incident(kind) {
-            return record.is(&self.subject, incident);
+            return record.is_about(&self.subject, incident);
         }
 
         let predates_flapping = self
@@ -215,7 +215,7 @@ impl Alerts {
         let of_peers = self
             .deliveries
             .values()
-            .filter(|delivery| !delivery.order.is_empty() && !self.is_sender(delivery));
+            .filter(|delivery| !delivery.senders.is_empty() && !self.is_sender(delivery));
         let record = of_peers
             .flat_map(|delivery| delivery.records(id))
             .find(|record| record.kind == kind)?;

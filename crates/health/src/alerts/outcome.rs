@@ -25,25 +25,25 @@ impl Alerts {
         self.dispatch_at(now);
 
         let is_answered = |attempt: &Attempt| attempt.id == id;
-        self.each_sink(|this, sink, delivery| {
+        self.for_each_sink(|this, sink, delivery| {
             if let Some(index) = delivery.attempts.iter().position(is_answered) {
                 let batch = delivery.attempts.remove(index).batch;
                 // The agent cancels requests at shutdown, so the sink is not at fault.
                 let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
                 if is_cancelled {
-                    this.record(sink, delivery, wall, &batch, answer);
+                    this.update_records(sink, delivery, wall, &batch, answer);
                 } else {
                     this.conclude(sink, delivery, now, wall, &batch, answer);
                 }
-            } else if let Some(index) = delivery.late.iter().position(is_answered)
-                && let Some(attempt) = delivery.late.remove(index)
+            } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
+                && let Some(attempt) = delivery.timed_out.remove(index)
                 && !Defect::LateResponsesIgnored.is_in(this.defect)
             {
                 // This attempt was counted as failed when it timed out, so do not count a failure again.
                 if *answer == Answer::Delivered {
                     this.conclude(sink, delivery, now, wall, &attempt.batch, answer);
                 } else {
-                    this.record(sink, delivery, wall, &attempt.batch, answer);
+                    this.update_records(sink, delivery, wall, &attempt.batch, answer);
                 }
             }
         });
@@ -52,12 +52,12 @@ impl Alerts {
     /// Cancels the messages that were not handed to the agent yet, and reverts their delivery records.
     pub(super) fn withdraw(&mut self, wall: Wall) {
         let cancelled = Answer::Refused("withdrawn".into());
-        self.each_sink(|this, sink, delivery| {
+        self.for_each_sink(|this, sink, delivery| {
             let unsent = delivery
                 .attempts
                 .extract_if(.., |attempt| attempt.unsent.is_some());
             for attempt in unsent.collect::<Vec<_>>() {
-                this.record(sink, delivery, wall, &attempt.batch, &cancelled);
+                this.update_records(sink, delivery, wall, &attempt.batch, &cancelled);
             }
         });
     }
@@ -79,8 +79,8 @@ impl Alerts {
             other => other,
         };
 
-        self.record(sink, delivery, wall, batch, answer);
-        if delivery.retries.streak > 0 || *answer != Answer::Delivered {
+        self.update_records(sink, delivery, wall, batch, answer);
+        if delivery.retries.failures_in_a_row > 0 || *answer != Answer::Delivered {
             // Both a failure and the first success after a failure change which alerts are retried together.
             // Drop the queued retries, so that they are batched again.
             delivery.queue.retain(|batch| batch.failures.is_none());
@@ -113,9 +113,9 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
-        delivery.postponed.take_if(|(until, _)| *until <= now);
+        delivery.requested_pause.take_if(|(until, _)| *until <= now);
 
-        let is_paused = delivery.postponed.is_some() || matches!(answer, Answer::Later(..));
+        let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !is_paused && !has_other_retries {
             self.set_failure(sink, delivery, now, THROTTLED.into(), None);
@@ -131,7 +131,7 @@ impl Alerts {
         batch: &Batch,
     ) {
         delivery.delivered_at = Some(wall);
-        delivery.retries.succeeded(&batch.alerts);
+        delivery.retries.record_success(&batch.alerts);
 
         // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps nodes from
         // reporting to external monitors that alerting works.
@@ -164,7 +164,7 @@ impl Alerts {
                 .iter()
                 .any(|recipient| !reached_before.contains(recipient))
         {
-            delivery.retries.succeeded(&[]);
+            delivery.retries.record_success(&[]);
         }
 
         // If `reached_before` is not empty, this was a resend to the recipients that an earlier attempt missed.
@@ -174,19 +174,21 @@ impl Alerts {
             answer = &partial;
         }
 
-        let diagnosis = delivery.retries.failed(batch, answer, self.defect, now);
+        let diagnosis = delivery
+            .retries
+            .record_failure(batch, answer, self.defect, now);
         let failure = Failure {
             at: delivery.failures.timestamp(wall),
             since: delivery.failing_since().unwrap_or(wall),
             why: Arc::clone(why).into(),
-            times: delivery.retries.streak,
-            is_partial: !delivery.retries.blame_sink(),
+            times: delivery.retries.failures_in_a_row,
+            is_partial: !delivery.retries.is_sink_to_blame(),
         };
 
         if let Answer::Later(wait, _) = answer {
             // The sink asks for a pause. It would throttle other nodes too, so this node remains the sender.
             delivery.retries.not_before = now;
-            delivery.postponed = Some((now + *wait, failure.clone()));
+            delivery.requested_pause = Some((now + *wait, failure.clone()));
             // Store the pause, so that peers also stop reporting to external monitors that alerting works.
             self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
             return;
@@ -214,14 +216,14 @@ impl Alerts {
     /// Stores the [`FAILING`] mark once every node has failed to reach the sink.
     fn mark_failing_if_all_failed(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         if delivery.failures.get(FAILING).is_none()
-            && let Some(failure) = delivery.failures.of_all(&delivery.order).cloned()
+            && let Some(failure) = delivery.failures.shared_by_all(&delivery.senders).cloned()
         {
             self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
         }
     }
 
     /// Updates the delivery records after a response.
-    fn record(
+    fn update_records(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -231,7 +233,7 @@ impl Alerts {
     ) {
         for alert in &batch.alerts {
             delivery.invalidate(&alert.id);
-            self.record_alert(sink, delivery, wall, alert, answer);
+            self.update_record(sink, delivery, wall, alert, answer);
         }
 
         // Some sinks, such as PagerDuty, track incidents by group (`is_keyed`). Each message to such a sink
@@ -253,7 +255,7 @@ impl Alerts {
     }
 
     /// Updates the delivery record of one alert, and stores it if it has changed.
-    fn record_alert(
+    fn update_record(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
@@ -261,19 +263,19 @@ impl Alerts {
         alert: &Alert,
         answer: &Answer,
     ) {
-        let known = delivery.record(alert);
+        let stored = delivery.record_of(alert);
         let mut updated = match answer {
-            Answer::Delivered => delivered(alert, known, &[], wall),
+            Answer::Delivered => delivered(alert, stored, &[], wall),
             Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
-                delivered(alert, known, reached, wall)
+                delivered(alert, stored, reached, wall)
             }
             Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
-                possibly_delivered(alert, known)
+                possibly_delivered(alert, stored)
             }
             // The message did not arrive. If the record was created for this attempt, delete it, so that the
             // sink gets no recovery for an alert that it never saw.
             Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
-                let is_unsent = alert.is_first && known == Some(&alert.record);
+                let is_unsent = alert.is_first && stored == Some(&alert.record);
                 if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
                     return;
                 }
@@ -286,18 +288,18 @@ impl Alerts {
             record.doubt = Some(alert.next_doubt(wall));
         }
 
-        let mut has_changed = updated.as_ref() != known;
+        let mut has_changed = updated.as_ref() != stored;
         let is_delivered = *answer == Answer::Delivered;
         if is_delivered && alert.act == Act::Begins {
             open_group(delivery, alert);
         }
         match updated {
-            Some(record) => delivery.put(&alert.id, record),
-            None => delivery.take(&alert.id, &alert.record),
+            Some(record) => delivery.put_record(&alert.id, record),
+            None => delivery.remove_record(&alert.id, &alert.record),
         }
 
         if is_delivered && alert.act == Act::Ends {
-            has_changed |= self.resend_newer(delivery, alert);
+            has_changed |= self.mark_others_for_resend(delivery, alert);
         } else if is_delivered && sink.repeat.is_some() {
             delivery.repeated.insert(alert.incident());
         }
@@ -314,7 +316,7 @@ impl Alerts {
 
     /// After the recovery `ended` was delivered, marks other incidents of the same target or node and the
     /// same kind for resending. The sink may have closed those too. Returns whether any incident was marked.
-    fn resend_newer(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
+    fn mark_others_for_resend(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
         let mut found = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
             if record.kind == ended.record.kind && !Defect::LateResponsesIgnored.is_in(self.defect)
@@ -362,10 +364,10 @@ impl Alerts {
     }
 
     pub(super) fn write(&mut self, key: Key, value: Option<Vec<u8>>) -> u64 {
-        self.last += 1;
-        let write = Output::Write(self.last, key, value);
+        self.last_number += 1;
+        let write = Output::Write(self.last_number, key, value);
         self.outputs.push_back(write);
-        self.last
+        self.last_number
     }
 
     /// Writes a subject's delivery records for this sink to the store.
@@ -383,7 +385,7 @@ impl Alerts {
 /// delivery, `only` lists the recipients that were reached. It is empty if all were.
 fn delivered(
     alert: &Alert,
-    known: Option<&DeliveryRecord>,
+    stored: Option<&DeliveryRecord>,
     only: &[u64],
     wall: Wall,
 ) -> Option<DeliveryRecord> {
@@ -405,13 +407,13 @@ fn delivered(
             is_ending: true,
             ..record
         }),
-        Act::Acknowledges => known.map(|known| DeliveryRecord {
+        Act::Acknowledges => stored.map(|stored| DeliveryRecord {
             is_acknowledged: true,
-            ..known.clone()
+            ..stored.clone()
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
-        Act::Repeats if known.is_some() => known.cloned(),
-        // Return a record even if none is stored (`known` is `None`). In that case, this alert reached the
+        Act::Repeats if stored.is_some() => stored.cloned(),
+        // Return a record even if none is stored (`stored` is `None`). In that case, this alert reached the
         // sink after another node's recovery, and the new record causes the recovery to be sent again.
         Act::Begins | Act::Repeats => {
             // Resending to the recipients that a message missed does not postpone the next reminder.
@@ -427,26 +429,26 @@ fn delivered(
 }
 
 /// The record after a request that may or may not have reached the sink.
-fn possibly_delivered(alert: &Alert, known: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
+fn possibly_delivered(alert: &Alert, stored: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
     match alert.act {
         // The recovery may have arrived. Mark the alert as undelivered, to resend it if the incident resumes.
-        Act::Ends => known.map(|record| DeliveryRecord {
+        Act::Ends => stored.map(|record| DeliveryRecord {
             is_delivered: false,
             ..record.clone()
         }),
-        Act::Acknowledges => known.cloned(),
-        Act::Begins | Act::Repeats => Some(known.unwrap_or(&alert.record).clone()),
+        Act::Acknowledges => stored.cloned(),
+        Act::Begins | Act::Repeats => Some(stored.unwrap_or(&alert.record).clone()),
     }
 }
 
 /// Marks the group of a delivered alert as open, so that the queued recovery of another incident does not close
 /// the group too early. Call this before the alert's delivery record is updated.
 fn open_group(delivery: &mut Delivery, alert: &Alert) {
-    let open_kind = delivery.groups.entry(alert.record.group).or_default();
+    let open_kind = delivery.open_kinds.entry(alert.record.group).or_default();
     open_kind.get_or_insert(alert.record.kind);
 
     let was_member = delivery
-        .record(alert)
+        .record_of(alert)
         .is_some_and(|record| record.times > 0);
     if !was_member {
         add_member(&mut delivery.members, &alert.id, &alert.record);

@@ -86,7 +86,7 @@ impl DeliveryRecord {
     }
 
     /// Whether this record is about `incident` of `subject`.
-    pub(crate) fn is(&self, subject: &Subject, incident: &Incident) -> bool {
+    pub(crate) fn is_about(&self, subject: &Subject, incident: &Incident) -> bool {
         self.kind == incident.kind && self.began >= subject.floor(incident)
     }
 
@@ -94,9 +94,9 @@ impl DeliveryRecord {
     ///
     /// An outage outgrows the alert about a gap, the ring that it has shared, and the alert about its target's
     /// flapping ([`Subject::floor`]). It then gets a second record, and both end when the target recovers.
-    pub(crate) fn covers(&self, subject: &Subject, incident: &Incident) -> bool {
+    pub(crate) fn suffices_for(&self, subject: &Subject, incident: &Incident) -> bool {
         let has_left_gap = (self.is_gap || self.is_unmarked_gap(subject)) && !subject.is_unchecked;
-        self.is(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
+        self.is_about(subject, incident) && !has_left_gap && !self.has_outlasted_sharing(subject)
     }
 
     /// Whether an older release, which does not mark gaps, has sent this alert before the outage began.
@@ -133,7 +133,7 @@ impl DeliveryRecord {
         if self.is_gap || subject.is_unchecked {
             let gap = subject.incident(Kind::Outage);
             return self.is_gap
-                && gap.is_some_and(|gap| self.is(subject, gap))
+                && gap.is_some_and(|gap| self.is_about(subject, gap))
                 && subject.is_unchecked;
         }
 

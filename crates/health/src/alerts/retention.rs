@@ -72,7 +72,7 @@ impl Alerts {
             .filter(|millis| *millis > 0)
             .min();
         if let Some(millis) = next_end {
-            self.wake_at(now, wall, Wall(wall.0.saturating_add(millis)));
+            self.evaluate_at_wall(now, wall, Wall(wall.0.saturating_add(millis)));
         }
     }
 
@@ -109,7 +109,7 @@ impl Alerts {
 
         for silence in old {
             let key = Key::Silence(Arc::clone(&silence.id));
-            self.stored(now, wall, key.clone(), &[]);
+            self.apply_stored(now, wall, key.clone(), &[]);
             self.write(key, None);
         }
     }
@@ -117,7 +117,7 @@ impl Alerts {
     /// Whether this node is the one that deletes old silences.
     fn deletes_silences(&self) -> bool {
         // The order is empty in a cluster that has never had a sink.
-        let order = self.order("silences", |_| true);
+        let order = self.rank_nodes("silences", |_| true);
         order.first().is_none_or(|first| *first == self.me)
     }
 

@@ -69,12 +69,12 @@ pub(super) enum Diagnosis {
 pub(super) struct Retries {
     alerts: BTreeMap<AlertKey, Retry>,
     /// Consecutive failed messages.
-    pub(super) streak: u32,
+    pub(super) failures_in_a_row: u32,
     /// No failed message is retried before this time. First attempts may be sent earlier.
     pub(super) not_before: Time,
     /// An outage alert has failed, so one retry of lower priority may skip the back-off. This keeps failing
     /// outage alerts from starving the other retries.
-    has_extra_turn: bool,
+    may_skip_back_off: bool,
     last_batch: u64,
 }
 
@@ -113,7 +113,7 @@ impl Retries {
         self.alerts.values().any(|retry| !retry.is_stuck())
     }
 
-    pub(super) fn blame_sink(&self) -> bool {
+    pub(super) fn is_sink_to_blame(&self) -> bool {
         self.alerts.values().any(|retry| retry.blames_sink)
     }
 
@@ -124,31 +124,33 @@ impl Retries {
     }
 
     /// Whether the back-off allows a message now.
-    pub(super) fn allow(&self, batch: &Batch, now: Time) -> bool {
-        let is_extra = self.has_extra_turn && batch.priority != Priority::Outage;
+    pub(super) fn allows(&self, batch: &Batch, now: Time) -> bool {
+        let is_extra = self.may_skip_back_off && batch.priority != Priority::Outage;
         batch.failures.is_none() || now >= self.not_before || is_extra
     }
 
     /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
     /// rate-limited sink allows one request per pause, and a failing batch must not use every such request.
-    pub(super) fn yields(&self, batch: &Batch) -> bool {
-        self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
+    pub(super) fn should_go_last(&self, batch: &Batch) -> bool {
+        self.may_skip_back_off
+            && batch.priority == Priority::Outage
+            && batch.failures >= Some(STUCK)
     }
 
-    pub(super) fn started(&mut self, batch: &Batch) {
-        self.has_extra_turn &= batch.failures.is_none();
+    pub(super) fn record_start(&mut self, batch: &Batch) {
+        self.may_skip_back_off &= batch.failures.is_none();
     }
 
     /// Ends the back-off after the sink has accepted a message, and forgets the `delivered` alerts.
-    pub(super) fn succeeded(&mut self, delivered: &[Alert]) {
+    pub(super) fn record_success(&mut self, delivered: &[Alert]) {
         for alert in delivered {
             self.alerts.remove(&alert.key());
         }
         self.not_before = Time::ZERO;
-        if self.streak == 0 {
+        if self.failures_in_a_row == 0 {
             return;
         }
-        self.streak = 0;
+        self.failures_in_a_row = 0;
 
         // The sink works again. Merge the alerts that were not suspect yet into one message, which is due at once.
         self.last_batch += 1;
@@ -164,7 +166,7 @@ impl Retries {
     }
 
     /// Schedules retries for the alerts of a failed message, and returns the likely cause of the failure.
-    pub(super) fn failed(
+    pub(super) fn record_failure(
         &mut self,
         batch: &Batch,
         answer: &Answer,
@@ -180,7 +182,7 @@ impl Retries {
         let mut retry = self.get(first).copied().unwrap_or_default();
         retry.is_suspect |= is_partial;
         retry.failures = retry.failures.saturating_add(1);
-        self.streak = self.streak.saturating_add(1);
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
 
         let is_message_at_fault =
             is_permanent || (retry.is_suspect && matches!(answer, Answer::Lost(_)));
@@ -198,13 +200,13 @@ impl Retries {
         let is_splitting = splits || self.has_untried_part(retry.batch);
         let diagnosis = if !is_message_at_fault {
             Diagnosis::Sink
-        } else if is_splitting && self.streak <= BURST {
+        } else if is_splitting && self.failures_in_a_row <= BURST {
             Diagnosis::Splitting
         } else {
             Diagnosis::Message
         };
         self.back_off(diagnosis, retry.failures, now);
-        self.has_extra_turn |= batch.priority == Priority::Outage;
+        self.may_skip_back_off |= batch.priority == Priority::Outage;
 
         // A message that is at fault also has a delay of its own, unless its halves are tried next.
         if is_message_at_fault && splits {

@@ -150,7 +150,7 @@ impl Failures {
     }
 
     /// The failure of the node that currently sends, if all nodes in `order` have failed to reach the sink.
-    pub(super) fn of_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
+    pub(super) fn shared_by_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
         let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
         self.get(self.sender(order)?)
             .filter(|_| order.iter().all(fails))
@@ -179,7 +179,10 @@ mod tests {
             assert_eq!(Failure::decode(&failure.encode()), Ok(failure.clone()));
             failures.set(&order[turn % 3], Some(failure), Time(turn as u64));
             assert_eq!(failures.sender(&order), Some(&order[(turn + 1) % 3]));
-            assert_eq!(failures.of_all(&order).is_some(), matches!(turn, 2 | 3));
+            assert_eq!(
+                failures.shared_by_all(&order).is_some(),
+                matches!(turn, 2 | 3)
+            );
         }
         assert_eq!(
             failures.next_expiry(),

@@ -57,7 +57,7 @@ pub(super) struct Silences {
     pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
     /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
     rules: BTreeMap<u64, Rule>,
-    last: u64,
+    last_number: u64,
     /// The silences that require a substring in a label, by (label name, length of the substring).
     indexed: BTreeMap<(Box<str>, usize), ByText>,
     unindexed: Vec<u64>,
@@ -105,8 +105,8 @@ impl Silences {
             let number = match old_numbers.get(&(&silence.id, silence.from)) {
                 Some(number) if before[number] == rule => *number,
                 _ => {
-                    self.last += 1;
-                    self.last
+                    self.last_number += 1;
+                    self.last_number
                 }
             };
             self.rules.insert(number, rule);
@@ -180,7 +180,7 @@ impl Silences {
 
         let silenced = |(silence, _): &Rule| Suppression::Silenced(Arc::clone(silence.title()));
         let checked_up_to = match self.cached(id, query) {
-            Some(Cached::ClearUpTo(last)) if last == self.last => return Suppression::Clear,
+            Some(Cached::ClearUpTo(last)) if last == self.last_number => return Suppression::Clear,
             Some(Cached::ClearUpTo(last)) => last,
             Some(Cached::SilencedBy(number)) => match self.rules.get(&number) {
                 Some(rule) => return silenced(rule),
@@ -200,7 +200,7 @@ impl Silences {
                 silenced(&self.rules[&number])
             }
             None => {
-                self.remember(id, query, Cached::ClearUpTo(self.last));
+                self.remember(id, query, Cached::ClearUpTo(self.last_number));
                 Suppression::Clear
             }
         }
@@ -255,7 +255,7 @@ impl Silences {
         // Collect the sorted lists of the silences that could match.
         let few: Vec<u64>;
         let mut lists = BTreeSet::new();
-        if self.last - checked <= FEW {
+        if self.last_number - checked <= FEW {
             few = self
                 .rules
                 .range(checked + 1..)

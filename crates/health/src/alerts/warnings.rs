@@ -30,12 +30,12 @@ impl Alerts {
 
         // Keep the collections that are still waiting. Each has waited since its first warning became due.
         let mut waits = self.shortest_waits(delivery, alerts);
-        let started = &mut delivery.warnings_since;
+        let started = &mut delivery.warnings_waiting_since;
         started.retain(|collection, _| waits.contains_key(collection));
         waits.retain(|collection, wait| {
             let until = *started.entry(*collection).or_insert(now) + *wait;
             if now < until {
-                self.wake(until);
+                self.evaluate_at(until);
             }
             now < until
         });
@@ -76,7 +76,7 @@ impl Alerts {
 
         match alert.act {
             Act::Begins => {
-                let sent_level = delivery.record(alert).map(|record| record.level);
+                let sent_level = delivery.record_of(alert).map(|record| record.level);
                 (sent_level < Some(alert.record.level)).then_some((Act::Begins, kind))
             }
             Act::Ends => {

@@ -69,7 +69,7 @@ pub(super) struct Attempt {
 
 impl Attempt {
     /// The progress of the bulletin `id`.
-    pub(super) fn of(&self, id: u64) -> Self {
+    pub(super) fn progress_of(&self, id: u64) -> Self {
         if self.id == id {
             self.clone()
         } else {

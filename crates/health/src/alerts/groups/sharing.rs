@@ -107,7 +107,7 @@ impl Sharing {
     }
 
     /// The ring of a target that joins now; `None` if it is too late to join.
-    pub(super) fn ring(&self, wall: Wall) -> Option<Ring> {
+    pub(super) fn ring_for_joiner(&self, wall: Wall) -> Option<Ring> {
         match self.recheck_at(wall) {
             None => Some(Ring::Shared),
             Some(at) => (wall < at).then_some(Ring::Recheck(at)),

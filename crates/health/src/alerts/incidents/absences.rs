@@ -24,7 +24,7 @@ pub(crate) struct Why {
 struct Absence {
     since: Wall,
     /// When the grace period ends and the absence may be notified.
-    due: Time,
+    report_at: Time,
     why: Why,
     is_reported: bool,
 }
@@ -101,9 +101,11 @@ impl Absences {
         let mut before = std::mem::take(&mut self.0);
         let mut changed = Vec::new();
         for (name, why) in absent {
-            let known = before.remove(&name);
-            let (since, due) = match &known {
-                Some(known) if known.continues_as(&why) => (known.since, known.due),
+            let previous = before.remove(&name);
+            let (since, report_at) = match &previous {
+                Some(previous) if previous.continues_as(&why) => {
+                    (previous.since, previous.report_at)
+                }
                 _ => {
                     let since = inherited(&node_id(&name)).map_or(wall, |start| start.min(wall));
                     (since, now + grace_left(since, wall))
@@ -111,13 +113,13 @@ impl Absences {
             };
             let absence = Absence {
                 since,
-                due,
-                is_reported: why.text.is_some() && due <= now,
+                report_at,
+                is_reported: why.text.is_some() && report_at <= now,
                 why,
             };
 
-            let has_changed = known.is_none_or(|known| {
-                known.is_reported != absence.is_reported || known.why.zone != absence.why.zone
+            let has_changed = previous.is_none_or(|previous| {
+                previous.is_reported != absence.is_reported || previous.why.zone != absence.why.zone
             });
             if has_changed {
                 changed.push((node_id(&name), absence.subject(&name)));

@@ -21,9 +21,9 @@ pub(super) struct Facts {
     /// since this node learned of it.
     pub(super) is_confirmed: bool,
     /// The start of the outage or gap that sinks may have been notified of.
-    pub(super) notified: Option<Wall>,
-    /// A result or a pause has changed the status since `notified`.
-    pub(super) has_changed: bool,
+    pub(super) notified_start: Option<Wall>,
+    /// A result or a pause has changed the status since `notified_start`.
+    pub(super) has_changed_since_notified: bool,
     /// The target is up, but a zone that saw the notified outage has not recovered.
     pub(super) lasting_failure: Option<Reason>,
     /// A link that still loses packets has caused the notified gap.
@@ -159,11 +159,11 @@ fn during_gap(
 fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
     // A gap whose cause is gone stays watched, so that the first result closes it.
     let ending_watch = (facts.gap == Gap::Ending).then(Watch::default);
-    let Some(began) = facts.notified else {
+    let Some(began) = facts.notified_start else {
         return (Condition::Clear, ending_watch);
     };
 
-    if facts.has_changed {
+    if facts.has_changed_since_notified {
         return match facts.lasting_failure {
             Some(reason) => (Condition::StillDown(began, reason), ending_watch),
             None => (Condition::Clear, ending_watch),
@@ -222,8 +222,8 @@ mod tests {
             outage: has("down").then_some(outage),
             gap: gaps.into_iter().find(|it| has(it.0)).unwrap_or_default().1,
             is_confirmed: has("confirmed"),
-            notified: has("notified").then_some(BEGAN),
-            has_changed: has("changed"),
+            notified_start: has("notified").then_some(BEGAN),
+            has_changed_since_notified: has("changed"),
             lasting_failure: has("zone").then_some(Reason::Refused),
             is_lossy: has("lossy"),
         }

@@ -25,7 +25,7 @@ impl Incidents {
             self.faults.disconnected(cx.now);
         }
 
-        if self.is_watching && self.long_pauses.refresh(pauses, cx.wall()) {
+        if self.has_sinks && self.long_pauses.refresh(pauses, cx.wall()) {
             let rows = cx.targets.rows().iter();
             let paused = rows.filter(|(_, row)| row.is_suspended());
             self.touched.extend(paused.map(|(slot, _)| slot));
@@ -46,7 +46,7 @@ impl Incidents {
         // Every node tracks the orphaned entries, but only the first one deletes them.
         orphans.retain(|_| cx.cluster.is_first());
 
-        if let Some(entry) = self.faults.update(&me, cx.now, cx.wall()) {
+        if let Some(entry) = self.faults.changed_entry(&me, cx.now, cx.wall()) {
             self.write_entry(cx, Key::Faults(me), Some(entry));
         }
         for name in orphans {
@@ -77,7 +77,7 @@ impl Incidents {
         values: &[Vec<u8>],
     ) {
         let wall = cx.wall();
-        for (id, subject) in self.faults.stored(node, values, wall) {
+        for (id, subject) in self.faults.apply_stored(node, values, wall) {
             self.handle(cx, alerts::Input::Subject(id, subject));
         }
     }

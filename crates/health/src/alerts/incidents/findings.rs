@@ -40,9 +40,9 @@ impl Findings {
     }
 
     /// Notes that a target has had no result for `delay`, although not since before `floor`.
-    pub(super) fn unchecked(&mut self, slot: Slot, wall: Wall, floor: Wall, delay: Duration) {
+    pub(super) fn record_start(&mut self, slot: Slot, wall: Wall, earliest: Wall, delay: Duration) {
         let delay = i64::try_from(delay.as_millis()).unwrap_or(0);
-        let start = Wall(wall.0.saturating_sub(delay)).max(floor);
+        let start = Wall(wall.0.saturating_sub(delay)).max(earliest);
         self.starts.entry(slot).or_insert(start);
     }
 
@@ -101,7 +101,7 @@ impl Incidents {
     }
 
     /// Notes whether a target's current subject is a gap that can be alerted on.
-    pub(super) fn note_gap(&mut self, slot: Slot, subject: Option<&Subject>) {
+    pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
         self.findings.gaps.remove(&slot);
         if !self.gaps.is_open(slot) {
             self.findings.remove(slot);
@@ -115,7 +115,7 @@ impl Incidents {
         }
 
         // The subject may keep the start of an earlier gap, whose recovery is not delivered yet.
-        let opened = self.gaps.incident(slot).unwrap_or(subject.since);
+        let opened = self.gaps.incident_start(slot).unwrap_or(subject.since);
         let observed = Observed {
             topic: Topic::new(IncidentKind::Gap, &subject.name),
             began: self.findings.start(slot, opened.max(subject.since)),

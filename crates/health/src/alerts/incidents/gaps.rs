@@ -35,9 +35,9 @@ struct Gap {
     joins_at: Time,
     reason: AlertReason,
     /// When the gap becomes an incident; `None` once it has.
-    due: Option<Time>,
+    incident_at: Option<Time>,
     /// When a live node returned to the target's zones. Set only if the gap began because they had none.
-    returned: Option<Time>,
+    zone_returned_at: Option<Time>,
 }
 
 /// A summary of the open gaps that share a reason. It is stored, so that they can resume after a restart.
@@ -140,27 +140,27 @@ pub(crate) struct Gaps {
 
 impl Gaps {
     /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an incident.
-    /// `floor` is the last time at which the target is known to have had a result, so no gap starts earlier.
-    pub(crate) fn open(
+    /// `earliest_start` is the last time at which the target is known to have had a result, so no gap starts earlier.
+    pub(crate) fn open_or_update(
         &mut self,
         now: Time,
         wall: Wall,
         slot: Slot,
-        floor: Wall,
+        earliest_start: Wall,
         definition: &Definition,
         cause: &Cause,
     ) -> Option<Wall> {
         let waits = Waits::of(definition, cause);
         if !self.is_open(slot) {
             let reason = cause.class();
-            let since = self.join_group(&reason, wall, floor, definition, waits);
+            let since = self.join_group(&reason, wall, earliest_start, definition, waits);
             let due = now + waits.left(since, wall);
             let gap = Gap {
                 since,
                 joins_at: now + waits.to_join,
                 reason,
-                due: Some(due),
-                returned: None,
+                incident_at: Some(due),
+                zone_returned_at: None,
             };
             self.open.insert(slot, gap);
             self.timers.insert((due, slot));
@@ -169,17 +169,17 @@ impl Gaps {
 
         // The time for which the target has already been without a result counts towards the wait.
         let sooner = now + waits.full.saturating_sub(cause.delay).max(waits.least);
-        if let Some(due) = gap.due
+        if let Some(due) = gap.incident_at
             && sooner < due
         {
-            gap.due = Some(sooner);
+            gap.incident_at = Some(sooner);
             self.timers.remove(&(due, slot));
             self.timers.insert((sooner, slot));
         }
 
         let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
-        gap.returned = has_returned.then(|| gap.returned.unwrap_or(now));
-        gap.due.is_none().then_some(gap.since)
+        gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
+        gap.incident_at.is_none().then_some(gap.since)
     }
 
     /// Adds a new gap to the group of its reason, and returns the gap's start. That is `wall`,
@@ -188,7 +188,7 @@ impl Gaps {
         &mut self,
         reason: &AlertReason,
         wall: Wall,
-        floor: Wall,
+        earliest_start: Wall,
         definition: &Definition,
         waits: Waits,
     ) -> Wall {
@@ -199,7 +199,7 @@ impl Gaps {
             .get(&*reason.description())
             .map(|inherited| &inherited.group)
             .filter(|old| old.has_incident || after(old.since, max_age) > wall);
-        let since = continued.map_or(wall, |old| old.since.max(floor).min(wall));
+        let since = continued.map_or(wall, |old| old.since.max(earliest_start).min(wall));
 
         let group = self.groups.entry(reason.clone()).or_default();
         group.count += 1;
@@ -210,8 +210,8 @@ impl Gaps {
     }
 
     /// When a live node returned to the target's zones, if the gap began because they had none.
-    pub(crate) fn returned(&self, slot: Slot) -> Option<Time> {
-        self.open.get(&slot)?.returned
+    pub(crate) fn zone_returned_at(&self, slot: Slot) -> Option<Time> {
+        self.open.get(&slot)?.zone_returned_at
     }
 
     /// Restores the gaps from the bytes that [`Self::take_change`] returned before the restart.
@@ -295,16 +295,16 @@ impl Gaps {
     }
 
     /// The start of a target's gap, if the gap has become an incident.
-    pub(crate) fn incident(&self, slot: Slot) -> Option<Wall> {
+    pub(crate) fn incident_start(&self, slot: Slot) -> Option<Wall> {
         let gap = self.open.get(&slot)?;
-        gap.due.is_none().then_some(gap.since)
+        gap.incident_at.is_none().then_some(gap.since)
     }
 
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
         };
-        if let Some(due) = gap.due {
+        if let Some(due) = gap.incident_at {
             self.timers.remove(&(due, slot));
         }
 
@@ -347,7 +347,9 @@ impl Gaps {
                 .and_modify(|group| group.has_incident = true);
         }
         for slot in &due {
-            self.open.entry(*slot).and_modify(|gap| gap.due = None);
+            self.open
+                .entry(*slot)
+                .and_modify(|gap| gap.incident_at = None);
         }
         due
     }

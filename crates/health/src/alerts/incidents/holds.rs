@@ -59,7 +59,7 @@ struct Watched {
     /// When the gap began.
     gap: Option<Wall>,
     /// The [`End::number`] up to which ends have been applied.
-    seen: u64,
+    applied_up_to: u64,
     /// A window has excused the job's run, but the job is still suppressed by another one.
     is_excused: bool,
     /// The last recheck after a shared ring that has been applied.
@@ -94,7 +94,7 @@ pub(crate) struct Holds {
     recoveries: BTreeMap<Arc<str>, Recovery>,
     /// The start of each gap, as [`Self::apply`] has seen it.
     gaps: BTreeMap<Slot, Wall>,
-    all: BTreeMap<Slot, Hold>,
+    holds: BTreeMap<Slot, Hold>,
     /// When to examine each target whose recheck lies ahead.
     rechecks: BTreeSet<(Time, Slot)>,
     /// The names of the targets whose delivery records have received the time of a recheck.
@@ -102,7 +102,7 @@ pub(crate) struct Holds {
     /// The targets to examine.
     queue: BTreeSet<Slot>,
     /// How many suppressions have been matched in this turn.
-    matches: usize,
+    work_done: usize,
     effects: VecDeque<Effect>,
 }
 
@@ -130,9 +130,9 @@ impl Holds {
     pub(super) fn remove(&mut self, slot: Slot, name: &str, wall: Wall) {
         self.gaps.remove(&slot);
         self.queue.remove(&slot);
-        self.all.remove(&slot);
+        self.holds.remove(&slot);
         let before = self.unwatch(slot);
-        self.note_recovery(name, &before, EndTime::Local(wall));
+        self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
     /// Notes whether the target has a gap, and puts its alerts on hold if they have to wait.
@@ -153,7 +153,7 @@ impl Holds {
             }
         }
 
-        let hold = self.all.get(&slot);
+        let hold = self.holds.get(&slot);
         // The owner releases an alert before it has written `resumed`.
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
         // A hold may end without that write, as for a gap.
@@ -193,12 +193,12 @@ impl Holds {
     }
 
     fn is_held(&self, slot: Slot) -> bool {
-        self.all.get(&slot).is_some_and(|hold| hold.is_active)
+        self.holds.get(&slot).is_some_and(|hold| hold.is_active)
     }
 
     /// Whether the target is on hold after a maintenance window, so that its time is not downtime.
     pub(crate) fn is_excused(&self, slot: Slot) -> bool {
-        self.all
+        self.holds
             .get(&slot)
             .is_some_and(|hold| hold.is_active && hold.is_excused)
     }
@@ -226,11 +226,11 @@ impl Holds {
 
         // The work of a turn is counted in matches, so a target with many suppressions uses more of the
         // slice.
-        self.matches = 0;
-        while self.matches / MATCHES_PER_TARGET < slice
+        self.work_done = 0;
+        while self.work_done / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
         {
-            self.matches += MATCHES_PER_TARGET;
+            self.work_done += MATCHES_PER_TARGET;
             if let Some(row) = cx.masked(slot).or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }
@@ -247,16 +247,16 @@ impl Holds {
         let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
 
-        let mut to_step = Vec::new();
-        for (&slot, hold) in &self.all {
+        let mut to_advance = Vec::new();
+        for (&slot, hold) in &self.holds {
             // A dead job keeps its hold until it succeeds, which changes its row.
             let is_dead_job = hold.is_for_run() && !hold.is_active && cx.row(slot).is_outage();
             if !is_dead_job {
-                to_step.push(slot);
+                to_advance.push(slot);
             }
         }
-        for slot in to_step {
-            self.step(cx, sources, slot);
+        for slot in to_advance {
+            self.advance_hold(cx, sources, slot);
         }
     }
 
@@ -264,7 +264,7 @@ impl Holds {
         for name in &watched.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
         }
-        watched.seen = self.suppressions.last_number();
+        watched.applied_up_to = self.suppressions.last_number();
         self.watched.insert(slot, watched);
     }
 
@@ -277,7 +277,7 @@ impl Holds {
     }
 
     /// Records that a target has recovered at `time`, if it had an outage or a gap `before`.
-    fn note_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
+    fn record_recovery(&mut self, name: &str, before: &Watched, time: EndTime) {
         if let Some(from) = before.incident_began() {
             let recovery = Recovery {
                 end: End::of_recovery(from, time),
@@ -326,7 +326,7 @@ impl Holds {
             } else {
                 EndTime::Local(wall)
             };
-            self.note_recovery(row.name(), &before, time);
+            self.record_recovery(row.name(), &before, time);
         }
 
         let can_be_held = has_incident || sources.jobs.is_push(slot);
@@ -353,7 +353,7 @@ impl Holds {
         self.watch(slot, watched);
 
         self.read_status(cx, sources, row);
-        self.step(cx, sources, slot);
+        self.advance_hold(cx, sources, slot);
     }
 
     /// Holds the target's alert until its next failed check, if a new end affects it.
@@ -450,7 +450,7 @@ impl Holds {
         };
 
         let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
-        if began_in_window && sources.alerts.outage_began(row.name()).is_none() {
+        if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             watched.is_excused = true;
         }
 
@@ -466,7 +466,7 @@ impl Holds {
     fn is_still_suppressed(&mut self, subject: &Subject, watched: &Watched) -> bool {
         let active = self.suppressions.active();
         let patterns = self.suppressions.quiet().patterns;
-        self.matches += active.len();
+        self.work_done += active.len();
         active.iter().any(|suppression| {
             let counts = is_window(suppression) || !watched.is_excused;
             counts && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
@@ -483,7 +483,7 @@ impl Holds {
         watched: &mut Watched,
         end: &End,
     ) {
-        let earlier_wait = self.all.get(&row.slot).filter(|hold| hold.is_for_run());
+        let earlier_wait = self.holds.get(&row.slot).filter(|hold| hold.is_for_run());
         let is_renewal = match (earlier_wait, row.definition.probe.push()) {
             (Some(hold), Some(push)) => hold.was_spoiled_by(end, push.grace),
             _ => false,
@@ -509,7 +509,7 @@ impl Holds {
         watched: &Watched,
         began: Wall,
     ) -> Vec<End> {
-        let is_new = |end: &End| end.number > watched.seen && end.at > began;
+        let is_new = |end: &End| end.number > watched.applied_up_to && end.at > began;
         let mut ends = Vec::new();
 
         for name in &watched.dependencies {
@@ -530,7 +530,7 @@ impl Holds {
 
         let ended = self.suppressions.ended_after(began);
         let patterns = self.suppressions.quiet().patterns;
-        self.matches += ended.len();
+        self.work_done += ended.len();
         for (end, suppression) in ended {
             if is_new(end)
                 && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
@@ -542,12 +542,12 @@ impl Holds {
     }
 
     fn begin_hold(&mut self, slot: Slot, hold: Hold) {
-        self.all.insert(slot, hold);
+        self.holds.insert(slot, hold);
         self.effects.push_back(Effect::Changed(slot));
     }
 
     fn end_hold(&mut self, slot: Slot) {
-        if self.all.remove(&slot).is_some_and(|hold| hold.is_active) {
+        if self.holds.remove(&slot).is_some_and(|hold| hold.is_active) {
             self.effects.push_back(Effect::Changed(slot));
         }
     }

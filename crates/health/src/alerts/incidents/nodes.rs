@@ -43,7 +43,7 @@ impl Incidents {
         self.delete_returned_from_dropped(cx);
         self.pass_over_unsteady(cx, verdicts.uplink());
 
-        let absent = self.absent(cx, verdicts, attendance);
+        let absent = self.find_absent(cx, verdicts, attendance);
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
@@ -55,7 +55,7 @@ impl Incidents {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
 
-        for id in self.core.nodes_with_incidents() {
+        for id in self.alerts.nodes_with_incidents() {
             if let Some(subject) = self.subject_after_absence(cx, verdicts, attendance, &id) {
                 self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
             }
@@ -117,7 +117,7 @@ impl Incidents {
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
-        self.core.has_lossy_peer = unsteady
+        self.alerts.has_lossy_peer = unsteady
             .clone()
             .filter_map(|name| cx.members().last_packet_at(name))
             .any(|at| cx.now.since(at) < RESTART);
@@ -127,13 +127,13 @@ impl Incidents {
         } else {
             Vec::new()
         };
-        self.are_members_old |= passed_over != self.passed_over;
+        self.have_members_changed |= passed_over != self.passed_over;
         self.passed_over = passed_over;
     }
 
     /// The nodes and zones that are absent now. If several reasons apply to a node, the one added
     /// last wins.
-    fn absent(
+    fn find_absent(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -187,12 +187,12 @@ impl Incidents {
 
     /// Whether a node has an incident, or a sink may have been notified of one.
     pub(crate) fn is_node_out(&self, name: &str) -> bool {
-        self.core.is_out(&alerts::node_id(name))
+        self.alerts.has_outage_or_record(&alerts::node_id(name))
     }
 
     /// Whether any node or zone has an incident, or a sink may have been notified of one.
     pub(crate) fn has_node_incidents(&self) -> bool {
-        !self.core.nodes_with_incidents().is_empty()
+        !self.alerts.nodes_with_incidents().is_empty()
     }
 
     /// Deletes what [`Self::publish_sinks`] has written on a node that is no longer a member.
@@ -206,8 +206,8 @@ impl Incidents {
 
     /// Deletes the records of the sinks that no node has had for `kept`. With `None`, only the time is counted.
     pub(crate) fn sweep_sinks(&mut self, cx: &mut Context<'_>, kept: Option<Duration>) {
-        let is_announced = |sink: &str| self.able.values().any(|able| able.knows(sink));
-        for key in self.core.expire_sinks(cx.now, kept, is_announced) {
+        let is_announced = |sink: &str| self.able.values().any(|able| able.has_sink(sink));
+        for key in self.alerts.expire_sinks(cx.now, kept, is_announced) {
             self.write_entry(cx, key, None);
         }
     }
@@ -215,7 +215,8 @@ impl Incidents {
     /// Records in the store a dead member that `membership` has forgotten, so that its incident stays open.
     pub(crate) fn keep_absence(&mut self, cx: &mut Context<'_>, name: &Arc<str>) {
         let id = alerts::node_id(name);
-        let is_open = self.core.outage_began(&id).is_some() || self.core.may_await_hours(&id);
+        let is_open =
+            self.alerts.notified_outage_start(&id).is_some() || self.alerts.may_await_hours(&id);
         if is_open && self.absences.contains(name) && !cx.members().knows(name) {
             self.write_entry(cx, Key::Dropped(Arc::clone(name)), Some(Vec::new()));
         }
@@ -251,11 +252,11 @@ impl Incidents {
         }
 
         let incarnation = cluster.members().membership.me().incarnation.0;
-        let able = Able::new(incarnation, self.core.sinks());
+        let able = Able::new(incarnation, self.alerts.sinks());
         let is_outdated = match self.able.get(&me) {
             Some(published) => !published.is_current(&able),
             // A node without sinks publishes nothing, unless it has an entry to correct.
-            None => self.is_watching,
+            None => self.has_sinks,
         };
         if is_outdated {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));

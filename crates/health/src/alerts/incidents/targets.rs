@@ -20,7 +20,7 @@ use crate::verdicts::{Cause, Verdicts};
 impl Incidents {
     /// Stores the start times of gaps and absences, and re-examines pending incidents. Called once a second.
     pub(crate) fn review(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts) {
-        self.core.await_targets(cx.cluster.revision.is_pending);
+        self.alerts.await_targets(cx.cluster.revision.is_pending);
         self.touched.extend(self.gaps.poll(cx.now));
 
         self.update_zone_losses(cx.now);
@@ -127,7 +127,7 @@ impl Incidents {
             }
 
             let (target, _) = split_zone(cx.row(slot).name());
-            let all_sinks_know = self.core.has_outage_by_sink(target).all(|knows| knows);
+            let all_sinks_know = self.alerts.has_outage_by_sink(target).all(|knows| knows);
             if !all_sinks_know {
                 self.rechecks.entry(slot).or_insert(cx.now);
             }
@@ -137,9 +137,9 @@ impl Incidents {
     /// Puts all outages on hold after a long stall, because they may have ended meanwhile.
     pub(super) fn make_outages_pending(&mut self, cx: &Context<'_>) {
         self.absences = Absences::default();
-        self.are_members_old = true;
+        self.have_members_changed = true;
 
-        for entry in self.core.outages().filter_map(|name| cx.known(name)) {
+        for entry in self.alerts.outages().filter_map(|name| cx.known(name)) {
             self.watches.entry(entry.slot).or_default().until = Some(cx.now + CONFIRM_MAX);
             self.touched.push(entry.slot);
         }
@@ -161,18 +161,18 @@ impl Incidents {
 
         for slot in self.take_touched(cx) {
             // Without a sink, only gaps matter, because the journal records them.
-            if !self.is_watching && !self.may_have_gap(cx, verdicts, slot) {
+            if !self.has_sinks && !self.may_have_gap(cx, verdicts, slot) {
                 continue;
             }
 
-            let subject = self.subject_of(cx, verdicts, pauses, slot);
-            self.note_gap(slot, subject.as_ref());
+            let subject = self.examine_target(cx, verdicts, pauses, slot);
+            self.update_finding(slot, subject.as_ref());
             let Some(subject) = subject else {
                 continue;
             };
 
             let subject = self.holds.apply(cx, verdicts, slot, subject);
-            if self.is_watching {
+            if self.has_sinks {
                 let name = Arc::clone(&subject.name);
                 self.handle(cx, alerts::Input::Subject(name, Some(Arc::new(subject))));
             }
@@ -237,7 +237,7 @@ impl Incidents {
 
     /// Updates a target's gap and watch, and describes the target with its incident, if it has one.
     /// Returns `None` if there is nothing to tell the alerts state machine.
-    fn subject_of(
+    fn examine_target(
         &mut self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -249,18 +249,18 @@ impl Incidents {
             .filter(|_| !Defect::GapsAreSilent.is_in(cx.defect));
         // Read this before `update_gap` can close the gap, because an outage continues the gap's
         // incident.
-        let gap_began = self.gaps.incident(slot);
+        let gap_began = self.gaps.incident_start(slot);
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = unmasked_row(cx, slot);
         let has_never_changed = row.transition() == 0;
-        if has_never_changed && !self.core.knows(row.name()) && cause.is_none() {
+        if has_never_changed && !self.alerts.is_tracked(row.name()) && cause.is_none() {
             self.gaps.close(slot);
             return None;
         }
 
         let row = row.open();
-        let mut facts = self.facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
+        let mut facts = self.collect_facts(cx, verdicts, slot, &row, cause.as_ref(), watch);
         facts.gap = self.update_gap(cx, slot, &row, cause.as_ref(), &facts);
         let condition = self.update_condition(slot, &facts, watch, cx.now);
 
@@ -276,16 +276,20 @@ impl Incidents {
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
                 let earlier_start = gap_began
-                    .or(self.core.known_outage(row.name()))
+                    .or(self.alerts.known_outage_start(row.name()))
                     .or(self.zone_lost_before(cx, slot, &row));
                 subject.continuing(earlier_start)
             }
             Condition::Gap(opened) | Condition::PendingGap(opened) => {
                 self.with_gap(cx, slot, &row, subject, gap_start(&facts, opened), cause)
             }
-            Condition::AwaitingResult => {
-                subject.unchecked(cx.wall(), gap_floor(&row), cause.reason, cause.detail, &[])
-            }
+            Condition::AwaitingResult => subject.unchecked(
+                cx.wall(),
+                earliest_gap_start(&row),
+                cause.reason,
+                cause.detail,
+                &[],
+            ),
         };
 
         let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
@@ -309,7 +313,7 @@ impl Incidents {
             self.watches.insert(slot, next_watch);
         }
 
-        let is_incident_over = condition == Condition::Clear && facts.notified.is_none();
+        let is_incident_over = condition == Condition::Clear && facts.notified_start.is_none();
         if is_incident_over {
             self.relocated.remove(&slot);
         }
@@ -352,7 +356,7 @@ impl Incidents {
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
         subject.unchecked(
             since,
-            gap_floor(row),
+            earliest_gap_start(row),
             cause.reason,
             cause.detail,
             lost_zones.map_or(&[], |zones| zones),
@@ -360,7 +364,7 @@ impl Incidents {
     }
 
     /// Collects the facts about a target, except for its gap.
-    fn facts(
+    fn collect_facts(
         &self,
         cx: &Context<'_>,
         verdicts: &Verdicts,
@@ -381,9 +385,9 @@ impl Incidents {
             || cx.row(slot).is_paused()
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
-        let notified = self.core.outage_began(row.name());
+        let notified_start = self.alerts.notified_outage_start(row.name());
         let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
-        let lasting_failure = match notified {
+        let lasting_failure = match notified_start {
             Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
             _ => None,
         };
@@ -395,10 +399,12 @@ impl Incidents {
             outage,
             gap: Gap::None,
             is_confirmed,
-            notified,
-            has_changed: notified.is_some_and(|began| began < gap_floor(row)),
+            notified_start,
+            has_changed_since_notified: notified_start
+                .is_some_and(|began| began < earliest_gap_start(row)),
             lasting_failure,
-            is_lossy: verdicts.uplink().loses_packets(cx.now) && self.core.lacks_uplink(row.name()),
+            is_lossy: verdicts.uplink().loses_packets(cx.now)
+                && self.alerts.lacks_uplink(row.name()),
         }
     }
 
@@ -418,7 +424,7 @@ impl Incidents {
         let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
 
         let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
-        let is_known = self.core.has_outage(row.name()) && !self.core.has_gap(row.name());
+        let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
         let active = &cx.active[slot.index()];
         let is_checked_here = active.role != Role::None;
@@ -449,19 +455,19 @@ impl Incidents {
         };
 
         let wall = cx.wall();
-        let floor = gap_floor(row);
-        self.findings.unchecked(slot, wall, floor, cause.delay);
+        let floor = earliest_gap_start(row);
+        self.findings.record_start(slot, wall, floor, cause.delay);
 
         // A gap does not take over a start from before the restart if the target has had a result
         // since.
         let has_had_result = cx.active[slot.index()].passed.get().is_some();
         let earliest_start = if has_had_result { wall } else { floor };
-        let incident = self
-            .gaps
-            .open(cx.now, wall, slot, earliest_start, &row.definition, cause);
+        let incident =
+            self.gaps
+                .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
 
         let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
-        let zone_returned = self.gaps.returned(slot);
+        let zone_returned = self.gaps.zone_returned_at(slot);
         match incident {
             Some(since) => Gap::Lasting(since, uplink_returned.max(zone_returned)),
             None => Gap::Young,
@@ -521,8 +527,8 @@ fn fallback_cause(facts: &Facts) -> Cause {
 /// The start of the incident of a gap that was `opened` at this time. After a restart, the incident
 /// keeps the start that was notified, so that the sinks' `after` delays do not reset.
 fn gap_start(facts: &Facts, opened: Wall) -> Wall {
-    match facts.notified {
-        Some(notified) if !facts.has_changed => opened.min(notified),
+    match facts.notified_start {
+        Some(notified) if !facts.has_changed_since_notified => opened.min(notified),
         _ => opened,
     }
 }
@@ -538,7 +544,7 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
 }
 
 /// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.
-fn gap_floor(row: &OpenRow) -> Wall {
+fn earliest_gap_start(row: &OpenRow) -> Wall {
     if row.status.obstacle().is_some() {
         // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
         return row.status.last_recovery();

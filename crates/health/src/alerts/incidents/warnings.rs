@@ -115,7 +115,7 @@ fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
 }
 
 /// Selects the warning of one topic from a target's `stored` warnings.
-fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
+fn stored_standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> Standing {
     let warning = stored.iter().find(|warning| match warning {
         Warning::Expiry(..) => topic == Topic::Expiry,
         Warning::Slow(..) => topic == Topic::Latency,
@@ -133,7 +133,12 @@ fn standing(cx: &Context<'_>, slot: Slot, topic: Topic, stored: &[Warning]) -> S
 ///
 /// A stored name stays until the target's check or owner changes. Balanced servers can present different
 /// certificates with the same expiry, which would otherwise cause a write in every check.
-fn named(cx: &Context<'_>, probed: &Probed, warning: Warning, stored: Option<&Warning>) -> Warning {
+fn with_asset_name(
+    cx: &Context<'_>,
+    probed: &Probed,
+    warning: Warning,
+    stored: Option<&Warning>,
+) -> Warning {
     let Warning::Expiry(expiry, steps, _) = warning else {
         return warning;
     };
@@ -176,10 +181,14 @@ impl Incidents {
         let stored = shared.as_deref().unwrap_or_default();
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
         let known = if forgets { &[] } else { stored };
-        let expiry = self.next_expiry(cx, probed, &standing(cx, slot, Topic::Expiry, known));
-        let slow = self.next_latency(cx, probed, &standing(cx, slot, Topic::Latency, known));
+        let expiry = self.next_expiry(cx, probed, &stored_standing(cx, slot, Topic::Expiry, known));
+        let slow = self.next_latency(
+            cx,
+            probed,
+            &stored_standing(cx, slot, Topic::Latency, known),
+        );
 
-        let valid_for = match expiry.warning {
+        let warning_period = match expiry.warning {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
         };
@@ -192,7 +201,7 @@ impl Incidents {
             let recurring_expiry = expiry.is_recurring.then_some(Topic::Expiry);
             let recurring_latency = slow.is_recurring.then_some(Topic::Latency);
             let recurring = recurring_expiry.into_iter().chain(recurring_latency);
-            self.write_warnings(cx, slot, &warnings, valid_for, recurring);
+            self.write_warnings(cx, slot, &warnings, warning_period, recurring);
         }
     }
 
@@ -220,12 +229,12 @@ impl Incidents {
         cx: &mut Context<'_>,
         slot: Slot,
         warnings: &[Warning],
-        valid_for: Duration,
+        warning_period: Duration,
         recurring: impl IntoIterator<Item = Topic>,
     ) {
         let mut writer = Writer::new();
         writer.raw(&Warning::encode_all(warnings));
-        writer.field_number(THRESHOLD_TAG, micros(valid_for));
+        writer.field_number(THRESHOLD_TAG, micros(warning_period));
         for topic in recurring {
             writer.field_bytes(recurring_tag(topic), &[]);
         }
@@ -238,7 +247,7 @@ impl Incidents {
     fn next_expiry(&mut self, cx: &Context<'_>, probed: &Probed, stored: &Standing) -> Standing {
         let warning = self
             .expiry_warning(cx, probed, stored.warning.clone())
-            .map(|warning| named(cx, probed, warning, stored.warning.as_ref()));
+            .map(|warning| with_asset_name(cx, probed, warning, stored.warning.as_ref()));
         let is_clean = match stored.warning {
             Some(Warning::Expiry(ends, ..)) => self.is_renewed(cx, probed, ends),
             _ => false,
@@ -298,13 +307,13 @@ impl Incidents {
             Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
             _ => probed.expiry,
         };
-        let valid_for = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
-        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), valid_for(seen)));
+        let warning_period = |expiry: Expiry| self.thresholds.warning_period(probed, expiry.of);
+        let found = seen.and_then(|seen| Warning::of_expiry(seen, cx.wall(), warning_period(seen)));
 
         let Some(Warning::Expiry(ends, stored_steps, _)) = stored else {
             return found;
         };
-        let is_replaced = if valid_for(ends).is_zero() {
+        let is_replaced = if warning_period(ends).is_zero() {
             // The warning was turned off, so it ends even if the check did not reach the certificate.
             true
         } else if seen != Some(ends) {
@@ -319,7 +328,7 @@ impl Incidents {
             // The expiry is unchanged, but no longer causes a warning. End the warning only if the
             // warning period has changed. With an unchanged setting, the only cause is that this node's
             // clock is behind the clock of the node that raised the warning.
-            stored_threshold(cx, probed.slot) != Some(micros(valid_for(ends)))
+            stored_threshold(cx, probed.slot) != Some(micros(warning_period(ends)))
         };
         if is_replaced { found } else { stored }
     }

@@ -124,7 +124,7 @@ impl Holds {
 
     /// Whether the failure of a check that began at `started` ends the target's hold.
     pub(crate) fn is_awaited(&self, slot: Slot, started: Time) -> bool {
-        self.all
+        self.holds
             .get(&slot)
             .is_some_and(|hold| !hold.is_for_run() && started >= hold.since)
     }
@@ -132,7 +132,7 @@ impl Holds {
     /// Releases the alert because the outage continues. The owner also tells the other nodes.
     fn confirm(&mut self, cx: &Context<'_>, slot: Slot) {
         self.release(slot);
-        if let Some(hold) = self.all.get_mut(&slot) {
+        if let Some(hold) = self.holds.get_mut(&slot) {
             hold.is_confirmed = true;
             if cx.owns(slot) {
                 self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
@@ -146,7 +146,7 @@ impl Holds {
     }
 
     fn set_active(&mut self, slot: Slot, is_active: bool) {
-        if let Some(hold) = self.all.get_mut(&slot)
+        if let Some(hold) = self.holds.get_mut(&slot)
             && std::mem::replace(&mut hold.is_active, is_active) != is_active
         {
             self.effects.push_back(Effect::Changed(slot));
@@ -157,7 +157,7 @@ impl Holds {
     pub(super) fn read_status(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
         let status = &row.status;
-        let hold = self.all.get(&slot).copied();
+        let hold = self.holds.get(&slot).copied();
 
         if let Some(hold) = hold
             && let Wait::Check { accepted, .. } = hold.wait
@@ -186,8 +186,8 @@ impl Holds {
     }
 
     /// Ends the target's hold if it is over, or else requests what it waits for.
-    pub(super) fn step(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot) {
-        let Some(hold) = self.all.get(&slot).copied() else {
+    pub(super) fn advance_hold(&mut self, cx: &Context<'_>, sources: &Sources<'_>, slot: Slot) {
+        let Some(hold) = self.holds.get(&slot).copied() else {
             return;
         };
         match hold.wait {

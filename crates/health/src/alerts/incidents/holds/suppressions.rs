@@ -73,10 +73,10 @@ pub(super) struct Suppressions {
     elapses_at: Option<Time>,
     active: Vec<Arc<Silence>>,
     /// By name, since when each active suppression has been active, even if an edit has moved its start.
-    opened: BTreeMap<Arc<str>, Wall>,
+    active_since: BTreeMap<Arc<str>, Wall>,
     /// Sorted by [`End::at`].
     ended: Vec<(End, Arc<Silence>)>,
-    last: u64,
+    last_number: u64,
 }
 
 pub(super) const fn is_window(suppression: &Silence) -> bool {
@@ -89,9 +89,9 @@ fn is_recent(at: Wall, wall: Wall) -> bool {
     at <= wall && wall < after(at, Silence::AFFECTS_FLAPPING)
 }
 
-/// When a suppression became active, given the starts that were `opened` before an edit could move them.
-fn start_of(suppression: &Silence, opened: &BTreeMap<Arc<str>, Wall>) -> Wall {
-    opened
+/// When a suppression became active, given the starts in `active_since`, from before an edit could move them.
+fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> Wall {
+    active_since
         .get(&suppression.id)
         .map_or(suppression.from, |at| suppression.from.min(*at))
 }
@@ -109,7 +109,7 @@ impl Suppressions {
         self.ended.retain(|(end, _)| is_recent(end.at, wall));
 
         let was_active = std::mem::take(&mut self.active);
-        let was_opened = std::mem::take(&mut self.opened);
+        let was_active_since = std::mem::take(&mut self.active_since);
         self.active = self.find_active(alerts, now, wall);
         self.elapses_at = self
             .active
@@ -117,9 +117,9 @@ impl Suppressions {
             .filter_map(|suppression| alerts.elapses_at(suppression))
             .min();
         for suppression in &self.active {
-            self.opened.insert(
+            self.active_since.insert(
                 Arc::clone(&suppression.id),
-                start_of(suppression, &was_opened),
+                start_of(suppression, &was_active_since),
             );
         }
 
@@ -128,13 +128,16 @@ impl Suppressions {
         let has_ended = !expired.is_empty() || !cut_short.is_empty();
         for suppression in expired {
             let end = End::new(
-                start_of(&suppression, &was_opened),
+                start_of(&suppression, &was_active_since),
                 EndTime::Shared(suppression.until),
             );
             self.add_end(end, suppression);
         }
         for suppression in cut_short {
-            let end = End::new(start_of(&suppression, &was_opened), EndTime::Local(wall));
+            let end = End::new(
+                start_of(&suppression, &was_active_since),
+                EndTime::Local(wall),
+            );
             self.add_end(end, suppression);
         }
         self.ended.sort_by_key(|(end, _)| end.at);
@@ -216,12 +219,12 @@ impl Suppressions {
     }
 
     pub(super) const fn next_number(&mut self) -> u64 {
-        self.last += 1;
-        self.last
+        self.last_number += 1;
+        self.last_number
     }
 
     pub(super) const fn last_number(&self) -> u64 {
-        self.last
+        self.last_number
     }
 
     pub(super) fn quiet(&self) -> &Quiet {
