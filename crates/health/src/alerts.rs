@@ -8,7 +8,8 @@
 //! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
 //! `dispatch.rs`, `message.rs`, `outcome.rs` and `retry.rs`.
 //!
-//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. Start
+//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. A *gap* is a
+//! time in which no node can check a target. `now` is the monotonic clock, and `wall` the wall clock. Start
 //! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
 
 mod able;
@@ -155,6 +156,7 @@ pub(crate) struct Alerts {
     /// The live members and the sinks that each can send to; `None` on a standalone node.
     members: Option<Vec<(Member, Able)>>,
     quiet: Arc<Quiet>,
+    /// The targets and nodes that have an incident or a delivery record, by id.
     subjects: BTreeMap<Arc<str>, Arc<Subject>>,
     /// When each flapping target will count as stable again. A wrong wall clock cannot affect these times.
     stable_at: BTreeMap<Arc<str>, Time>,
@@ -166,8 +168,11 @@ pub(crate) struct Alerts {
     lapsed: Arc<BTreeSet<Arc<str>>>,
     /// When this process received each silence.
     silences_received: BTreeMap<Arc<str>, Time>,
+    /// The delivery state of each sink, by name.
     deliveries: BTreeMap<Arc<str>, Delivery>,
+    /// See [`Input::Avoid`].
     avoided: Avoided,
+    /// See [`Input::Complete`].
     is_complete: bool,
     /// A config revision is waiting to be applied, and may define targets that this node does not know yet.
     awaits_targets: bool,
@@ -182,6 +187,7 @@ pub(crate) struct Alerts {
     catch_up_until: Time,
     /// An input has arrived since the last search for due alerts began.
     is_dirty: bool,
+    /// When the last search for due alerts began.
     evaluated_at: Time,
     /// When the next search for due alerts is needed even if no input arrives.
     evaluation_due: Option<Time>,
@@ -293,7 +299,7 @@ impl Alerts {
         let sinks = self
             .deliveries
             .values()
-            .filter(|delivery| delivery.sink.is_some() || delivery.is_elsewhere);
+            .filter(|delivery| delivery.is_configured());
         sinks.map(move |delivery| delivery.has_outage(id))
     }
 
@@ -307,18 +313,13 @@ impl Alerts {
         outages.map(|record| record.began).max()
     }
 
-    /// When the target `id` must be checked next after `checked_at`, because a ring that it shared has ended.
+    /// When the target `id` must be checked next, because a ring that it shared has ended; see
+    /// `groups/sharing.rs`. Only the rechecks later than `checked_at` count, or all if it is `None`.
     pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
-        let latest_outages = self.deliveries.values().filter_map(|delivery| {
-            delivery
-                .records(id)
-                .iter()
-                .filter(|record| record.kind == Kind::Outage)
-                .max_by_key(|record| record.began)
-        });
-        latest_outages
-            .filter_map(DeliveryRecord::recheck_at)
-            .filter(|at| Some(*at) > checked_at)
+        self.deliveries
+            .values()
+            .filter_map(|delivery| delivery.latest_outage(id)?.recheck_at())
+            .filter(|at| checked_at.is_none_or(|checked_at| *at > checked_at))
             .min()
     }
 
@@ -344,11 +345,11 @@ impl Alerts {
 
     /// The ids of all tracked targets and nodes, possibly repeated.
     pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let record = self
+        let recorded = self
             .deliveries
             .values()
             .flat_map(|delivery| delivery.records.keys());
-        self.subjects.keys().chain(record)
+        self.subjects.keys().chain(recorded)
     }
 
     /// Applies an input. Call [`Self::turn`] afterwards.
@@ -356,13 +357,7 @@ impl Alerts {
         self.is_dirty = true;
         match input {
             Input::Plan(plan) => self.apply_plan(&plan, wall),
-            Input::Members(members) => {
-                if self.members.is_none() {
-                    self.backlog_until = now + STARTUP;
-                }
-                self.members = Some(members);
-                self.order_senders(wall);
-            }
+            Input::Members(members) => self.apply_members(now, wall, members),
             Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
             Input::Complete => self.is_complete = true,
             Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
@@ -372,16 +367,31 @@ impl Alerts {
             Input::Restored => self.mark_restored(),
             Input::Stopping => {
                 self.is_stopping = true;
-                self.withdraw(wall);
+                self.withdraw_unsent(wall);
             }
             Input::StoodStill => {
                 self.catch_up_until = now + CATCH_UP;
-                self.withdraw(wall);
+                self.withdraw_unsent(wall);
             }
-            // Each reconnection pauses sending until `catch_up_until`. Ignore a reconnection during or just after
-            // a pause, so that a peer that keeps reconnecting cannot block all alerts.
-            Input::Reconnected if now < self.catch_up_until + SPREAD / 2 => {}
-            Input::Reconnected => self.catch_up_until = now + SPREAD,
+            Input::Reconnected => self.catch_up_after_reconnection(now),
+        }
+    }
+
+    /// Replaces the live members, and chooses each sink's senders among them.
+    fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, Able)>) {
+        // A node that has just started does not know yet which alerts are due.
+        if self.members.is_none() {
+            self.backlog_until = now + STARTUP;
+        }
+        self.members = Some(members);
+        self.order_senders(wall);
+    }
+
+    /// Pauses sending until the writes of a returned peer can have arrived. A reconnection during or just
+    /// after a pause is ignored, so that a peer that keeps reconnecting cannot block all alerts.
+    fn catch_up_after_reconnection(&mut self, now: Time) {
+        if now >= self.catch_up_until + SPREAD / 2 {
+            self.catch_up_until = now + SPREAD;
         }
     }
 
@@ -394,13 +404,13 @@ impl Alerts {
         }
 
         let mut next_expiry: Option<Wall> = None;
-        let mut expires_at = |at: Wall| {
+        let mut expect_expiry = |at: Wall| {
             next_expiry = Some(next_expiry.map_or(at, |next| next.min(at)));
         };
         for (id, subject) in &mut self.subjects {
             // The current outage continues the alert about the flapping only for a limited time.
             match subject.continues_until {
-                Some(at) if at > wall => expires_at(at),
+                Some(at) if at > wall => expect_expiry(at),
                 Some(_) => {
                     Arc::make_mut(subject).continues_until = None;
                     // An acknowledgement of the flapping no longer applies.
@@ -409,8 +419,9 @@ impl Alerts {
                 None => {}
             }
 
+            // A target that has kept its state until `look_at` no longer flaps.
             match subject.look_at {
-                Some(at) if at > wall => expires_at(at),
+                Some(at) if at > wall => expect_expiry(at),
                 Some(_) => end_flapping(Arc::make_mut(subject)),
                 None => {}
             }
@@ -443,7 +454,7 @@ impl Alerts {
         let sinks: Vec<Standing> = self
             .deliveries
             .iter()
-            .filter(|(_, delivery)| delivery.sink.is_some() || delivery.is_elsewhere)
+            .filter(|(_, delivery)| delivery.is_configured())
             .map(|(name, delivery)| self.standing(name, delivery))
             .collect();
         let is_unchanged = self.status.sinks == sinks
@@ -464,30 +475,19 @@ impl Alerts {
 
     /// The state of one sink, as readers see it.
     fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        let failures = &delivery.failures;
-        let requested_pause = delivery
-            .requested_pause
-            .as_ref()
-            .map(|(_, failure)| failure)
-            .filter(|failure| !failure.is_partial);
-        let failure = requested_pause
-            .or(failures.get(sender::THROTTLED))
-            .or(failures.shared_by_all(&delivery.senders))
-            .or(failures.get(sender::FAILING))
-            .or(delivery.unserved.as_ref());
-
+        // Until the sink's backlog has been searched for, this node cannot say that alerting works.
         let may_have_backlog = delivery.backlog_until.max(self.backlog_until) > self.evaluated_at;
         let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
-            self.avoided.error(sink).is_some()
-                || delivery.avoided_since.is_some()
-                || may_have_backlog
+            let is_unreachable =
+                self.avoided.error(sink).is_some() || delivery.avoided_since.is_some();
+            is_unreachable || may_have_backlog
         });
 
         Standing {
             name: Arc::clone(name),
-            sender: failures.sender(&delivery.senders).cloned(),
-            failure: failure.cloned(),
-            rejected: failures.get(sender::REJECTED).cloned(),
+            sender: delivery.sender().cloned(),
+            failure: delivery.failure_of_sink().cloned(),
+            rejected: delivery.failures.get(sender::REJECTED).cloned(),
             is_avoided,
         }
     }
@@ -509,6 +509,7 @@ impl Alerts {
         self.next_slice.into_iter().chain(silences).min()
     }
 
+    /// When the next search for due alerts begins; `None` if nothing calls for one.
     fn next_evaluation(&self) -> Option<Time> {
         let wanted = if self.is_dirty {
             Time::ZERO
@@ -544,6 +545,7 @@ impl Alerts {
         for sink in &plan.sinks {
             let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
             delivery.sink = Some(Arc::new(sink.clone()));
+            // A changed config may have repaired the sink, so its failed alerts are retried at once.
             if plan.is_new {
                 delivery.retries = Retries::default();
                 delivery.requested_pause = None;
@@ -570,21 +572,21 @@ impl Alerts {
 
     /// Decides for each sink which nodes can send to it, and in which order they take over.
     fn order_senders(&mut self, wall: Wall) {
+        // Take the map out, so that the loop can borrow `self`.
         let mut deliveries = std::mem::take(&mut self.deliveries);
         for (name, delivery) in &mut deliveries {
             delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
+            // This node lacks what the sink needs, whatever it has last announced.
             if delivery.is_elsewhere {
                 delivery.senders.retain(|node| *node != self.me);
             }
 
-            if delivery.is_elsewhere && delivery.senders.is_empty() {
-                delivery.unserved.get_or_insert_with(|| Failure {
-                    at: wall,
-                    since: wall,
-                    why: "no live node has the secrets or files that this sink needs".into(),
-                    times: 1,
-                    is_partial: false,
-                });
+            let has_no_sender = delivery.is_elsewhere && delivery.senders.is_empty();
+            if has_no_sender {
+                let why = "no live node has the secrets or files that this sink needs";
+                delivery
+                    .unserved
+                    .get_or_insert_with(|| Failure::of_sink(wall, wall, why));
             } else {
                 delivery.unserved = None;
             }
@@ -592,14 +594,14 @@ impl Alerts {
         self.deliveries = deliveries;
     }
 
-    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of the string `of`.
-    fn rank_nodes(&self, of: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
+    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of `key`.
+    fn rank_nodes(&self, key: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
         let Some(members) = &self.members else {
             return vec![Arc::clone(&self.me)];
         };
         let able = members.iter().filter(|(_, able)| is_able(able));
         let able: Vec<Member> = able.map(|(member, _)| member.clone()).collect();
-        sender::order(of, &able)
+        sender::order(key, &able)
     }
 
     /// For each sink, its preferred sender and the next two, which are in different zones if possible.
@@ -628,12 +630,14 @@ impl Alerts {
     ) {
         let before = self.subjects.get(&id).cloned();
         let subject = match (subject, &before) {
-            // Other targets may join a recovered target's group until its recovery is sent.
+            // A recovered target keeps the time and the address of its failure (`onset`), because
+            // related outages may join its group until its recovery is sent.
             (Some(mut subject), Some(before)) if subject.state == State::Up => {
                 Arc::make_mut(&mut subject).onset = before.onset;
                 Some(subject)
             }
             (Some(subject), _) => Some(subject),
+            // A removed target is kept without incidents, so that its recovery can be described.
             (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
             (None, None) => None,
         };
@@ -659,8 +663,8 @@ impl Alerts {
         }
     }
 
-    /// Holds back the queued alerts about a subject that has changed, and stops waiting for its incidents if
-    /// every delivery record now has one.
+    /// Holds back the queued alerts about a subject that has changed. Also ends the wait in
+    /// [`Delivery::awaited_incidents`] once the subject has an incident for each delivery record.
     fn invalidate_alerts(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
         let has_incident = |record: &DeliveryRecord| {
             subject.is_some_and(|subject| subject.incident(record.kind).is_some())
@@ -728,6 +732,7 @@ impl Alerts {
                 delivery.failures.set(&node, failure, now);
             }
             Key::Silence(id) => self.apply_silence(now, id, entries),
+            // Other components apply these keys.
             Key::Warnings(_)
             | Key::Heartbeat(_)
             | Key::Container(_)
@@ -763,17 +768,18 @@ impl Alerts {
         let lacks_incident = |record: &DeliveryRecord| {
             subject.is_none_or(|subject| subject.incident(record.kind).is_none())
         };
-        let is_known = |record: &DeliveryRecord| {
+        let is_new = |record: &DeliveryRecord| {
             delivery
                 .records(&id)
                 .iter()
-                .any(|known| known.kind == record.kind && known.began == record.began)
+                .all(|old| old.kind != record.kind || old.began != record.began)
         };
-        let early = records
+        let early_record = records
             .iter()
-            .find(|record| lacks_incident(record) && !is_known(record));
-        if let Some(early) = early {
-            let age = Duration::from_millis(wall.0.abs_diff(early.at.0));
+            .find(|record| lacks_incident(record) && is_new(record));
+        if let Some(record) = early_record {
+            // The incident may be as late as a lossy link makes it, counted from when the alert was sent.
+            let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
             let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
             delivery
                 .awaited_incidents
@@ -811,12 +817,14 @@ impl Alerts {
     /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
     /// The callback `is_any_failing` returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(&mut self, now: Time, wall: Wall, is_any_failing: &dyn Fn() -> bool) {
-        if self.deadline().is_none_or(|due| due > now) {
+        let is_due = self.deadline().is_some_and(|at| at <= now);
+        if !is_due {
             return;
         }
         self.next_dispatch = None;
         self.silences.renew_budget();
 
+        // A search for due alerts takes several turns. A new one begins only after the last has ended.
         let is_searching = self.next_slice.is_some();
         if !is_searching && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_search(now, wall);
@@ -825,6 +833,7 @@ impl Alerts {
             self.silences.resume(&self.subjects);
             self.is_dirty = true;
         }
+
         if self.next_slice.is_some_and(|at| at <= now) {
             self.continue_search(now, wall, is_any_failing);
         }
@@ -849,6 +858,8 @@ impl Alerts {
 
         self.for_each_sink(|this, sink, delivery| this.begin_evaluation(sink, delivery, now, wall));
         self.next_slice = Some(now);
+
+        // Search again when the next silence or window begins or ends.
         if let Some(next) = self.quiet.next(wall) {
             self.evaluate_at_wall(now, wall, next);
         }
@@ -887,14 +898,17 @@ impl Alerts {
         self.deliveries = deliveries;
     }
 
+    /// Ensures that the queued and in-flight messages are attended to by the time `at`.
     fn dispatch_at(&mut self, at: Time) {
         self.next_dispatch = Some(self.next_dispatch.map_or(at, |next| next.min(at)));
     }
 
+    /// Ensures that a search for due alerts begins at the time `at`, even if no input arrives.
     fn evaluate_at(&mut self, at: Time) {
         self.evaluation_due = Some(self.evaluation_due.map_or(at, |due| due.min(at)));
     }
 
+    /// Like [`Self::evaluate_at`], for a time on the wall clock.
     fn evaluate_at_wall(&mut self, now: Time, wall: Wall, at: Wall) {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
         // Wake after at most 15 s, because the wall clock may be corrected during a long wait.

@@ -11,10 +11,11 @@ use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery, Priority};
 use super::due::{Due, Evaluation};
+use super::record::NO_GROUP;
 use super::retry::{Retries, Retry};
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
-use super::silences::Suppression;
-use super::{Act, Alerts, Hours, Kind, SLICE_EVERY, Sink, after};
+use super::silences::{Query, Suppression};
+use super::{Act, Alerts, DeliveryRecord, Hours, Kind, SLICE_EVERY, Sink, after, node_of_fault};
 use crate::defect::Defect;
 use crate::timing::{
     BACKLOG, BATCH_WAIT_MAX, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK, SETTLE,
@@ -54,7 +55,8 @@ struct BatchKey {
 }
 
 impl Alerts {
-    /// Begins to rebuild a sink's queue from the current state.
+    /// Discards a sink's queue and, if this node is the sink's sender, outages a new search for its
+    /// due alerts.
     pub(super) fn begin_evaluation(
         &mut self,
         sink: &Sink,
@@ -97,24 +99,14 @@ impl Alerts {
         delivery.evaluation = Some(Due::new(sink, delivery, wall));
     }
 
-    /// Removes the expired entries of [`Delivery::awaited_incidents`], which delays the recovery of a delivery record
-    /// that arrived before its incident.
+    /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those records are
+    /// sent. Such a wait outages when a peer's delivery record arrives before its incident.
     fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
             delivery.awaited_incidents.retain(|id, until| {
-                let mut records = delivery.records.get(id).into_iter().flatten();
-                // No check on this node would find a peer's fault, so only that peer can report it.
-                let is_fault =
-                    super::node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-                let is_delayed =
-                    self.has_lossy_peer && (is_fault || records.all(|record| record.times == 0));
-                let extension = if is_delayed {
-                    LOSSY_MAX
-                } else {
-                    Duration::ZERO
-                };
-                *until + extension > now
+                let records = delivery.records.get(id).map_or(&[][..], Vec::as_slice);
+                now < *until + self.extra_wait_for_lossy_peer(id, records)
             });
         }
 
@@ -123,8 +115,26 @@ impl Alerts {
         }
     }
 
-    /// Suspends the calls to dead man's switches when a sink works again after a long failure. The alerts that
-    /// have piled up meanwhile need time to be sent.
+    /// How much longer to wait before the recovery of `id` is sent, because a peer's writes arrive late.
+    fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
+        if !self.has_lossy_peer {
+            return Duration::ZERO;
+        }
+
+        // No check on this node would find a peer's fault, so only that peer can report it.
+        let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+        // If the peer's attempt has failed, the deletion of its record may still be on its way.
+        let is_never_delivered = records.iter().all(|record| record.times == 0);
+        if is_unknown_fault || is_never_delivered {
+            LOSSY_MAX
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Suspends the calls to dead man's switches when a sink works again after a long failure.
+    /// Those calls tell an external monitor that alerting works, which is not true until the alerts
+    /// that have piled up are sent.
     fn track_backlog(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         // A failure of this node's link suspends the calls to this sink only.
         if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
@@ -137,11 +147,13 @@ impl Alerts {
 
         // A failure of all nodes to reach the sink suspends the calls to every sink.
         let failure = delivery.failures.get(FAILING);
-        if delivery.has_backlog && failure.is_none() {
+        let has_just_recovered = delivery.has_backlog && failure.is_none();
+        if has_just_recovered {
             self.backlog_until = now + BACKLOG;
         }
         delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
 
+        // Search again when a suspension ends, so that its end is published.
         if self.backlog_until > now {
             self.evaluate_at(self.backlog_until);
         }
@@ -155,7 +167,7 @@ impl Alerts {
         if let Some((at, node)) = delivery.failures.next_expiry() {
             self.evaluate_at(at);
             if at <= now {
-                self.set_failure(sink, delivery, now, node, None);
+                self.clear_failure(sink, delivery, now, node);
             }
         }
     }
@@ -229,6 +241,8 @@ impl Alerts {
         }
 
         restore_groups_of_retries(delivery, &mut due.alerts);
+
+        // Add the alerts that are about whole groups.
         due.alerts.extend(closing_recoveries(delivery));
         due.alerts
             .extend(self.due_acknowledgements(sink, delivery, now, wall));
@@ -242,8 +256,10 @@ impl Alerts {
         if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
             self.evaluate_at_wall(now, wall, next);
         }
-        self.is_dirty |= !delivery.rechecks.is_empty();
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
+
+        // If the sharing of a ring has ended, another evaluation must store the times of its rechecks.
+        self.is_dirty |= !delivery.rechecks.is_empty();
 
         self.enqueue(sink, delivery, due, now, wall, is_any_failing);
     }
@@ -268,12 +284,13 @@ impl Alerts {
 
         // While its link is lossy, this node does not report the gaps that its own lost uplink has caused.
         if self.avoided.is_lossy(sink) {
-            due.alerts
-                .retain(|alert| alert.act != Act::Begins || !self.lacks_uplink(&alert.id));
+            let is_own_gap =
+                |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
+            due.alerts.retain(|alert| !is_own_gap(alert));
         }
     }
 
-    /// Matches the alerts about open incidents against the silences again.
+    /// Drops the alerts about open incidents that a changed silence suppresses, or may suppress.
     fn drop_silenced_alerts(&mut self, due: &mut Due) {
         due.alerts.retain(|alert| {
             if alert.act != Act::Begins {
@@ -285,7 +302,7 @@ impl Alerts {
 
             let suppression =
                 self.silences
-                    .suppression(&alert.id, subject, (alert.record.kind, None));
+                    .suppression(&alert.id, subject, Query::now(alert.record.kind));
             due.is_incomplete |= suppression == Suppression::Unknown;
             suppression == Suppression::Clear
         });
@@ -305,7 +322,9 @@ impl Alerts {
         }
 
         delivery.retries.retain(&due.alerts);
-        if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
+        let has_nothing_to_send =
+            due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending;
+        if has_nothing_to_send {
             self.clear_failures(sink, delivery, now);
         }
     }
@@ -314,15 +333,12 @@ impl Alerts {
     /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
     fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
         let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
-        if is_idle && delivery.senders.len() > 1 && self.avoided.is_lossy(sink) {
-            let failure = Failure {
-                at: delivery.failures.timestamp(wall),
-                since: delivery.failing_since().unwrap_or(wall),
-                why: "the connection loses packets".into(),
-                times: 1,
-                is_partial: true,
-            };
-            self.set_failure(sink, delivery, now, Arc::clone(&self.me), Some(failure));
+        let has_peers = delivery.senders.len() > 1;
+        if is_idle && has_peers && self.avoided.is_lossy(sink) {
+            let at = delivery.failures.timestamp(wall);
+            let since = delivery.failing_since().unwrap_or(wall);
+            let failure = Failure::of_node(at, since, "the connection loses packets");
+            self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
         }
     }
 
@@ -352,35 +368,38 @@ impl Alerts {
 
         for node in older {
             if delivery.failures.get(&node).is_none() {
-                let failure = Failure {
-                    at: wall,
-                    since: delivery.failing_since().unwrap_or(wall),
-                    why: format!("node '{node}' runs a release that would omit alerts; upgrade it")
-                        .into(),
-                    times: 1,
-                    is_partial: true,
-                };
-                self.set_failure(sink, delivery, now, node, Some(failure));
+                let since = delivery.failing_since().unwrap_or(wall);
+                let why =
+                    format!("node '{node}' runs a release that would omit alerts; upgrade it");
+                self.set_failure(
+                    sink,
+                    delivery,
+                    now,
+                    node,
+                    Failure::of_node(wall, since, &why),
+                );
             }
         }
     }
 
+    /// Whether this node is the one that currently sends to the sink.
     pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
         match Defect::of(self.defect) {
             Some(Defect::AllNodesSend) => true,
             Some(Defect::NoSenderTakesOver) => delivery.senders.first() == Some(&self.me),
-            _ => delivery.failures.sender(&delivery.senders) == Some(&self.me),
+            _ => delivery.sender() == Some(&self.me),
         }
     }
 
     /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
     fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         delivery.retries = Retries::default();
-        if let Some((_, failure)) = &mut delivery.requested_pause {
+        if let Some(pause) = &mut delivery.requested_pause {
             // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
-            failure.is_partial = true;
+            pause.failure.is_partial = true;
         }
 
+        // Delete this node's failure, and the marks that are stored under placeholder names.
         for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
             // The failure that `defer_to_peers` has stored must stay while the link is lossy.
             let is_partial = delivery
@@ -389,7 +408,7 @@ impl Alerts {
                 .is_some_and(|failure| failure.is_partial);
             let is_deferring = node == self.me && is_partial && self.avoided.is_lossy(sink);
             if !is_deferring {
-                self.set_failure(sink, delivery, now, node, None);
+                self.clear_failure(sink, delivery, now, node);
             }
         }
     }
@@ -413,9 +432,12 @@ impl Alerts {
         });
     }
 
+    /// Whether a recovery is dropped instead of sent, because the sink does not want it or further
+    /// attempts are futile.
     fn is_needless_recovery(&self, sink: &Sink, delivery: &Delivery, recovery: &Alert) -> bool {
         let record = &recovery.record;
-        // A receiver that tracks incidents needs even the end of an event.
+        // An event, such as a crash, has no end worth a message. Only a receiver that tracks incidents needs
+        // one, in order to close the incident.
         let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
         let is_wanted = sink.subscriptions.up && (tracks_incidents || !record.kind.is_event());
 
@@ -442,6 +464,7 @@ impl Alerts {
 
         let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
+            // Skip an alert that has failed or is in doubt until its next attempt is due.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
                 && retry.not_before > now
@@ -453,6 +476,7 @@ impl Alerts {
                 self.evaluate_at_wall(now, wall, at);
                 continue;
             }
+
             if let Some(key) = self.batch_key(sink, delivery, &alert, retry, &waiting) {
                 batches.entry(key).or_default().push(alert);
             }
@@ -477,56 +501,61 @@ impl Alerts {
                 .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
                 .collect()
         };
-        let mut begins = unattempted(Act::Begins);
-        let mut ends = unattempted(Act::Ends);
+        let mut problems = unattempted(Act::Begins);
+        let mut recoveries = unattempted(Act::Ends);
 
-        let ending: BTreeSet<_> = ends.iter().map(|alert| alert.incident()).collect();
-        let blocked = begins
+        // A new alert is blocked while the recovery from the previous incident of its kind is unsent.
+        let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
+        let blocked = problems
             .iter()
             .map(|alert| alert.incident())
-            .filter(|incident| ending.contains(incident))
+            .filter(|incident| recovering.contains(incident))
             .collect();
 
-        // Warnings have been collected already.
-        begins.retain(|alert| alert.record.kind == Kind::Outage);
-        ends.retain(|alert| alert.record.kind == Kind::Outage);
+        // Only outages wait here, because `collect_warnings` has already held back the warnings.
+        problems.retain(|alert| alert.record.kind == Kind::Outage);
+        recoveries.retain(|alert| alert.record.kind == Kind::Outage);
 
-        let outages =
-            track_wait(&mut delivery.outages_waiting_since, &begins, now).is_some_and(|waited| {
-                if awaits_known_alerts(sink, due, waited, wall) {
-                    return true;
-                }
-                !self.is_any_overdue(sink, &begins, wall)
-                    && self.expects_more_outages(&begins, waited, now, wall, is_any_failing)
-            });
-        let recoveries = track_wait(&mut delivery.recoveries_waiting_since, &ends, now)
-            .is_some_and(|waited| {
-                ends.iter()
-                    .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
-            });
+        let outages_waited = track_wait(&mut delivery.outages_waiting_since, &problems, now);
+        let outages_wait = outages_waited.is_some_and(|waited| {
+            if awaits_known_alerts(sink, due, waited, wall) {
+                return true;
+            }
+            !self.is_any_overdue(sink, &problems, wall)
+                && self.expects_more_outages(&problems, waited, now, wall, is_any_failing)
+        });
+
+        let recoveries_waited =
+            track_wait(&mut delivery.recoveries_waiting_since, &recoveries, now);
+        let recoveries_wait = recoveries_waited.is_some_and(|waited| {
+            recoveries
+                .iter()
+                .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
+        });
+
         Waiting {
-            outages,
-            recoveries,
+            outages: outages_wait,
+            recoveries: recoveries_wait,
             blocked,
         }
     }
 
-    /// Whether one of the outage alerts `begins` has been due for [`OVERDUE`], which ends the batching. Only a
+    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the batching. Only a
     /// cluster needs this: each node that takes over as sender restarts the batching timer, which could delay
     /// an alert again and again.
-    fn is_any_overdue(&self, sink: &Sink, begins: &[&Alert], wall: Wall) -> bool {
+    fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
         let is_overdue = |alert: &Alert| {
             let Some(subject) = self.subjects.get(&alert.id) else {
                 return false;
             };
             // An outage that follows a gap has the gap's start, but is due only since its verdict.
             let due_at = after(alert.record.began, sink.after).max(subject.since);
-            let is_verdict = !subject.is_unchecked && !subject.is_node;
-            is_verdict && after(due_at, OVERDUE) <= wall
+            let is_failing_target = !subject.is_unchecked && !subject.is_node;
+            is_failing_target && after(due_at, OVERDUE) <= wall
         };
 
         let is_clustered = self.members.is_some();
-        is_clustered && begins.iter().any(|alert| is_overdue(alert))
+        is_clustered && outages.iter().any(|alert| is_overdue(alert))
     }
 
     /// Whether other members of a recovery's group are still down, and may not have had time to rise yet.
@@ -543,7 +572,8 @@ impl Alerts {
                 .is_some_and(|subject| waited < subject.rises_in)
     }
 
-    /// Chooses the message for a due alert; `None` if the alert waits for others.
+    /// The key of the message that a due alert belongs in. Alerts with equal keys are sent
+    /// together. Returns `None` if the alert waits for others.
     fn batch_key(
         &self,
         sink: &Sink,
@@ -569,6 +599,7 @@ impl Alerts {
             Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
         };
 
+        // Doubtful attempts are stored in the record, so they count even if another node has made them.
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         Some(BatchKey {
@@ -583,22 +614,22 @@ impl Alerts {
         })
     }
 
-    /// Whether the new alerts (`begins`) should wait because more targets are likely to go down. Returns true
+    /// Whether the alerts about new `outages` should wait because more targets are likely to go down. Returns true
     /// if checks are failing on this node. This node cannot see the checks of other nodes, so it also returns
-    /// true for about one check interval if `begins` holds at least two recent outages.
+    /// true for about one check interval if `outages` holds at least two recent outages.
     fn expects_more_outages(
         &mut self,
-        begins: &[&Alert],
+        outages: &[&Alert],
         waited: Duration,
         now: Time,
         wall: Wall,
         is_any_failing: &dyn Fn() -> bool,
     ) -> bool {
-        let mut recent = begins.iter().filter_map(|alert| {
+        let mut recent = outages.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
             // An outage that follows a gap has the gap's start, so also consider when the target went down.
-            let went_down = subject.outages.starts().next().unwrap_or(Wall(i64::MIN));
-            let began = alert.record.began.max(went_down);
+            let went_down = subject.outages.starts().next();
+            let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
             (after(began, BATCH_WAIT_MAX) > wall).then_some(subject)
         });
         let has_several = recent.clone().nth(1).is_some();
@@ -606,6 +637,7 @@ impl Alerts {
             return true;
         }
 
+        // Keep waiting briefly after the last failing check here, for the verdicts of peers.
         if is_any_failing() {
             self.failing_seen_at = Some(now);
         }
@@ -651,7 +683,10 @@ fn reset_sender_state(delivery: &mut Delivery, now: Time) {
 /// Gives each retried alert the group of its first attempt, whose failure has deleted the delivery record.
 fn restore_groups_of_retries(delivery: &Delivery, alerts: &mut [Alert]) {
     for alert in alerts.iter_mut().filter(|alert| alert.is_first) {
-        alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
+        alert.record.group = delivery
+            .retries
+            .get(alert)
+            .map_or(NO_GROUP, |retry| retry.group);
     }
 }
 
@@ -680,7 +715,8 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
     delivery.queue.make_contiguous().sort_by_key(|batch| {
         // Routine messages rank with recoveries here, so that their first attempts precede retried recoveries.
         let urgency = batch.priority.min(Priority::Recovery);
-        // Among retries, send the smallest message first, because it is the most likely to succeed.
+        // First attempts (`None`) precede retries. Among retries that have failed equally often, the
+        // smallest goes first, because it is the most likely to succeed.
         let retry = batch
             .failures
             .map(|failures| (failures, batch.alerts.len()));

@@ -7,9 +7,9 @@ use base::wire::{Reader, Writer};
 use base::{Time, Wall};
 
 use super::due::Due;
-use super::record::{DeliveryRecord, Ring};
+use super::record::{DeliveryRecord, NO_GROUP, Ring};
 use super::retry::Retries;
-use super::sender::{Failure, Failures};
+use super::sender::{FAILING, Failure, Failures, THROTTLED};
 use super::warnings::Collection;
 use super::{Act, Kind, Message, Sink};
 
@@ -33,12 +33,13 @@ pub(super) struct Delivery {
     /// A delivery record that arrives before its incident looks as if the incident had ended. For each target
     /// or node with such a record, this holds the time until which no recovery is sent.
     pub(super) awaited_incidents: BTreeMap<Arc<str>, Time>,
+    /// The stored failures of all nodes to reach the sink.
     pub(super) failures: Failures,
     /// When the sink last accepted a message from this process.
     pub(super) delivered_at: Option<Wall>,
     pub(super) retries: Retries,
-    /// The sink has requested a pause until this time.
-    pub(super) requested_pause: Option<(Time, Failure)>,
+    /// The pause that the sink has requested, for example with HTTP 429.
+    pub(super) requested_pause: Option<RequestedPause>,
 
     /// The search for due alerts that is in progress. `queue` is empty meanwhile.
     pub(super) evaluation: Option<Due>,
@@ -61,6 +62,7 @@ pub(super) struct Delivery {
     /// end some of a group's incidents, so that neither side closes the group. Once the group has no delivery
     /// records left, this recovery is sent again to close the group.
     pub(super) left_open: BTreeMap<u64, Alert>,
+    /// The messages in flight, oldest first.
     pub(super) attempts: Vec<Attempt>,
     /// Attempts that timed out but whose response may still arrive.
     pub(super) timed_out: VecDeque<Attempt>,
@@ -82,12 +84,20 @@ pub(super) struct Delivery {
     pub(super) backlog_until: Time,
     /// Since when the recoveries of outages have waited to be batched.
     pub(super) recoveries_waiting_since: Option<Time>,
-    /// The same for each kind of warning.
+    /// Since when the warnings of each kind have waited to be batched.
     pub(super) warnings_waiting_since: BTreeMap<Collection, Time>,
     /// When the next periodic resend of all open incidents begins (`Sink::repeat`). `repeated` holds the
     /// incidents that have been delivered since the previous resend began.
     pub(super) repeat_at: Time,
     pub(super) repeated: BTreeSet<(Arc<str>, Kind)>,
+}
+
+/// A time in which a sink does not want any request.
+#[derive(Debug)]
+pub(super) struct RequestedPause {
+    pub(super) until: Time,
+    /// The error to show meanwhile.
+    pub(super) failure: Failure,
 }
 
 /// The ids of targets and nodes, by group.
@@ -105,8 +115,10 @@ pub(super) fn add_member(members: &mut Members, id: &Arc<str>, record: &Delivery
 /// One notification about one incident.
 #[derive(Clone, Debug)]
 pub(super) struct Alert {
+    /// The id of the target or node.
     pub(super) id: Arc<str>,
     pub(super) act: Act,
+    /// The delivery record that describes the incident in this alert.
     pub(super) record: DeliveryRecord,
     /// The incident had no delivery record before this attempt, so the sink cannot know of it yet.
     pub(super) is_first: bool,
@@ -120,7 +132,11 @@ impl Alert {
         let (kind, began, group) = self.record.key();
         // A failed attempt to send a `Begins` alert deletes the delivery record, and with it the group id.
         // Leave the group id out of the key, so that the retry has the same key as the first attempt.
-        let group = if self.act == Act::Begins { 0 } else { group };
+        let group = if self.act == Act::Begins {
+            NO_GROUP
+        } else {
+            group
+        };
         (Arc::clone(&self.id), self.act, (kind, began, group))
     }
 
@@ -160,7 +176,8 @@ pub(super) enum Priority {
     Routine,
 }
 
-/// Alerts that are sent as one message. All have the same [`Act`] and the same kind of incident.
+/// Alerts that are sent as one message, of which there is at least one.
+/// All have the same [`Act`] and the same kind of incident.
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) alerts: Vec<Alert>,
@@ -169,6 +186,23 @@ pub(super) struct Batch {
     pub(super) failures: Option<u32>,
     /// Whether the message, once it has been built, is the last recovery of its group.
     pub(super) closes_group: bool,
+}
+
+impl Batch {
+    /// What the message does, such as reporting problems or recoveries.
+    pub(super) fn act(&self) -> Act {
+        self.alerts[0].act
+    }
+
+    /// The kind of the incidents in the message.
+    pub(super) fn kind(&self) -> Kind {
+        self.alerts[0].record.kind
+    }
+
+    /// Whether the message has failed before.
+    pub(super) const fn is_retry(&self) -> bool {
+        self.failures.is_some()
+    }
 }
 
 /// A message in flight.
@@ -186,6 +220,36 @@ pub(super) struct Attempt {
 }
 
 impl Delivery {
+    /// Whether the config has the sink, even if only other nodes can send to it.
+    pub(super) const fn is_configured(&self) -> bool {
+        self.sink.is_some() || self.is_elsewhere
+    }
+
+    /// The node that currently sends to the sink.
+    pub(super) fn sender(&self) -> Option<&Arc<str>> {
+        self.failures.sender(&self.senders)
+    }
+
+    /// The error to show if the sink as a whole does not receive messages.
+    pub(super) fn failure_of_sink(&self) -> Option<&Failure> {
+        let pause = self.requested_pause.as_ref().map(|pause| &pause.failure);
+        pause
+            .filter(|failure| !failure.is_partial)
+            .or(self.failures.get(THROTTLED))
+            .or(self.failures.shared_by_all(&self.senders))
+            .or(self.failures.get(FAILING))
+            .or(self.unserved.as_ref())
+    }
+
+    /// The record of the latest outage of `id` that the sink may have been notified of.
+    pub(super) fn latest_outage(&self, id: &str) -> Option<&DeliveryRecord> {
+        self.records(id)
+            .iter()
+            .filter(|record| record.kind == Kind::Outage)
+            .max_by_key(|record| record.began)
+    }
+
+    /// The delivery records of the target or node `id`.
     pub(super) fn records(&self, id: &str) -> &[DeliveryRecord] {
         self.records.get(id).map_or(&[], Vec::as_slice)
     }
@@ -204,7 +268,7 @@ impl Delivery {
                 .is_some_and(|count| *count > 0)
     }
 
-    /// Counts the recoveries among the alerts that an evaluation has found to be due.
+    /// Sets [`Self::unsent_recoveries`] from the alerts that an evaluation has found to be `due`.
     pub(super) fn count_recoveries(&mut self, due: &[Alert]) {
         let in_flight: BTreeSet<AlertKey> = self
             .in_flight()
@@ -223,9 +287,10 @@ impl Delivery {
         self.unsent_recoveries = counts;
     }
 
-    /// Notes the first attempt to send the recoveries in `batch`.
+    /// Subtracts the recoveries in `batch` from [`Self::unsent_recoveries`], at their first
+    /// attempt.
     pub(super) fn count_started_recoveries(&mut self, batch: &Batch) {
-        if batch.failures.is_some() {
+        if batch.is_retry() {
             return;
         }
 
@@ -246,6 +311,7 @@ impl Delivery {
         self.records(id).iter().find(|record| record.group == group)
     }
 
+    /// When the sink began to fail, unless this node has delivered a message since.
     pub(super) fn failing_since(&self) -> Option<Wall> {
         self.failures.since(self.delivered_at)
     }
@@ -259,13 +325,17 @@ impl Delivery {
     /// Whether no node is known to have attempted to send an alert.
     pub(super) fn is_unattempted(&self, alert: &Alert) -> bool {
         let record = &alert.record;
-        let is_unconfirmed = alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
-        !is_unconfirmed
-            && record.reached.is_empty()
-            && alert.doubt().is_none()
-            && self.retries.get(alert).is_none()
+        // A record is stored before each first attempt, so an undelivered one means that a node has tried.
+        let has_undelivered_record =
+            alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
+        let is_attempted = has_undelivered_record
+            || record.is_partly_delivered()
+            || alert.doubt().is_some()
+            || self.retries.get(alert).is_some();
+        !is_attempted
     }
 
+    /// The stored record that `alert` updates, if there is one.
     pub(super) fn record_of(&self, alert: &Alert) -> Option<&DeliveryRecord> {
         let mut records = self.records(&alert.id).iter();
         records.find(|record| record.key() == alert.record.key())
@@ -274,14 +344,15 @@ impl Delivery {
     /// Inserts a record, or replaces the record with the same key.
     pub(super) fn put_record(&mut self, id: &Arc<str>, record: DeliveryRecord) {
         let all = self.records.entry(Arc::clone(id)).or_default();
-        all.retain(|one| one.key() != record.key());
+        all.retain(|other| other.key() != record.key());
         all.reserve_exact(1);
         all.push(record);
     }
 
+    /// Removes the record with the same key as `record`.
     pub(super) fn remove_record(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         if let Some(all) = self.records.get_mut(id) {
-            all.retain(|one| one.key() != record.key());
+            all.retain(|other| other.key() != record.key());
             if all.is_empty() {
                 self.records.remove(id);
             }

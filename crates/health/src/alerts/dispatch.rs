@@ -62,11 +62,12 @@ impl Alerts {
         }
     }
 
-    /// Takes the most urgent message that may be sent now.
+    /// Takes the most urgent message that may be sent now. If one may be sent later, schedules a
+    /// dispatch for then.
     fn next_batch(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> {
         let usable_since = *delivery.usable_since.get_or_insert(now);
-        let is_held = now < self.catch_up_until || self.is_stopping;
-        if delivery.queue.is_empty() || is_held || !self.is_sender(delivery) {
+        let is_paused = now < self.catch_up_until || self.is_stopping;
+        if delivery.queue.is_empty() || is_paused || !self.is_sender(delivery) {
             return None;
         }
 
@@ -76,8 +77,9 @@ impl Alerts {
             .attempts
             .last()
             .map(|last| last.started + SLOW_SINK);
-        let resumes_at = delivery.requested_pause.as_ref().map(|(until, _)| *until);
-        let agreed_at = self.members.is_some().then(|| usable_since + SPREAD);
+        let resumes_at = delivery.requested_pause.as_ref().map(|pause| pause.until);
+        let is_clustered = self.members.is_some();
+        let agreed_at = is_clustered.then(|| usable_since + SPREAD);
         if let Some(at) = overtakes_at.max(resumes_at).max(agreed_at)
             && at > now
         {
@@ -92,29 +94,34 @@ impl Alerts {
         take_batch(sink, delivery, now)
     }
 
-    /// Lets the next alerts of the same kind wait again, once the last new message of that kind has started.
+    /// Resets the timer with which alerts like those in `batch` wait for each other, once the last such
+    /// message has started. Later alerts then get a full wait of their own. Retries do not count.
     fn restart_wait(&self, delivery: &mut Delivery, batch: &Batch) {
-        let content = |batch: &Batch| (batch.alerts[0].act, batch.alerts[0].record.kind);
-        let is_new = |other: &Batch| other.failures.is_none() && content(other) == content(batch);
-        if !is_new(batch) || delivery.queue.iter().any(is_new) {
+        let is_alike = |other: &Batch| {
+            !other.is_retry() && other.act() == batch.act() && other.kind() == batch.kind()
+        };
+        if batch.is_retry() || delivery.queue.iter().any(is_alike) {
             return;
         }
 
-        match content(batch) {
+        match (batch.act(), batch.kind()) {
             (Act::Begins, Kind::Outage) => delivery.outages_waiting_since = None,
             (Act::Ends, Kind::Outage) => delivery.recoveries_waiting_since = None,
             _ => {
                 // A reminder belongs to no collection, so it does not postpone the warnings that wait.
-                let mut alerts = batch.alerts.iter();
-                if let Some(collection) = alerts.find_map(|alert| self.collection(delivery, alert))
-                {
+                let collection = batch
+                    .alerts
+                    .iter()
+                    .find_map(|alert| self.collection(delivery, alert));
+                if let Some(collection) = collection {
                     delivery.warnings_waiting_since.remove(&collection);
                 }
             }
         }
     }
 
-    /// Builds a message and writes delivery records for the incidents that are new.
+    /// Builds the message for `batch`, and writes delivery records for the incidents that are new.
+    /// The message is handed over later, once those writes are durable.
     fn start_attempt(
         &mut self,
         sink: &Sink,
@@ -128,13 +135,13 @@ impl Alerts {
         self.restart_wait(delivery, &batch);
 
         let mut unconfirmed_writes = BTreeSet::new();
-        let mut group = None;
+        let mut new_group = None;
         // Give the new incidents a shared `group` id, which identifies the message that first reported them.
         // A retried alert keeps its id, even if the alert is now batched with other alerts.
         for alert in batch.alerts.iter_mut().filter(|alert| alert.is_first) {
-            if alert.record.group == 0 {
+            if !alert.record.has_group() {
                 alert.record.group =
-                    *group.get_or_insert_with(|| group_key(sink, &alert.id, &alert.record));
+                    *new_group.get_or_insert_with(|| group_key(sink, &alert.id, &alert.record));
             }
             if !Defect::NotifiesBeforeWriting.is_in(self.defect) {
                 // Store the record before sending. If this node dies, the next sender then knows that the
@@ -177,6 +184,7 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
         incidents_in_flight.contains(&alert.incident()) || groups_in_flight.contains(&opposite)
     };
 
+    // A skipped alert is not lost, because the next evaluation finds it again if it is still due.
     loop {
         let index = next_in_queue(delivery, now)?;
         let mut batch = delivery.queue.remove(index)?;
@@ -189,7 +197,8 @@ fn take_batch(sink: &Sink, delivery: &mut Delivery, now: Time) -> Option<Batch> 
     }
 }
 
-/// The index of the first queued message that may start now. One that yields to others is the last choice.
+/// The index of the first queued message that may start now. One whose outage alerts keep failing
+/// is the last choice.
 fn next_in_queue(delivery: &Delivery, now: Time) -> Option<usize> {
     let mut allowed = delivery.queue.iter().enumerate().filter(|(_, batch)| {
         delivery.attempts.len() < in_flight_max(batch) && delivery.retries.allows(batch, now)
@@ -220,5 +229,6 @@ fn group_key(sink: &Sink, id: &str, record: &DeliveryRecord) -> u64 {
         record.kind.name(),
         record.began.0
     );
+    // Zero is reserved for `NO_GROUP`.
     hash64(text.as_bytes()).max(1)
 }

@@ -50,7 +50,9 @@ impl Alert {
 
     /// The doubtful attempts to send this alert, by any node.
     pub(super) fn doubt(&self) -> Option<Doubt> {
-        (self.record.doubt).filter(|doubt| doubt.level == self.doubt_level())
+        self.record
+            .doubt
+            .filter(|doubt| doubt.level == self.doubt_level())
     }
 
     /// [`Self::doubt`] after one more attempt.
@@ -66,7 +68,8 @@ impl Alert {
 }
 
 impl Alerts {
-    /// Marks the sink as failing. The server has responded, so there is no back-off and no other sender.
+    /// Handles a message that may have missed some recipients, by marking the sink as failing. The
+    /// server has responded, so there is no back-off, and this node remains the sender.
     pub(super) fn conclude_doubtful(
         &mut self,
         sink: &Sink,
@@ -78,12 +81,13 @@ impl Alerts {
     ) {
         delivery.retries.record_success(&batch.alerts);
         let since = delivery.failing_since();
-        let failure = failure(wall, since.unwrap_or(wall), why);
-        self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
-        self.set_failure(sink, delivery, now, Arc::clone(&self.me), None);
+        let failure = Failure::of_sink(wall, since.unwrap_or(wall), why);
+        self.set_failure(sink, delivery, now, FAILING.into(), failure);
+        self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
-    /// Renews the mark while an alert is in doubt, because it expires, and another delivery clears it.
+    /// Stores the [`FAILING`] mark again while one of the due `alerts` is in doubt. The mark
+    /// expires, and the delivery of another message clears it too.
     pub(super) fn keep_failing_while_in_doubt(
         &mut self,
         sink: &Sink,
@@ -95,8 +99,8 @@ impl Alerts {
             && let Some(doubt) = alerts.iter().find_map(Alert::doubt)
         {
             let why = "a notification may have missed some of its recipients";
-            let failure = failure(doubt.at, doubt.at, why);
-            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
+            let failure = Failure::of_sink(doubt.at, doubt.at, why);
+            self.set_failure(sink, delivery, now, FAILING.into(), failure);
         }
     }
 
@@ -107,15 +111,5 @@ impl Alerts {
             doubt.attempts >= RECOVERIES_MAX
                 || subject.is_some_and(|subject| subject.incident(alert.record.kind).is_some())
         })
-    }
-}
-
-fn failure(at: Wall, since: Wall, why: &str) -> Failure {
-    Failure {
-        at,
-        since,
-        why: why.into(),
-        times: 1,
-        is_partial: false,
     }
 }

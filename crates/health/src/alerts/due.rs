@@ -13,7 +13,7 @@ use super::cursor::{Cursor, following};
 use super::delivery::{Alert, Delivery, add_member};
 use super::groups::Groups;
 use super::record::{DeliveryRecord, Ring};
-use super::silences::{Silences, Suppression};
+use super::silences::{Query, Silences, Suppression};
 use super::{
     Act, AlertReason, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS,
     Sink, Subject, after, is_node,
@@ -25,9 +25,11 @@ use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTE
 pub(super) struct Evaluation<'a> {
     pub(super) sink: &'a Sink,
     pub(super) subjects: &'a BTreeMap<Arc<str>, Arc<Subject>>,
+    /// The flapping targets that have not been stable long enough.
     pub(super) stable_at: &'a BTreeMap<Arc<str>, Time>,
     pub(super) silences: &'a mut Silences,
     pub(super) wall: Wall,
+    /// A pending config revision may define targets that this node does not know yet.
     pub(super) awaits_targets: bool,
     pub(super) defect: Option<Defect>,
     pub(super) due: &'a mut Due,
@@ -60,7 +62,9 @@ pub(super) struct Due {
     silenced_by: Vec<(Arc<str>, Arc<str>)>,
     /// The outages whose alerts become due within [`DEPENDENCY_WAIT`], when the sink's `after` ends.
     imminent: BTreeSet<Arc<str>>,
+    /// Some tracked target depends on another.
     has_dependents: bool,
+    /// All open incidents have been visited, so the search has moved on to the delivery records.
     has_all_problems: bool,
     /// The sink is outside its hours.
     is_outside_hours: bool,
@@ -128,6 +132,7 @@ impl Evaluation<'_> {
                 }
             }
 
+            // Collect what the later steps need to know about all subjects.
             self.due.has_dependents |= !subject.depends_on.is_empty();
             self.due.awaits_checks |= subject.awaits_check;
             self.due.awaits_rechecks |= self.awaits_recheck(subject, records);
@@ -139,9 +144,10 @@ impl Evaluation<'_> {
         subjects.next().is_none()
     }
 
+    /// Adds an alert to those that are due.
     fn push(&mut self, id: &Arc<str>, act: Act, record: DeliveryRecord) {
         let id = Arc::clone(id);
-        let is_first = record.group == 0;
+        let is_first = !record.has_group();
         self.due.alerts.push(Alert {
             id,
             act,
@@ -155,9 +161,9 @@ impl Evaluation<'_> {
         let soon = after(self.wall, CLOCK_TOLERANCE);
         records.iter().any(|record| {
             let is_due = record.recheck_at().is_some_and(|at| at <= soon);
-            let is_open = subject.awaits_check || !record.has_outlasted_sharing(subject);
+            let lacks_result = subject.awaits_check || !record.has_outlasted_sharing(subject);
             is_due
-                && is_open
+                && lacks_result
                 && !record.is_replaced(records)
                 && subject.incident(Kind::Outage).is_some()
         })
@@ -177,10 +183,13 @@ impl Evaluation<'_> {
         span.is_zero() || since > after(self.wall, CLOCK_AHEAD) || self.is_due(after(since, span))
     }
 
+    /// Whether the sink subscribes to this kind of incident, and its filter selects the subject.
     fn is_for_sink(&self, subject: &Subject, incident: &Incident) -> bool {
         is_subscribed(self.sink, subject, incident) && self.is_routed(subject, incident.kind)
     }
 
+    /// Whether the subject names the sink, or the sink's filter selects the subject's incidents of
+    /// this kind.
     fn is_routed(&self, subject: &Subject, kind: Kind) -> bool {
         let patterns = self.silences.patterns;
         self.sink.is_routed(&subject.notify, |matcher| {
@@ -200,27 +209,24 @@ impl Evaluation<'_> {
         })
     }
 
-    /// Whether an acknowledgement or a silence suppresses an incident at the time `at`. `None` means now.
-    fn suppression(
-        &mut self,
-        id: &Arc<str>,
-        subject: &Subject,
-        kind: Kind,
-        at: Option<Wall>,
-    ) -> Suppression {
+    /// Whether an acknowledgement or a silence suppresses the subject's incident of this kind now.
+    fn suppression(&mut self, id: &Arc<str>, subject: &Subject, kind: Kind) -> Suppression {
         let receives = |cause: &str| self.receives_outage(cause);
-        if at.is_none()
-            && let Some(title) = self.silences.acknowledgement(id, subject, kind, receives)
-        {
+        if let Some(title) = self.silences.acknowledgement(id, subject, kind, receives) {
             return Suppression::Silenced(Arc::clone(title));
         }
+        self.match_silences(id, subject, Query::now(kind))
+    }
 
-        let suppression = self.silences.suppression(id, subject, (kind, at));
+    /// Looks up a query in the silences, and marks the result as incomplete if there is no answer yet.
+    fn match_silences(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Suppression {
+        let suppression = self.silences.suppression(id, subject, query);
         self.due.is_incomplete |= suppression == Suppression::Unknown;
         suppression
     }
 
-    /// The delivery record for an alert about `incident`, if one is due and not silenced.
+    /// Decides whether the sink needs an alert about `incident` now, and returns the delivery
+    /// record for that alert. `records` are the sink's current records of the subject.
     fn record_to_send(
         &mut self,
         delivery: &Delivery,
@@ -229,6 +235,7 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
+        // An incident that still awaits a check result is not sent, but the sink may yet need its alert.
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
@@ -245,8 +252,9 @@ impl Evaluation<'_> {
             return None;
         }
 
-        match self.suppression(id, subject, incident.kind, None) {
+        match self.suppression(id, subject, incident.kind) {
             Suppression::Clear => Some(record),
+            // Remember the silence, so that the alert can name it if it is sent after the silence ends.
             Suppression::Silenced(title) if !record.is_delivered => {
                 self.due.silenced_by.push((Arc::clone(id), title));
                 None
@@ -275,8 +283,8 @@ impl Evaluation<'_> {
         }
 
         let record = self.new_record(records, subject, incident);
-        let is_due =
-            self.may_begin(delivery, id, &record) && self.is_first_due(id, subject, incident);
+        let is_due = self.do_hours_allow(delivery, id, &record)
+            && self.has_delay_passed(id, subject, incident);
         is_due.then_some(record)
     }
 
@@ -300,19 +308,26 @@ impl Evaluation<'_> {
     }
 
     /// Whether the sink's hours allow a new or more severe alert. Outside them, only retries are sent.
-    fn may_begin(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        !self.due.is_outside_hours || self.is_retry(delivery, id, record)
+    fn do_hours_allow(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
+        !self.due.is_outside_hours || self.has_failed_inside_hours(delivery, id, record)
     }
 
     /// Whether the alert could not be delivered inside the sink's hours. A refused alert leaves no delivery
     /// record, so a new sender infers this from the stored failures.
-    fn is_retry(&self, delivery: &Delivery, id: &Arc<str>, record: &DeliveryRecord) -> bool {
-        let was_due = |end| record.group == 0 && after(record.began, self.sink.after) < end;
-        self.due.hours_ended_failing_at.is_some_and(was_due)
+    fn has_failed_inside_hours(
+        &self,
+        delivery: &Delivery,
+        id: &Arc<str>,
+        record: &DeliveryRecord,
+    ) -> bool {
+        let was_due_before =
+            |end| !record.has_group() && after(record.began, self.sink.after) < end;
+        self.due.hours_ended_failing_at.is_some_and(was_due_before)
             || delivery.retries.has_alert(id, record.kind, record.began)
     }
 
-    /// The record for an incident that none of the target's `records` covers.
+    /// The record for the first alert about an incident, or for one that needs a new key because
+    /// none of the subject's `records` suffices.
     fn new_record(
         &self,
         records: &[DeliveryRecord],
@@ -320,11 +335,13 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
-        // Alertmanager has no keys, and sees one alert for a gap and its outage.
+        // Mark a gap, so that an outage after it gets a new key. A sink with `repeat` (Alertmanager) has no
+        // keys, and sees one alert for both.
         record.is_gap =
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // The keys are derived from the start. All senders find the same new one without reading a clock.
+        // A key is derived from the start, so an incident that has outgrown its records starts 1 ms after the
+        // latest of them. All senders thus find the same new key without reading a clock.
         let outgrown = records
             .iter()
             .filter(|record| record.is_about(subject, incident));
@@ -334,22 +351,28 @@ impl Evaluation<'_> {
         record
     }
 
-    /// Whether the sink's `after` has passed.
-    fn is_first_due(&mut self, id: &Arc<str>, subject: &Subject, incident: &Incident) -> bool {
+    /// Whether an incident has lasted for the sink's `after`, which delays its first alert.
+    fn has_delay_passed(&mut self, id: &Arc<str>, subject: &Subject, incident: &Incident) -> bool {
         let delay = self.sink.after;
         match incident.kind {
             Kind::Certificate | Kind::Domain => {
                 delay.is_zero() || self.is_due(delayed_warning(incident.began, delay))
             }
-            Kind::Outage => self.is_outage_due(id, subject, incident),
+            Kind::Outage => self.has_outage_delay_passed(id, subject, incident),
             Kind::Flapping | Kind::Condition(_) | Kind::LongPause | Kind::Fault(_) => {
                 self.has_lasted(incident.began, delay)
             }
         }
     }
 
-    /// The same for an outage. The outages of a flapping target add up.
-    fn is_outage_due(&mut self, id: &Arc<str>, subject: &Subject, outage: &Incident) -> bool {
+    /// Whether an outage has lasted for the sink's `after`. The earlier outages of a flapping
+    /// target count towards it.
+    fn has_outage_delay_passed(
+        &mut self,
+        id: &Arc<str>,
+        subject: &Subject,
+        outage: &Incident,
+    ) -> bool {
         let mut delay = self.sink.after;
         if !subject.is_unchecked
             && let Some(flapping) = self.unsilenced_flapping(id, subject)
@@ -374,7 +397,7 @@ impl Evaluation<'_> {
         let flapping = subject.flapping?;
         for began in subject.outages.starts().take(FLAPS) {
             if let Suppression::Silenced(_) =
-                self.suppression(id, subject, Kind::Outage, Some(began))
+                self.match_silences(id, subject, Query::past_outage(began))
             {
                 return None;
             }
@@ -382,8 +405,9 @@ impl Evaluation<'_> {
         Some(flapping)
     }
 
-    /// Decides whether to resend an incident that has the delivery record `known`. If a retry or reminder is
-    /// due, or the incident has become more severe, returns the record for the new alert.
+    /// Decides whether to resend an incident that has the delivery record `sent`. If a retry or
+    /// reminder is due, or the incident has become more severe, returns the record for the new
+    /// alert.
     fn record_to_resend(
         &mut self,
         delivery: &Delivery,
@@ -393,7 +417,7 @@ impl Evaluation<'_> {
     ) -> Option<DeliveryRecord> {
         let is_worse = incident.level > sent.level;
         let is_due = !sent.is_delivered
-            || (is_worse && self.may_begin(delivery, id, sent))
+            || (is_worse && self.do_hours_allow(delivery, id, sent))
             || self.is_reminder_due(sent, incident);
         if is_due {
             // An unconfirmed outage that becomes confirmed is sent as a new alert, not as a reminder.
@@ -409,8 +433,8 @@ impl Evaluation<'_> {
         }
 
         // If the last message reached only some recipients, send the message again to the other recipients.
-        let has_missed_some = !sent.reached.is_empty();
-        has_missed_some.then(|| DeliveryRecord {
+        // That is the same message, so its delivery must not be counted twice.
+        sent.is_partly_delivered().then(|| DeliveryRecord {
             times: sent.times.saturating_sub(1),
             ..sent.clone()
         })
@@ -421,6 +445,7 @@ impl Evaluation<'_> {
         if self.due.is_outside_hours {
             return false;
         }
+        // The sink may have received a recovery after the backup was made.
         if sent.is_restored && self.has_lasted(sent.at, RESTORED_AFTER) {
             return true;
         }
@@ -443,7 +468,8 @@ impl Evaluation<'_> {
         subject: &Subject,
     ) -> bool {
         let Some(outage) = subject.incident(Kind::Outage) else {
-            // The verdict is pending. A domain whose renewal is merely unpaid will be up.
+            // Withhold the warning while the target has no verdict, because it may go down. If it is up,
+            // such as a domain whose renewal is merely unpaid, the warning is needed.
             return subject.state == State::Unknown;
         };
         let is_caused_by_expiry = matches!(
@@ -461,8 +487,10 @@ impl Evaluation<'_> {
         if is_sent || outage.level == PENDING {
             return true;
         }
+
+        // The outage has not been sent, so it replaces the warning only if it will be.
         self.is_for_sink(subject, outage)
-            && self.suppression(id, subject, Kind::Outage, None) == Suppression::Clear
+            && self.suppression(id, subject, Kind::Outage) == Suppression::Clear
     }
 
     /// Whether the sink gets the warning that this target is flapping.
@@ -486,12 +514,12 @@ impl Evaluation<'_> {
 
     /// Whether the warning is not silenced, and at least [`FLAPS`] outages began outside silences.
     fn flaps_outside_silences(&mut self, id: &Arc<str>, subject: &Subject) -> bool {
-        if self.suppression(id, subject, Kind::Flapping, None) != Suppression::Clear {
+        if self.suppression(id, subject, Kind::Flapping) != Suppression::Clear {
             return false;
         }
 
         let unsilenced = subject.downs.iter().filter(|at| {
-            self.suppression(id, subject, Kind::Outage, Some(**at)) == Suppression::Clear
+            self.match_silences(id, subject, Query::past_outage(**at)) == Suppression::Clear
         });
         unsilenced.count() >= FLAPS
     }
@@ -515,25 +543,30 @@ impl Evaluation<'_> {
                 })
             })
             .collect();
+
         // An alert that keeps failing may never arrive, so it suppresses nothing.
-        let sending: BTreeSet<&Arc<str>> = self
+        let being_sent: BTreeSet<&Arc<str>> = self
             .due
             .alerts
             .iter()
             .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
             .map(|alert| &alert.id)
             .collect();
-        delivery.suppressed_dependents = self.outages_with_notified_cause(&outages, |outage| {
+        let counts_as_notified = |outage: &Outage<'_>| {
             // The result of a dependency's check decides whether its dependents need an alert.
             outage.subject.awaits_check
-                || sending.contains(outage.id)
+                || being_sent.contains(outage.id)
                 || self.due.imminent.contains(outage.id)
                 || outage.is_delivered(delivery)
                 || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
-        });
+        };
+        delivery.suppressed_dependents =
+            self.outages_with_notified_cause(&outages, counts_as_notified);
 
         self.due.alerts.retain(|alert| {
-            alert.record.kind != Kind::Outage || !delivery.suppressed_dependents.contains(&alert.id)
+            let is_suppressed = alert.record.kind == Kind::Outage
+                && delivery.suppressed_dependents.contains(&alert.id);
+            !is_suppressed
         });
     }
 
@@ -554,24 +587,27 @@ impl Evaluation<'_> {
         graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
 
         // For each outage, whether the sink knows of that outage or of a dependency's outage.
-        let mut causes = vec![false; outages.len()];
-        let mut explained = BTreeSet::new();
+        let mut is_known = vec![false; outages.len()];
+        let mut dependents = BTreeSet::new();
+
+        // The components list each dependency before its dependents.
         for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Read `causes` for all members
+            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for all members
             // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
             let mut parents = members.iter().flat_map(|node| graph.parents(*node));
-            let has_cause = parents.any(|parent| causes[*parent])
+            let has_known_cause = parents.any(|parent| is_known[*parent])
                 || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
-            let is_known = has_cause || members.iter().any(|node| is_notified(&outages[*node]));
+            let are_members_known =
+                has_known_cause || members.iter().any(|node| is_notified(&outages[*node]));
 
             for node in members {
-                causes[node] = is_known;
-                if has_cause {
-                    explained.insert(Arc::clone(outages[node].id));
+                is_known[node] = are_members_known;
+                if has_known_cause {
+                    dependents.insert(Arc::clone(outages[node].id));
                 }
             }
         }
-        explained
+        dependents
     }
 
     /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
@@ -592,9 +628,10 @@ impl Evaluation<'_> {
                 // Every group that has a record gets an entry, even if all of its incidents have ended.
                 let open_kind = delivery.open_kinds.entry(record.group).or_default();
 
-                let has_ended = !delivery.awaited_incidents.contains_key(id)
-                    && !self.is_still_open(id, subject, record);
-                if has_ended {
+                // A peer's record may have arrived before its incident, which is then still awaited.
+                let is_open = delivery.awaited_incidents.contains_key(id)
+                    || self.is_still_open(id, subject, record);
+                if !is_open {
                     self.push_recovery(id, record);
                     continue;
                 }
@@ -606,8 +643,9 @@ impl Evaluation<'_> {
                     add_member(&mut delivery.members, id, record);
                 }
 
-                let repeats = self.sink.repeat.is_some() && record.is_delivered;
-                if repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
+                // Some sinks need each open incident once in every round of repeats.
+                let needs_repeats = self.sink.repeat.is_some() && record.is_delivered;
+                if needs_repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
                     self.push(id, Act::Repeats, record.clone());
                 }
             }
@@ -617,6 +655,7 @@ impl Evaluation<'_> {
         remaining.next().is_none()
     }
 
+    /// Adds the recovery of `record` to the alerts that are due.
     fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
         let mut record = record.clone();
         // Unless `is_ending` is set, `reached` lists the recipients of the alert, which need the recovery too.
@@ -626,7 +665,9 @@ impl Evaluation<'_> {
         self.push(id, Act::Ends, record);
     }
 
-    /// Adds an outage to its group. If its sharing has ended, it gets the time of its recheck first.
+    /// Adds the record of an outage to its group. If the outage has shared the group's ring and
+    /// that sharing has ended, the record first gets the time at which its target is checked again.
+    /// `rechecks` has those times by group.
     fn add_to_group(
         &mut self,
         id: &Arc<str>,
@@ -634,9 +675,9 @@ impl Evaluation<'_> {
         subject: &Subject,
         rechecks: &BTreeMap<u64, Wall>,
     ) {
-        let recheck_at = rechecks.get(&record.group);
-        let Some(at) = recheck_at.filter(|_| record.ring == Ring::Shared) else {
-            return self.due.groups.add(record, subject);
+        let (Ring::Shared, Some(at)) = (record.ring, rechecks.get(&record.group)) else {
+            self.due.groups.add(record, subject);
+            return;
         };
 
         let record = DeliveryRecord {
@@ -691,7 +732,8 @@ impl Evaluation<'_> {
         let is_part_of_flapping = subject
             .flapping
             .is_some_and(|flapping| record.began >= flapping.floor);
-        if record.level < CERTAIN || !is_part_of_flapping {
+        let is_confirmed = record.level >= CERTAIN;
+        if !is_confirmed || !is_part_of_flapping {
             return false;
         }
         // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
@@ -699,8 +741,11 @@ impl Evaluation<'_> {
             return true;
         }
 
-        self.unsilenced_flapping(id, subject)
-            .is_some_and(|flapping| !self.has_lasted(flapping.changed_at, FLAPS_FOR))
+        let Some(flapping) = self.unsilenced_flapping(id, subject) else {
+            return false;
+        };
+        let is_stable = self.has_lasted(flapping.changed_at, FLAPS_FOR);
+        !is_stable
     }
 }
 
@@ -713,6 +758,8 @@ fn delayed_warning(expiry: Wall, delay: Duration) -> Wall {
     after(first, delay).min(latest)
 }
 
+/// Whether the sink subscribes to this kind of incident. A lost node and an unconfirmed outage both
+/// have the state `unknown`.
 const fn is_subscribed(sink: &Sink, subject: &Subject, incident: &Incident) -> bool {
     let wants = sink.subscriptions;
     match incident.kind {

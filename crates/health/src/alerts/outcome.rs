@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use base::{Time, Wall};
 
-use super::delivery::{Alert, Attempt, Batch, Delivery, add_member};
+use super::delivery::{Alert, Attempt, Batch, Delivery, RequestedPause, add_member};
 use super::record::DeliveryRecord;
 use super::retry::Diagnosis;
 use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
@@ -26,31 +26,31 @@ impl Alerts {
 
         let is_answered = |attempt: &Attempt| attempt.id == id;
         self.for_each_sink(|this, sink, delivery| {
-            if let Some(index) = delivery.attempts.iter().position(is_answered) {
-                let batch = delivery.attempts.remove(index).batch;
-                // The agent cancels requests at shutdown, so the sink is not at fault.
-                let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
-                if is_cancelled {
-                    this.update_records(sink, delivery, wall, &batch, answer);
+            let (attempt, affects_failures) =
+                if let Some(index) = delivery.attempts.iter().position(is_answered) {
+                    // The agent cancels requests at shutdown, so the sink is not at fault.
+                    let is_cancelled = this.is_stopping && matches!(answer, Answer::Refused(_));
+                    (delivery.attempts.remove(index), !is_cancelled)
+                } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
+                    && let Some(attempt) = delivery.timed_out.remove(index)
+                    && !Defect::LateResponsesIgnored.is_in(this.defect)
+                {
+                    // This attempt was counted as failed when it timed out, so only a success is news.
+                    (attempt, *answer == Answer::Delivered)
                 } else {
-                    this.conclude(sink, delivery, now, wall, &batch, answer);
-                }
-            } else if let Some(index) = delivery.timed_out.iter().position(is_answered)
-                && let Some(attempt) = delivery.timed_out.remove(index)
-                && !Defect::LateResponsesIgnored.is_in(this.defect)
-            {
-                // This attempt was counted as failed when it timed out, so do not count a failure again.
-                if *answer == Answer::Delivered {
-                    this.conclude(sink, delivery, now, wall, &attempt.batch, answer);
-                } else {
-                    this.update_records(sink, delivery, wall, &attempt.batch, answer);
-                }
+                    return;
+                };
+
+            if affects_failures {
+                this.conclude(sink, delivery, now, wall, &attempt.batch, answer);
+            } else {
+                this.update_records(sink, delivery, wall, &attempt.batch, answer);
             }
         });
     }
 
     /// Cancels the messages that were not handed to the agent yet, and reverts their delivery records.
-    pub(super) fn withdraw(&mut self, wall: Wall) {
+    pub(super) fn withdraw_unsent(&mut self, wall: Wall) {
         let cancelled = Answer::Refused("withdrawn".into());
         self.for_each_sink(|this, sink, delivery| {
             let unsent = delivery
@@ -72,8 +72,9 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
-        // A service that imitates PagerDuty may not know acknowledgements, but it still receives alerts.
-        let is_optional = batch.alerts[0].act == Act::Acknowledges;
+        // A rejected acknowledgement counts as delivered. A service that imitates PagerDuty may not know
+        // acknowledgements, but it still receives alerts, so it must not be marked as failing.
+        let is_optional = batch.act() == Act::Acknowledges;
         let answer = match answer {
             Answer::Rejected(_) if is_optional => &Answer::Delivered,
             other => other,
@@ -83,7 +84,7 @@ impl Alerts {
         if delivery.retries.failures_in_a_row > 0 || *answer != Answer::Delivered {
             // Both a failure and the first success after a failure change which alerts are retried together.
             // Drop the queued retries, so that they are batched again.
-            delivery.queue.retain(|batch| batch.failures.is_none());
+            delivery.queue.retain(|batch| !batch.is_retry());
         }
         self.end_throttling(sink, delivery, now, batch, answer);
 
@@ -113,15 +114,17 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
-        delivery.requested_pause.take_if(|(until, _)| *until <= now);
+        delivery.requested_pause.take_if(|pause| pause.until <= now);
 
         let is_paused = delivery.requested_pause.is_some() || matches!(answer, Answer::Later(..));
         let has_other_retries = delivery.retries.count() > batch.alerts.len();
         if !is_paused && !has_other_retries {
-            self.set_failure(sink, delivery, now, THROTTLED.into(), None);
+            self.clear_failure(sink, delivery, now, THROTTLED.into());
         }
     }
 
+    /// Handles a message that the sink has accepted: ends the back-off, and deletes the stored
+    /// failures that the success disproves.
     fn conclude_delivered(
         &mut self,
         sink: &Sink,
@@ -133,12 +136,15 @@ impl Alerts {
         delivery.delivered_at = Some(wall);
         delivery.retries.record_success(&batch.alerts);
 
-        // Clear the `FAILING` mark only once no pending retry is likely to succeed. The mark keeps nodes from
-        // reporting to external monitors that alerting works.
-        if !delivery.retries.expects_success() {
-            self.set_failure(sink, delivery, now, FAILING.into(), None);
+        // The `FAILING` mark tells all nodes not to report to external monitors that alerting works. It
+        // stays while earlier alerts wait for a retry, unless those are unlikely ever to be delivered.
+        let has_backlog = delivery.retries.has_promising_retry();
+        if !has_backlog {
+            self.clear_failure(sink, delivery, now, FAILING.into());
         }
-        self.set_failure(sink, delivery, now, Arc::clone(&self.me), None);
+
+        // This node reaches the sink, so it no longer gives way to other senders.
+        self.clear_failure(sink, delivery, now, Arc::clone(&self.me));
     }
 
     /// Schedules the retries of a failed message, and stores the failure for the peers.
@@ -158,7 +164,8 @@ impl Alerts {
         let first = &batch.alerts[0];
         let reached_before = &first.record.reached;
 
-        // A message that has reached a further recipient proves that the sink works.
+        // A message that has reached a further recipient proves that the sink works. End the back-off,
+        // although no alert is fully delivered.
         if let Answer::Partial(reached, _) = answer
             && reached
                 .iter()
@@ -186,29 +193,34 @@ impl Alerts {
         };
 
         if let Answer::Later(wait, _) = answer {
-            // The sink asks for a pause. It would throttle other nodes too, so this node remains the sender.
+            // The sink asks for a pause, which replaces the back-off. It would throttle other nodes too, so
+            // this node remains the sender.
             delivery.retries.not_before = now;
-            delivery.requested_pause = Some((now + *wait, failure.clone()));
+            delivery.requested_pause = Some(RequestedPause {
+                until: now + *wait,
+                failure: failure.clone(),
+            });
             // Store the pause, so that peers also stop reporting to external monitors that alerting works.
-            self.set_failure(sink, delivery, now, THROTTLED.into(), Some(failure));
+            self.set_failure(sink, delivery, now, THROTTLED.into(), failure);
             return;
         }
 
         if diagnosis == Diagnosis::Message {
-            // The id of a node begins with a control character.
+            // Store the rejection, so that readers see which alert the sink does not accept. The id of a node
+            // begins with a control character, which is not shown.
             let name = first.id.trim_start_matches(char::is_control);
             let rejected = Failure {
                 at: wall,
                 why: format!("{name}: {why}").into(),
                 ..failure
             };
-            self.set_failure(sink, delivery, now, REJECTED.into(), Some(rejected));
+            self.set_failure(sink, delivery, now, REJECTED.into(), rejected);
         }
 
         // Store this node's failure, so that another node takes over. Do so even if the sink rejected the
         // message: the other node may have different secrets or routes.
         if diagnosis != Diagnosis::Splitting {
-            self.set_failure(sink, delivery, now, Arc::clone(&self.me), Some(failure));
+            self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
         }
         self.mark_failing_if_all_failed(sink, delivery, now);
     }
@@ -218,11 +230,11 @@ impl Alerts {
         if delivery.failures.get(FAILING).is_none()
             && let Some(failure) = delivery.failures.shared_by_all(&delivery.senders).cloned()
         {
-            self.set_failure(sink, delivery, now, FAILING.into(), Some(failure));
+            self.set_failure(sink, delivery, now, FAILING.into(), failure);
         }
     }
 
-    /// Updates the delivery records after a response.
+    /// Updates the delivery records of a message's alerts, given the sink's `answer`.
     fn update_records(
         &mut self,
         sink: &Sink,
@@ -237,21 +249,28 @@ impl Alerts {
         }
 
         // Some sinks, such as PagerDuty, track incidents by group (`is_keyed`). Each message to such a sink
-        // is about one group. After a recovery, record whether that group is still open.
+        // is about one group, so any of its alerts names that group.
         if sink.is_keyed
             && *answer == Answer::Delivered
-            && let Some(alert) = batch.alerts.last()
-            && alert.act == Act::Ends
+            && let Some(recovery) = batch.alerts.last()
+            && recovery.act == Act::Ends
         {
-            let group = alert.record.group;
-            if !batch.closes_group || delivery.awaits_recovery(group) {
-                delivery.left_open.insert(group, alert.clone());
-                let key = Key::OpenGroup(Arc::clone(&sink.name), group);
-                self.write(key, Some(alert.encode_recovery()));
-            } else {
+            let group = recovery.record.group;
+            if batch.closes_group && !delivery.awaits_recovery(group) {
                 self.close_group(sink, delivery, group);
+            } else {
+                self.leave_group_open(sink, delivery, recovery);
             }
         }
+    }
+
+    /// Stores a delivered `recovery` that has not closed its group; see [`Delivery::left_open`].
+    fn leave_group_open(&mut self, sink: &Sink, delivery: &mut Delivery, recovery: &Alert) {
+        let group = recovery.record.group;
+        delivery.left_open.insert(group, recovery.clone());
+
+        let key = Key::OpenGroup(Arc::clone(&sink.name), group);
+        self.write(key, Some(recovery.encode_recovery()));
     }
 
     /// Updates the delivery record of one alert, and stores it if it has changed.
@@ -264,24 +283,26 @@ impl Alerts {
         answer: &Answer,
     ) {
         let stored = delivery.record_of(alert);
+        // The record that replaces the stored one; `None` deletes it.
         let mut updated = match answer {
-            Answer::Delivered => delivered(alert, stored, &[], wall),
+            Answer::Delivered => record_after_delivery(alert, stored, Reach::All, wall),
             Answer::Partial(reached, _) | Answer::Doubtful(reached, _) if !reached.is_empty() => {
-                delivered(alert, stored, reached, wall)
+                record_after_delivery(alert, stored, Reach::Only(reached), wall)
             }
             Answer::Lost(_) | Answer::Partial(..) | Answer::Doubtful(..) => {
-                possibly_delivered(alert, stored)
+                record_after_unknown_result(alert, stored)
             }
             // The message did not arrive. If the record was created for this attempt, delete it, so that the
             // sink gets no recovery for an alert that it never saw.
             Answer::Rejected(_) | Answer::Refused(_) | Answer::Later(..) => {
-                let is_unsent = alert.is_first && stored == Some(&alert.record);
-                if !is_unsent || Defect::UnsentAlertsRecover.is_in(self.defect) {
+                let is_from_this_attempt = alert.is_first && stored == Some(&alert.record);
+                if !is_from_this_attempt || Defect::UnsentAlertsRecover.is_in(self.defect) {
                     return;
                 }
                 None
             }
         };
+        // Count a doubtful attempt, so that its repeats slow down; see `doubt.rs`.
         if matches!(answer, Answer::Doubtful(..))
             && let Some(record) = &mut updated
         {
@@ -301,6 +322,7 @@ impl Alerts {
         if is_delivered && alert.act == Act::Ends {
             has_changed |= self.mark_others_for_resend(delivery, alert);
         } else if is_delivered && sink.repeat.is_some() {
+            // The current round of periodic repeats can skip this incident.
             delivery.repeated.insert(alert.incident());
         }
         if has_changed {
@@ -308,6 +330,7 @@ impl Alerts {
         }
     }
 
+    /// Deletes the stored recovery of a group that no longer needs to be closed at the sink.
     pub(super) fn close_group(&mut self, sink: &Sink, delivery: &mut Delivery, group: u64) {
         if delivery.left_open.remove(&group).is_some() {
             self.write(Key::OpenGroup(Arc::clone(&sink.name), group), None);
@@ -317,14 +340,18 @@ impl Alerts {
     /// After the recovery `ended` was delivered, marks other incidents of the same target or node and the
     /// same kind for resending. The sink may have closed those too. Returns whether any incident was marked.
     fn mark_others_for_resend(&self, delivery: &mut Delivery, ended: &Alert) -> bool {
-        let mut found = false;
+        if Defect::LateResponsesIgnored.is_in(self.defect) {
+            return false;
+        }
+
+        let mut has_marked = false;
         for record in delivery.records.get_mut(&ended.id).into_iter().flatten() {
-            if record.kind == ended.record.kind && !Defect::LateResponsesIgnored.is_in(self.defect)
-            {
-                found |= std::mem::take(&mut record.is_delivered);
+            if record.kind == ended.record.kind && record.is_delivered {
+                record.is_delivered = false;
+                has_marked = true;
             }
         }
-        found
+        has_marked
     }
 
     /// Marks all delivery records as restored from a backup, so that open incidents are sent again. A sink
@@ -333,9 +360,9 @@ impl Alerts {
         let mut writes = Vec::new();
         for (sink, delivery) in &mut self.deliveries {
             for (id, records) in &mut delivery.records {
-                records
-                    .iter_mut()
-                    .for_each(|record| record.is_restored = true);
+                for record in records.iter_mut() {
+                    record.is_restored = true;
+                }
                 let key = Key::Delivery(Arc::clone(sink), Arc::clone(id));
                 writes.push((key, DeliveryRecord::encode_all(records)));
             }
@@ -345,24 +372,42 @@ impl Alerts {
         }
     }
 
-    /// Stores or deletes the record that `node` has failed to reach the sink.
+    /// Stores that `node` has failed to reach the sink. `node` may also be one of the marks in `sender.rs`.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         now: Time,
         node: Arc<str>,
-        failure: Option<Failure>,
+        failure: Failure,
     ) {
-        if failure.is_none() && Defect::FailureNeverClears.is_in(self.defect) {
-            return;
-        }
-        let value = failure.as_ref().map(Failure::encode);
-        if delivery.failures.set(&node, failure, now) {
-            self.write(Key::Failure(Arc::clone(&sink.name), node), value);
+        let value = failure.encode();
+        let has_changed = delivery.failures.set(&node, Some(failure), now);
+        if has_changed {
+            self.write(Key::Failure(Arc::clone(&sink.name), node), Some(value));
         }
     }
 
+    /// Deletes what [`Self::set_failure`] has stored for `node`, if anything.
+    pub(super) fn clear_failure(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        node: Arc<str>,
+    ) {
+        if Defect::FailureNeverClears.is_in(self.defect) {
+            return;
+        }
+
+        let has_changed = delivery.failures.set(&node, None, now);
+        if has_changed {
+            self.write(Key::Failure(Arc::clone(&sink.name), node), None);
+        }
+    }
+
+    /// Requests a write to the store, or a deletion if `value` is `None`. Returns the number under
+    /// which the write is confirmed.
     pub(super) fn write(&mut self, key: Key, value: Option<Vec<u8>>) -> u64 {
         self.last_number += 1;
         let write = Output::Write(self.last_number, key, value);
@@ -370,7 +415,7 @@ impl Alerts {
         self.last_number
     }
 
-    /// Writes a subject's delivery records for this sink to the store.
+    /// Writes a subject's delivery records for this sink to the store, and returns the write's number.
     pub(super) fn write_records(&mut self, sink: &Sink, delivery: &Delivery, id: &Arc<str>) -> u64 {
         let record = delivery
             .records
@@ -381,27 +426,34 @@ impl Alerts {
     }
 }
 
-/// The delivery record after `alert` was delivered; `None` if the record is to be deleted. After a partial
-/// delivery, `only` lists the recipients that were reached. It is empty if all were.
-fn delivered(
+/// Which of its remaining recipients a message has reached.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach<'a> {
+    All,
+    Only(&'a [u64]),
+}
+
+/// The record that replaces the `stored` one after `alert` was delivered; `None` if it is to be deleted.
+fn record_after_delivery(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
-    only: &[u64],
+    reach: Reach<'_>,
     wall: Wall,
 ) -> Option<DeliveryRecord> {
-    let has_reached_all = only.is_empty();
     let mut record = alert.record.clone();
     record.doubt = None;
-    if has_reached_all {
-        record.reached.clear();
-    } else {
-        record.reached.extend(only);
-        record.reached.sort_unstable();
-        record.reached.dedup();
+    match reach {
+        Reach::All => record.reached.clear(),
+        Reach::Only(recipients) => {
+            record.reached.extend(recipients);
+            record.reached.sort_unstable();
+            record.reached.dedup();
+        }
     }
 
     match alert.act {
-        Act::Ends if has_reached_all => None,
+        Act::Ends if reach == Reach::All => None,
+        // Keep the record until the other recipients have the recovery too.
         Act::Ends => Some(DeliveryRecord {
             is_delivered: false,
             is_ending: true,
@@ -417,7 +469,7 @@ fn delivered(
         // sink after another node's recovery, and the new record causes the recovery to be sent again.
         Act::Begins | Act::Repeats => {
             // Resending to the recipients that a message missed does not postpone the next reminder.
-            let is_resend = !alert.record.reached.is_empty();
+            let is_resend = alert.record.is_partly_delivered();
             Some(DeliveryRecord {
                 is_delivered: true,
                 at: if is_resend { record.at } else { wall },
@@ -429,7 +481,10 @@ fn delivered(
 }
 
 /// The record after a request that may or may not have reached the sink.
-fn possibly_delivered(alert: &Alert, stored: Option<&DeliveryRecord>) -> Option<DeliveryRecord> {
+fn record_after_unknown_result(
+    alert: &Alert,
+    stored: Option<&DeliveryRecord>,
+) -> Option<DeliveryRecord> {
     match alert.act {
         // The recovery may have arrived. Mark the alert as undelivered, to resend it if the incident resumes.
         Act::Ends => stored.map(|record| DeliveryRecord {

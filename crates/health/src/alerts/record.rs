@@ -2,6 +2,9 @@
 //!
 //! A record is written to the store before a message is sent, updated when it is delivered, and
 //! deleted when the incident's end is delivered. Any node can therefore take over as sender.
+//!
+//! The incidents that are first sent in one message form a *group*, and share a key. A pager *rings* once
+//! for each key that it has not seen.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
@@ -15,6 +18,9 @@ const RECORD_TAG: u64 = 1;
 const RING_TAG: u64 = 2;
 /// The tag of an empty field that marks the preceding record as a [spare](DeliveryRecord::spare).
 const SPARE_TAG: u64 = 3;
+
+/// The [`DeliveryRecord::group`] of an incident that has not been sent or joined a group yet.
+pub(super) const NO_GROUP: u64 = 0;
 
 /// Which message has made the sink ring for an outage. Of two concurrent values, the later variant wins,
 /// because it leads to another ring.
@@ -34,6 +40,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) kind: Kind,
     /// When the incident began; see [`Incident::began`].
     pub(crate) began: Wall,
+    /// The severity that was sent; see [`Incident::level`].
     pub(crate) level: u8,
     /// The sink accepted the message.
     pub(crate) is_delivered: bool,
@@ -43,7 +50,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) at: Wall,
     /// How often the incident was delivered.
     pub(crate) times: u16,
-    /// Identifies the incident's group by its first message; 0 until the incident has a group.
+    /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has decoded.
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
@@ -69,7 +76,7 @@ impl DeliveryRecord {
             is_restored: false,
             at,
             times: 0,
-            group: 0,
+            group: NO_GROUP,
             reached: Vec::new(),
             is_ending: false,
             doubt: None,
@@ -85,7 +92,16 @@ impl DeliveryRecord {
         (self.kind, self.began, self.group)
     }
 
-    /// Whether this record is about `incident` of `subject`.
+    pub(crate) const fn has_group(&self) -> bool {
+        self.group != NO_GROUP
+    }
+
+    /// Whether the last message has reached some of its recipients, but not all.
+    pub(crate) const fn is_partly_delivered(&self) -> bool {
+        !self.reached.is_empty()
+    }
+
+    /// Whether this record is about `incident` of `subject`, and not about an earlier one of the same kind.
     pub(crate) fn is_about(&self, subject: &Subject, incident: &Incident) -> bool {
         self.kind == incident.kind && self.began >= subject.floor(incident)
     }
@@ -101,10 +117,13 @@ impl DeliveryRecord {
 
     /// Whether an older release, which does not mark gaps, has sent this alert before the outage began.
     fn is_unmarked_gap(&self, subject: &Subject) -> bool {
-        let is_older = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
-        is_older
+        // Such a release stores no ring, which `decode` replaces with this value.
+        let is_from_older_release = self.kind == Kind::Outage && self.ring == Ring::Own(self.began);
+        is_from_older_release
             && self.level < CERTAIN
-            && subject.outage_start(self.began, self.level) > Some(self.began)
+            && subject
+                .outage_start(self.began, self.level)
+                .is_some_and(|start| start > self.began)
     }
 
     pub(crate) const fn recheck_at(&self) -> Option<Wall> {
@@ -131,15 +150,16 @@ impl DeliveryRecord {
     /// Whether this record is about the target's current gap or its latest outage, which may have ended.
     pub(crate) fn is_about_latest_outage(&self, subject: &Subject) -> bool {
         if self.is_gap || subject.is_unchecked {
+            let are_both_gaps = self.is_gap && subject.is_unchecked;
             let gap = subject.incident(Kind::Outage);
-            return self.is_gap
-                && gap.is_some_and(|gap| self.is_about(subject, gap))
-                && subject.is_unchecked;
+            return are_both_gaps && gap.is_some_and(|gap| self.is_about(subject, gap));
         }
 
-        subject.outages.starts().next() <= subject.outage_start(self.began, self.level)
+        let latest_start = subject.outages.starts().next();
+        latest_start <= subject.outage_start(self.began, self.level)
     }
 
+    /// Encodes the records of one target or node as one value of the store.
     pub(crate) fn encode_all(all: &[Self]) -> Vec<u8> {
         let mut w = Writer::new();
         for record in all {
@@ -171,18 +191,26 @@ impl DeliveryRecord {
         w.number(self.kind.number());
         w.signed(self.began.0);
         w.number(u64::from(self.level));
+
         // Write 0 if the alert was not delivered, 1 if it was, and 2 if it was and the record comes
         // from a backup. Older releases read 2 as not delivered, and resend the alert at once.
-        w.number(u64::from(self.is_delivered) << u8::from(self.is_restored));
+        let delivery = match (self.is_delivered, self.is_restored) {
+            (false, _) => 0,
+            (true, false) => 1,
+            (true, true) => 2,
+        };
+        w.number(delivery);
         w.signed(self.at.0);
         w.number(u64::from(self.times));
         w.number(self.group);
 
         // Write `is_ending`, `reached` and `doubt` last, because older releases ignore trailing values.
-        if !self.reached.is_empty() || self.doubt.is_some() {
+        if self.is_partly_delivered() || self.doubt.is_some() {
             w.number(u64::from(self.is_ending));
             w.number(self.reached.len() as u64);
-            self.reached.iter().for_each(|one| w.number(*one));
+            self.reached
+                .iter()
+                .for_each(|recipient| w.number(*recipient));
         }
         if let Some(doubt) = self.doubt {
             w.signed(doubt.at.0);
@@ -191,6 +219,8 @@ impl DeliveryRecord {
         }
     }
 
+    /// Writes the ring and the flags. The ring's time is stored relative to `began`, which is
+    /// shorter.
     fn encode_ring(&self, w: &mut Writer) {
         let (variant, at) = match self.ring {
             Ring::Own(at) => (0, at),
@@ -202,6 +232,7 @@ impl DeliveryRecord {
         w.number(u64::from(self.is_gap) | u64::from(self.is_acknowledged) << 1);
     }
 
+    /// The inverse of [`Self::encode_ring`].
     fn decode_ring(&mut self, mut r: Reader<'_>) -> Result<(), DecodeError> {
         let variant = r.number()?;
         let at = Wall(self.began.0.wrapping_add(r.signed()?));
@@ -217,13 +248,15 @@ impl DeliveryRecord {
         Ok(())
     }
 
+    /// The inverse of [`Self::encode`]. Returns `None` for a kind of incident that only a newer
+    /// release knows.
     fn decode(mut r: Reader<'_>) -> Result<Option<Self>, DecodeError> {
         let Some(kind) = Kind::from_number(r.number()?) else {
-            // Skip an incident kind that only a newer release knows.
             return Ok(None);
         };
         let began = Wall(r.signed()?);
         let level = r.small("level")?;
+        // This is 0 if not delivered, 1 if delivered, and 2 if delivered and restored from a backup.
         let delivery = r.number()?;
         let at = Wall(r.signed()?);
         let times = r.small("times")?;
@@ -259,7 +292,8 @@ impl DeliveryRecord {
             is_ending,
             reached,
             doubt,
-            // An older sender does not say which outages have joined, so its alerts do not ring again.
+            // `decode_ring` replaces these three. An older sender does not say which outages have joined
+            // a group, so its alerts do not ring again.
             ring: Ring::Own(began),
             is_gap: false,
             is_acknowledged: false,
@@ -283,6 +317,7 @@ impl DeliveryRecord {
                 if is_spare {
                     continue;
                 }
+                // A damaged ring counts as shared, because that leads to another ring if the outage lasts.
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
                     && record.decode_ring(field).is_err()
                 {
@@ -293,7 +328,7 @@ impl DeliveryRecord {
         })
     }
 
-    /// Adds what a concurrently written record with the same key knows.
+    /// Merges a concurrently written record with the same key into this decoded.
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;
@@ -320,13 +355,13 @@ impl DeliveryRecord {
     /// Decodes and merges concurrently written values, keeping every record that any of them has.
     pub(crate) fn decode_all<'a>(entries: impl IntoIterator<Item = &'a [u8]>) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
-        for one in entries.into_iter().flat_map(Self::decode_value) {
-            match all.iter_mut().find(|record| record.key() == one.key()) {
-                Some(record) => record.absorb(&one),
+        for decoded in entries.into_iter().flat_map(Self::decode_value) {
+            match all.iter_mut().find(|record| record.key() == decoded.key()) {
+                Some(record) => record.absorb(&decoded),
                 None => {
                     // Every node keeps this list for each open incident, and it rarely grows.
                     all.reserve_exact(1);
-                    all.push(one);
+                    all.push(decoded);
                 }
             }
         }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, AlertKey, Batch, Priority};
-use super::record::Ring;
+use super::record::{NO_GROUP, Ring};
 use super::{Act, Answer, Kind, Sink};
 use crate::defect::Defect;
 use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
@@ -35,7 +35,7 @@ pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
     /// The `DeliveryRecord::group` of the first attempt. Kept here because a failure may delete the record.
-    /// Zero if the alert was to join a group, because the sharing may end before the retry.
+    /// [`NO_GROUP`] if the alert was to join a group, because the sharing may end before the retry.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
@@ -86,7 +86,7 @@ impl Retries {
     /// Whether the alert about this incident has failed and is still due.
     pub(super) fn has_alert(&self, id: &Arc<str>, kind: Kind, began: Wall) -> bool {
         self.alerts
-            .contains_key(&(Arc::clone(id), Act::Begins, (kind, began, 0)))
+            .contains_key(&(Arc::clone(id), Act::Begins, (kind, began, NO_GROUP)))
     }
 
     /// Whether an alert is unlikely to be delivered soon.
@@ -109,24 +109,25 @@ impl Retries {
     }
 
     /// Whether any alert waits for a retry that is likely to succeed.
-    pub(super) fn expects_success(&self) -> bool {
+    pub(super) fn has_promising_retry(&self) -> bool {
         self.alerts.values().any(|retry| !retry.is_stuck())
     }
 
+    /// Whether the failure of any pending alert counts as a failure of the sink.
     pub(super) fn is_sink_to_blame(&self) -> bool {
         self.alerts.values().any(|retry| retry.blames_sink)
     }
 
     /// Forgets the retry state of all alerts that are not in `pending`.
     pub(super) fn retain(&mut self, pending: &[Alert]) {
-        let known = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
-        self.alerts = pending.iter().filter_map(known).collect();
+        let keep = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
+        self.alerts = pending.iter().filter_map(keep).collect();
     }
 
     /// Whether the back-off allows a message now.
     pub(super) fn allows(&self, batch: &Batch, now: Time) -> bool {
-        let is_extra = self.may_skip_back_off && batch.priority != Priority::Outage;
-        batch.failures.is_none() || now >= self.not_before || is_extra
+        let skips_back_off = self.may_skip_back_off && batch.priority != Priority::Outage;
+        !batch.is_retry() || now >= self.not_before || skips_back_off
     }
 
     /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
@@ -137,8 +138,11 @@ impl Retries {
             && batch.failures >= Some(STUCK)
     }
 
+    /// Records that `batch` is being sent. A retry uses up the permission to skip the back-off.
     pub(super) fn record_start(&mut self, batch: &Batch) {
-        self.may_skip_back_off &= batch.failures.is_none();
+        if batch.is_retry() {
+            self.may_skip_back_off = false;
+        }
     }
 
     /// Ends the back-off after the sink has accepted a message, and forgets the `delivered` alerts.
@@ -152,7 +156,8 @@ impl Retries {
         }
         self.failures_in_a_row = 0;
 
-        // The sink works again. Merge the alerts that were not suspect yet into one message, which is due at once.
+        // The sink works again. Merge the failed alerts that were not suspect yet into one message, which is
+        // due at once. They become suspect, so another failure is blamed on them and not on the sink.
         self.last_batch += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
@@ -184,11 +189,13 @@ impl Retries {
         retry.failures = retry.failures.saturating_add(1);
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
 
+        // A temporary error points to the message if the sink has accepted others since it first failed.
         let is_message_at_fault =
             is_permanent || (retry.is_suspect && matches!(answer, Answer::Lost(_)));
         let may_split = count > 1 && !is_partial && !Defect::FailedBatchesStayWhole.is_in(defect);
         let splits =
             may_split && (is_message_at_fault || retry.failures > tolerated_failures(answer));
+
         // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
         // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
@@ -208,7 +215,8 @@ impl Retries {
         self.back_off(diagnosis, retry.failures, now);
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
-        // A message that is at fault also has a delay of its own, unless its halves are tried next.
+        // A message that is at fault also has a delay of its own, unless its halves are tried next. Those
+        // start with no failures, which marks them as untried.
         if is_message_at_fault && splits {
             retry.failures = 0;
         } else if is_permanent {
@@ -232,7 +240,8 @@ impl Retries {
             .any(|retry| retry.is_suspect && retry.failures == 0 && retry.batch != batch)
     }
 
-    /// Delays all retries to the sink, after a message has failed `failures` times.
+    /// Delays all retries to the sink, after a message has failed `failures` times. The pause is
+    /// long only if the sink itself may be unavailable.
     fn back_off(&mut self, diagnosis: Diagnosis, failures: u32, now: Time) {
         let (shortest, _) = RETRY_TEMPORARY;
         let pause = match diagnosis {
@@ -257,14 +266,14 @@ impl Retries {
         for alert in alerts {
             let group = match alert.record.ring {
                 Ring::Own(_) => alert.record.group,
-                Ring::Shared | Ring::Recheck(_) => 0,
+                Ring::Shared | Ring::Recheck(_) => NO_GROUP,
             };
             self.alerts.insert(alert.key(), Retry { group, ..retry });
         }
     }
 }
 
-/// A delay that doubles with each failure.
+/// A delay that starts at the first value of `range`, and doubles with each failure up to the second.
 fn delay(range: (Duration, Duration), failures: u32) -> Duration {
     let (first, longest) = range;
     let doublings = failures.saturating_sub(1).min(8);

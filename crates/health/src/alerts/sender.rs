@@ -39,6 +39,26 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// A single failure that marks the sink as failing.
+    pub(super) fn of_sink(at: Wall, since: Wall, why: &str) -> Self {
+        Self {
+            at,
+            since,
+            why: why.into(),
+            times: 1,
+            is_partial: false,
+        }
+    }
+
+    /// A failure that makes one node give way to the others, but does not mark the sink as failing.
+    pub(super) fn of_node(at: Wall, since: Wall, why: &str) -> Self {
+        Self {
+            is_partial: true,
+            ..Self::of_sink(at, since, why)
+        }
+    }
+
+    /// The stored form.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         w.field(1, |w| w.signed(self.at.0));
@@ -49,6 +69,8 @@ impl Failure {
         w.finish()
     }
 
+    /// The inverse of [`Self::encode`]. Unknown fields are skipped, and missing ones get defaults,
+    /// so that all releases can read each other's values.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut at = Wall(0);
@@ -103,7 +125,8 @@ impl Failures {
             .filter(|(node, _)| ***node != *REJECTED)
             .map(|(_, (failure, _))| failure)
             .max_by_key(|failure| failure.at)?;
-        (Some(newest.since) >= delivered_at).then_some(newest.since)
+        let is_current = delivered_at.is_none_or(|at| newest.since >= at);
+        is_current.then_some(newest.since)
     }
 
     pub(super) fn get(&self, node: &str) -> Option<&Failure> {
@@ -152,8 +175,8 @@ impl Failures {
     /// The failure of the node that currently sends, if all nodes in `order` have failed to reach the sink.
     pub(super) fn shared_by_all(&self, order: &[Arc<str>]) -> Option<&Failure> {
         let fails = |node: &Arc<str>| self.get(node).is_some_and(|failure| !failure.is_partial);
-        self.get(self.sender(order)?)
-            .filter(|_| order.iter().all(fails))
+        let failure = self.get(self.sender(order)?)?;
+        order.iter().all(fails).then_some(failure)
     }
 }
 

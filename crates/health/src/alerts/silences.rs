@@ -35,13 +35,59 @@ pub(super) struct Acknowledged {
     pub(super) cause: Option<Arc<str>>,
 }
 
-/// The kind of an incident, and the time at which to look for a matching silence. `None` means now.
-type Query = (Kind, Option<Wall>);
-/// A silence, and whether it is still active.
-type Rule = (Arc<Silence>, bool);
+/// A question about one incident of a subject: whether a silence suppresses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Query {
+    kind: Kind,
+    /// The past time that the question is about; `None` for the present.
+    at: Option<Wall>,
+}
+
+impl Query {
+    /// Asks whether an incident of this kind is suppressed now.
+    pub(super) const fn now(kind: Kind) -> Self {
+        Self { kind, at: None }
+    }
+
+    /// Asks whether an outage that began `at` this time was in a silence or a maintenance window. Such an
+    /// outage does not count towards flapping.
+    pub(super) const fn past_outage(at: Wall) -> Self {
+        Self {
+            kind: Kind::Outage,
+            at: Some(at),
+        }
+    }
+}
+
+/// A silence or maintenance window that is active or has recently ended.
+#[derive(Debug, PartialEq, Eq)]
+struct Rule {
+    silence: Arc<Silence>,
+    is_active: bool,
+}
+
+impl Rule {
+    /// Whether this rule suppresses the incident of `subject` that `query` asks about.
+    fn suppresses(&self, subject: &Subject, query: Query, patterns: Patterns) -> bool {
+        let silence = &self.silence;
+        match query.at {
+            // An acknowledged outage counts towards flapping, because an acknowledgement is for one outage.
+            Some(at) => {
+                let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
+                is_planned && silence.suppresses(subject, query.kind, at, patterns)
+            }
+            // `is_active` has decided about the present, so pass a time that is within the silence.
+            None => {
+                self.is_active && silence.suppresses(subject, query.kind, silence.from, patterns)
+            }
+        }
+    }
+}
+
 /// Maps a substring of a label's value to the silences that require it, given as keys of `Silences::rules`.
 type ByText = BTreeMap<Box<[u8]>, Vec<u64>>;
 
+/// The answer to an earlier [`Query`].
 #[derive(Clone, Copy, Debug)]
 enum Cached {
     /// The incident matches none of the silences in `Silences::rules` up to and including this key.
@@ -57,12 +103,15 @@ pub(super) struct Silences {
     pub(super) acknowledged: BTreeMap<(Arc<str>, Kind), Vec<Acknowledged>>,
     /// Active and recently ended silences, keyed by a counter. A changed silence gets a new, higher key.
     rules: BTreeMap<u64, Rule>,
+    /// The highest key that a rule has had. Keys start at 1.
     last_number: u64,
     /// The silences that require a substring in a label, by (label name, length of the substring).
     indexed: BTreeMap<(Box<str>, usize), ByText>,
     unindexed: Vec<u64>,
     cache: BTreeMap<Arc<str>, Vec<(Query, Cached)>>,
+    /// The queries that did not fit into a turn's budget.
     backlog: Vec<(Arc<str>, Query)>,
+    /// How much of this turn's [`BUDGET`] is used.
     spent: usize,
 }
 
@@ -80,6 +129,7 @@ impl Silences {
     }
 
     /// Rebuilds the rules from the silences and maintenance windows that are active or have recently ended.
+    /// `has_elapsed` returns whether a silence has ended on the monotonic clock.
     pub(super) fn refresh(
         &mut self,
         quiet: &Quiet,
@@ -90,7 +140,7 @@ impl Silences {
         let before = std::mem::take(&mut self.rules);
         let old_numbers: BTreeMap<_, _> = before
             .iter()
-            .map(|(number, (silence, _))| ((&silence.id, silence.from), *number))
+            .map(|(number, rule)| ((&rule.silence.id, rule.silence.from), *number))
             .collect();
 
         for silence in quiet.silences.values().chain(&quiet.windows) {
@@ -99,7 +149,10 @@ impl Silences {
                 continue;
             }
             let is_active = silence.is_active(wall) && !has_elapsed(silence);
-            let rule = (Arc::clone(silence), is_active);
+            let rule = Rule {
+                silence: Arc::clone(silence),
+                is_active,
+            };
 
             // An unchanged rule keeps its number, so that the cached results remain valid.
             let number = match old_numbers.get(&(&silence.id, silence.from)) {
@@ -122,8 +175,9 @@ impl Silences {
         self.indexed.clear();
         self.unindexed.clear();
 
-        for (number, (silence, _)) in &self.rules {
-            let candidates = silence.of.iter().filter_map(|matcher| {
+        for (number, rule) in &self.rules {
+            // Each matcher that requires a substring is a place in the index where the rule could go.
+            let candidates = rule.silence.of.iter().filter_map(|matcher| {
                 let text = matcher.required_text().as_bytes();
                 let key = (matcher.name.clone(), text.len());
                 (!text.is_empty()).then_some((key, text))
@@ -178,7 +232,9 @@ impl Silences {
             return Suppression::Clear;
         }
 
-        let silenced = |(silence, _): &Rule| Suppression::Silenced(Arc::clone(silence.title()));
+        let silenced = |rule: &Rule| Suppression::Silenced(Arc::clone(rule.silence.title()));
+
+        // Use the cached answer, or else find up to which key the rules are known not to match.
         let checked_up_to = match self.cached(id, query) {
             Some(Cached::ClearUpTo(last)) if last == self.last_number => return Suppression::Clear,
             Some(Cached::ClearUpTo(last)) => last,
@@ -230,39 +286,40 @@ impl Silences {
         kind: Kind,
         receives: impl Fn(&str) -> bool,
     ) -> Option<&Arc<str>> {
-        let all_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
-        let own = all_of(id)
+        let acknowledgements_of = |id: &Arc<str>| self.acknowledged.get(&(Arc::clone(id), kind));
+        let own = acknowledgements_of(id)
             .into_iter()
             .flatten()
             .filter(|acknowledged| acknowledged.cause.as_deref().is_none_or(&receives));
+
         // A lost zone is notified before the gaps that it causes become incidents, so those share its acknowledgement.
         let of_zones = subject
             .depends_on
             .iter()
             .filter(|dependency| is_node(dependency) && receives(dependency))
-            .filter_map(all_of)
+            .filter_map(acknowledgements_of)
             .flatten();
         own.chain(of_zones)
             .next()
             .map(|acknowledged| &acknowledged.title)
     }
 
-    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to `checked`.
-    fn search(&mut self, subject: &Subject, query: Query, checked: u64) -> Option<u64> {
-        let (kind, at) = query;
-        let labels = Labels::of(subject, kind);
+    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to `checked_up_to`.
+    fn search(&mut self, subject: &Subject, query: Query, checked_up_to: u64) -> Option<u64> {
+        let labels = Labels::of(subject, query.kind);
 
         // Collect the sorted lists of the silences that could match.
         let few: Vec<u64>;
         let mut lists = BTreeSet::new();
-        if self.last_number - checked <= FEW {
+        if self.last_number - checked_up_to <= FEW {
             few = self
                 .rules
-                .range(checked + 1..)
+                .range(checked_up_to + 1..)
                 .map(|(number, _)| *number)
                 .collect();
             lists.insert(&few);
         } else {
+            // Look up each substring of the subject's labels that has the length of an indexed one.
             lists.insert(&self.unindexed);
             for ((label, length), by_text) in &self.indexed {
                 self.spent += 1;
@@ -276,20 +333,15 @@ impl Silences {
             }
         }
 
+        // Try the rules in those lists that have not been checked before.
         let candidates = lists.into_iter().flat_map(|list| {
-            let first_unchecked = list.partition_point(|number| *number <= checked);
+            let first_unchecked = list.partition_point(|number| *number <= checked_up_to);
             &list[first_unchecked..]
         });
         candidates.copied().find(|number| {
-            let (silence, is_active) = &self.rules[number];
-            self.spent += silence.of.len().max(1);
-
-            // If `at` is set, the caller asks whether the outage at that time counts towards flapping. An
-            // outage during a silence or maintenance window does not count. An acknowledged outage does,
-            // because an acknowledgement suppresses only one outage.
-            let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
-            let applies = if at.is_some() { is_planned } else { *is_active };
-            applies && silence.suppresses(subject, kind, at.unwrap_or(silence.from), self.patterns)
+            let rule = &self.rules[number];
+            self.spent += rule.silence.of.len().max(1);
+            rule.suppresses(subject, query, self.patterns)
         })
     }
 }
