@@ -915,17 +915,17 @@ impl Alerts {
         self.evaluate_at(now + Duration::from_millis(millis.clamp(10, 15_000)));
     }
 
-    /// Notes that a write is durable. If a message has waited only for that write, it can be sent.
+    /// Records that a write is durable. If a message has waited only for that write, it can be sent.
     fn confirm_write(&mut self, now: Time, write: u64) {
-        let is_message_ready = self
+        let attempts = self
             .deliveries
             .values_mut()
-            .flat_map(|delivery| &mut delivery.attempts)
-            .any(|attempt| {
-                attempt.unconfirmed_writes.remove(&write) && attempt.unconfirmed_writes.is_empty()
-            });
-        if is_message_ready {
-            self.dispatch_at(now);
+            .flat_map(|delivery| &mut delivery.attempts);
+        for attempt in attempts {
+            let was_awaited = attempt.unconfirmed_writes.remove(&write);
+            if was_awaited && attempt.unconfirmed_writes.is_empty() {
+                return self.dispatch_at(now);
+            }
         }
     }
 }

@@ -62,6 +62,7 @@ impl Able {
         w.finish()
     }
 
+    /// The inverse of [`Self::encode`]. Skips the fields that only a newer release knows.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         let mut r = Reader::new(bytes);
         let mut able = Self::default();

@@ -23,11 +23,14 @@ pub use stored::{AlertId, AlertKind, Scope};
 /// The unexpired acknowledgements at one moment.
 pub(super) struct Acknowledgements<'a> {
     alerts: &'a Alerts,
+    /// By the name of the target, node or zone. Each is stored as a silence.
     by_name: BTreeMap<Arc<str>, Vec<(Scope, &'a Silence)>>,
     wall: Wall,
 }
 
 impl<'a> Acknowledgements<'a> {
+    /// Collects the acknowledgements that have expired on neither the wall clock nor the monotonic
+    /// clock.
     pub(super) fn new(alerts: &'a Alerts, now: Time, wall: Wall) -> Self {
         let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for silence in alerts.quiet.silences.values() {
@@ -52,6 +55,7 @@ impl<'a> Acknowledgements<'a> {
         self.by_name.get(name).into_iter().flatten()
     }
 
+    /// Whether any of the acknowledgements suppresses `alert`.
     pub(super) fn suppress(&self, alert: &OpenAlert) -> bool {
         // A notified dependent has reached a sink that its dependency's acknowledgement does not suppress.
         self.named(&alert.id.name)
@@ -63,6 +67,7 @@ impl<'a> Acknowledgements<'a> {
     fn applies(&self, scope: &Scope, silence: &Silence, alert: &OpenAlert) -> bool {
         let subject = &alert.subject;
         let kind = alert.id.kind.incident();
+        // A target's status tells whether this is still the acknowledged outage.
         if scope.follows_status() {
             return silence.suppresses(subject, kind, self.wall, self.alerts.quiet.patterns);
         }
@@ -81,7 +86,9 @@ impl<'a> Acknowledgements<'a> {
             return scope.began == alert.began;
         }
 
-        // The acknowledgement must not suppress the next incident; see the module documentation.
+        // The acknowledgement must not suppress the next incident; see the module documentation. For an
+        // outage, `Subject::floor` suffices to tell the two apart. Any other incident must also have begun
+        // before it was acknowledged.
         let is_current = subject
             .incident(kind)
             .is_none_or(|incident| scope.began >= subject.floor(incident));
@@ -103,14 +110,18 @@ impl<'a> Acknowledgements<'a> {
 }
 
 impl Alerts {
-    /// Applies or ends the acknowledgements that do not follow a status. Call this before each evaluation.
+    /// Sorts the acknowledgements into those that apply, those that no longer do (*lapsed*), and
+    /// those to end because their incident is over. Call this before each evaluation.
+    ///
+    /// Skips the acknowledgements of plain outages, which `silences.rs` matches like any silence;
+    /// see [`Scope::follows_status`].
     pub(super) fn review_acknowledgements(&mut self, now: Time, wall: Wall) {
-        let all = Acknowledgements::new(self, now, wall);
+        let acknowledgements = Acknowledgements::new(self, now, wall);
         let mut acknowledged: BTreeMap<_, Vec<_>> = BTreeMap::new();
         let mut lapsed = BTreeSet::new();
         let mut ended = Vec::new();
 
-        for (scope, silence) in all.by_name.values().flatten() {
+        for (scope, silence) in acknowledgements.by_name.values().flatten() {
             if scope.follows_status() {
                 continue;
             }
@@ -124,7 +135,7 @@ impl Alerts {
                     updated: wall.max(silence.updated),
                     ..Silence::clone(silence)
                 });
-            } else if alert.is_some_and(|alert| all.applies(scope, silence, &alert)) {
+            } else if alert.is_some_and(|alert| acknowledgements.applies(scope, silence, &alert)) {
                 let applied = Acknowledged {
                     title: Arc::clone(silence.title()),
                     cause: scope.cause.as_ref().map(AlertId::subject),
@@ -161,19 +172,22 @@ impl Alerts {
             return alerts;
         }
 
-        let all = Acknowledgements::new(self, now, wall);
-        if all.by_name.is_empty() {
+        let acknowledgements = Acknowledgements::new(self, now, wall);
+        if acknowledgements.by_name.is_empty() {
             return alerts;
         }
 
-        let is_suppressed = |(id, record): (&Arc<str>, &DeliveryRecord)| {
-            let alert = self.alert_of(id, record.kind, wall);
-            // A gap that an older release has sent gets no spare record, so its key must stay unacknowledged.
-            let has_spare = |alert: &OpenAlert| alert.id.kind != AlertKind::Gap || record.is_gap;
-            alert.is_some_and(|alert| has_spare(&alert) && all.suppress(&alert))
+        let is_acknowledged = |(id, record): (&Arc<str>, &DeliveryRecord)| {
+            let Some(alert) = self.alert_of(id, record.kind, wall) else {
+                return false;
+            };
+            // An older release would send the outage after such a gap under the same key, which must
+            // therefore stay unacknowledged. Only a marked gap gets the spare record that prevents this.
+            let is_unmarked_gap = alert.id.kind == AlertKind::Gap && !record.is_gap;
+            !is_unmarked_gap && acknowledgements.suppress(&alert)
         };
         for &group in delivery.members.keys() {
-            if !delivery.members(group).all(is_suppressed) {
+            if !delivery.members(group).all(is_acknowledged) {
                 continue;
             }
 
@@ -190,13 +204,16 @@ impl Alerts {
         alerts
     }
 
-    /// Whether this node is the sender of an alert whose incident it knows to be over.
+    /// Whether the incident of this kind is over, and this node is responsible for ending its alert
+    /// at some sink. For a removed sink, every node is.
     fn is_recovery_due(&self, id: &str, kind: Kind, now: Time) -> bool {
         let is_over = self
             .subjects
             .get(id)
             .is_some_and(|subject| subject.incident(kind).is_none());
-        if !is_over || !self.is_complete || now < self.catch_up_until {
+        // An incident only seems to be over while this node does not know all of them.
+        let knows_all_incidents = self.is_complete && now >= self.catch_up_until;
+        if !is_over || !knows_all_incidents {
             return false;
         }
 
@@ -205,7 +222,7 @@ impl Alerts {
                 .records(id)
                 .iter()
                 .any(|record| record.kind == kind);
-            let is_removed = delivery.sink.is_none() && !delivery.is_elsewhere;
+            let is_removed = !delivery.is_configured();
             let sends_recovery =
                 || self.is_sender(delivery) && !delivery.awaited_incidents.contains_key(id);
             has_record && (is_removed || sends_recovery())

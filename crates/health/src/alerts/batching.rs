@@ -55,7 +55,7 @@ struct BatchKey {
 }
 
 impl Alerts {
-    /// Discards a sink's queue and, if this node is the sink's sender, outages a new search for its
+    /// Discards a sink's queue and, if this node is the sink's sender, begins a new search for its
     /// due alerts.
     pub(super) fn begin_evaluation(
         &mut self,
@@ -100,7 +100,7 @@ impl Alerts {
     }
 
     /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those records are
-    /// sent. Such a wait outages when a peer's delivery record arrives before its incident.
+    /// sent. Such a wait begins when a peer's delivery record arrives before its incident.
     fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {

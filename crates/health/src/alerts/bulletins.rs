@@ -1,5 +1,8 @@
 //! Decides what a status page sends to one sink, when, and from which node.
 //!
+//! A *bulletin* is one such message, about a notice or about planned maintenance. No node is elected to send
+//! it. Instead, each waits longer than the one before it, and sends only if the shared record still lacks it.
+//!
 //! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`]. It does not
 //! know the texts, and runs beside the node instead of inside it.
 
@@ -23,7 +26,9 @@ use crate::timing::{
 
 /// An older update is no longer news.
 pub const AGE_MAX_MS: i64 = BULLETIN_AGE_MAX.as_millis() as i64;
+/// A bulletin that some recipients have is given up after this many failures.
 const PARTIAL_ATTEMPTS: u32 = 8;
+/// Limits the messages about one period, so that nodes that disagree cannot flood a sink.
 const MESSAGES_PER_PERIOD: u32 = 8;
 
 /// The start and end of a period of maintenance.
@@ -113,14 +118,18 @@ pub enum Output {
 pub struct Subscription {
     node: Arc<str>,
     began: Wall,
+    /// This node's copy of what has been sent.
     record: Option<Record>,
     /// The last write, and when to repeat it.
     written: Option<(Record, Time)>,
+    /// See [`Snapshot::nodes`].
     nodes: Vec<Arc<str>>,
+    /// Nothing is sent before this time, because `nodes` has changed.
     settled_at: Time,
     /// The next bulletin and the serial number of the latest attempt, and since when both are unchanged.
     waiting: Option<((u64, u64), Time)>,
     deadline: Option<Time>,
+    /// The ID and the content of the bulletin that is being sent.
     in_flight: Option<(u64, News)>,
     outputs: VecDeque<Output>,
 }
@@ -181,16 +190,22 @@ impl Subscription {
         } else if self.record.is_none()
             && let Some(periods) = &snapshot.periods
         {
+            // The subscription is new, so what the page already shows counts as sent.
             self.record = Some(Record::new(self.began, periods));
         }
+        // Write back whatever the store lacks, because a concurrent write may have replaced it.
         if self.record != snapshot.stored {
             self.store(now);
         }
 
         // A node may have returned, so wait for the records of what was sent in the meantime.
         if self.nodes != snapshot.nodes {
-            let is_alone = self.nodes.is_empty() && snapshot.nodes == [Arc::clone(&self.node)];
-            self.settled_at = if is_alone { now } else { now + BULLETIN_SETTLE };
+            let starts_alone = self.nodes.is_empty() && snapshot.nodes == [Arc::clone(&self.node)];
+            self.settled_at = if starts_alone {
+                now
+            } else {
+                now + BULLETIN_SETTLE
+            };
             self.nodes.clone_from(&snapshot.nodes);
         }
 
@@ -216,6 +231,7 @@ impl Subscription {
         if self.in_flight.is_some() {
             return;
         }
+        // Without a timeout, this node cannot send to the sink.
         let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
@@ -290,15 +306,16 @@ fn next_maintenance_bulletin(
         announcement.is_announced() && shown.iter().all(|period| period.span != **span)
     });
 
-    let is_new = |period: &&Planned| {
-        let known = record
+    let needs_announcement = |period: &&Planned| {
+        let announcement = record
             .periods
             .get(&period.span)
             .copied()
             .unwrap_or_default();
-        period.is_news && !known.includes(period) && known.count < MESSAGES_PER_PERIOD
+        period.is_news && !announcement.includes(period) && announcement.count < MESSAGES_PER_PERIOD
     };
-    if has_space && let Some(period) = shown.iter().find(is_new) {
+    if has_space && let Some(period) = shown.iter().find(needs_announcement) {
+        // If a period of the same window is gone, this one announces its new times.
         let replaced = gone
             .find(|(_, announcement)| announcement.window == period.window)
             .map(|(span, _)| *span);
@@ -308,6 +325,7 @@ fn next_maintenance_bulletin(
         ));
     }
 
+    // Withdraw a period that is gone, unless its window continues with one that needs no announcement.
     let is_continued = |window| {
         shown
             .iter()
@@ -324,7 +342,8 @@ fn period_id(record: &Record, span: Span) -> u64 {
     hash64(text.as_bytes())
 }
 
-/// Records the result of an attempt.
+/// Records the result of an attempt to send the bulletin `id`: when to try again, or that it needs
+/// no further attempt.
 fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
@@ -336,22 +355,25 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     attempt.failures += 1;
     attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(BULLETIN_RETRY_MAX);
 
-    let (is_over, why) = match answer {
+    let (is_over, error) = match answer {
         Answer::Delivered => (true, None),
+        // A rejected bulletin is skipped, because it would delay all later ones.
         Answer::Rejected(why) => (true, Some(why)),
         Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
             attempt.reached = reached;
             (attempt.failures >= PARTIAL_ATTEMPTS, Some(why))
         }
         Answer::Later(pause, why) => {
+            // The record stores whole seconds.
             attempt.pause = attempt.pause.max(Duration::from_secs(pause.as_secs()));
             (false, Some(why))
         }
         Answer::Refused(why) | Answer::Lost(why) => (false, Some(why)),
     };
 
+    // Consecutive failures keep the time of the first, and a delivery clears it.
     let since = attempt.failure.take().map_or(wall, |(since, _)| since);
-    match why {
+    match error {
         Some(why) => attempt.failure = Some((since, why)),
         None => record.delivered = record.delivered.max(Some(wall)),
     }
@@ -363,12 +385,12 @@ fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: A
     record.trim();
 }
 
-/// Notes that a bulletin needs no further attempt.
+/// Records that a bulletin needs no further attempt, as of the time `at`.
 fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
-            // One wrong clock must not move the start into the future.
+            // Use the earlier of two clocks, so that one wrong clock cannot move `record.since` too far.
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
@@ -380,6 +402,7 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
 
+    // Older updates are no longer news, so the record need not list them.
     record.since = record.since.max(Wall(at.0 - AGE_MAX_MS));
 }
 

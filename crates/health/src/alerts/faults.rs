@@ -50,9 +50,13 @@ impl Faults {
             first_failure: None,
         });
 
-        if report.text.is_some() != text.is_some() {
+        let was_present = report.text.is_some();
+        let is_present = text.is_some();
+        if is_present != was_present {
             // A fault that clears only briefly, as on a nearly full disk, keeps its start time.
-            if text.is_some() && (report.first_failure.is_none() || report.is_over(now)) {
+            let is_new_fault =
+                is_present && (report.first_failure.is_none() || report.is_over(now));
+            if is_new_fault {
                 report.first_failure = Some(now);
             }
             report.changed = now;
@@ -77,12 +81,15 @@ impl Faults {
         for (fault, report) in &self.reports {
             let lasted = now.since(report.first_failure.unwrap_or(now));
             match (&report.text, entry.get_mut(fault)) {
+                // A published fault continues, perhaps with another description.
                 (Some(text), Some((_, published_text))) => *published_text = Arc::clone(text),
+                // A new fault has lasted long enough to be published.
                 (Some(text), None) if lasted >= FAULT_GRACE && !self.is_shared(*fault, text) => {
                     let millis = i64::try_from(lasted.as_millis()).unwrap_or(i64::MAX);
                     let began = Wall(wall.0.saturating_sub(millis));
                     entry.insert(*fault, (began, Arc::clone(text)));
                 }
+                // A published fault has been absent long enough to be withdrawn.
                 (None, Some(_)) if report.is_over(now) => {
                     entry.remove(fault);
                 }
@@ -140,8 +147,8 @@ impl Faults {
         self.entries.contains_key(node)
     }
 
-    /// The nodes whose entries are to be deleted because they are no longer members, for example
-    /// after a rename.
+    /// The nodes whose entries are to be deleted because they have not been members for
+    /// [`NEWS_MAX`], for example after a rename.
     pub(crate) fn orphans(&mut self, now: Time, is_member: impl Fn(&str) -> bool) -> Vec<Arc<str>> {
         let since = |node| self.orphans.get(node).copied().unwrap_or(now);
         let unknown = self.entries.keys().filter(|node| !is_member(node));
@@ -191,8 +198,8 @@ fn decode_into(entry: &mut Entry, value: &[u8]) -> Result<(), DecodeError> {
         }
         if let Some(Kind::Fault(fault)) = Kind::from_number(field.number()?) {
             let read = (Wall(field.signed()?), Arc::from(field.text()?));
-            let held = entry.entry(fault).or_insert_with(|| read.clone());
-            *held = read.min(held.clone());
+            let earliest = entry.entry(fault).or_insert_with(|| read.clone());
+            *earliest = read.min(earliest.clone());
         }
     }
     Ok(())

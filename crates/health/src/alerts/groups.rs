@@ -1,7 +1,9 @@
 //! Keeps failures with one cause in one group, and reports the changes of a group in few messages.
 //!
 //! Targets with a long interval go down minutes after their cause was notified. Such a target joins the
-//! open group, so that a pager does not ring again; `sharing.rs` has the test, and the end of that.
+//! open group and *shares its ring*: it is sent with the group's key, so that a pager does not ring again.
+//! `sharing.rs` decides who may join, and until when. Afterwards, each target that has joined gets a
+//! *recheck*, and a key of its own if it still fails.
 //!
 //! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
 //! where the last one stopped. Start reading at [`Groups::arrange`].
@@ -39,6 +41,7 @@ pub(super) struct Groups {
 
 #[derive(Debug, Default)]
 struct Group {
+    /// The number of delivery records.
     size: usize,
     sharing: Sharing,
     is_acknowledged: bool,
@@ -50,6 +53,7 @@ struct Group {
     has_undecided: bool,
     /// The waiting alerts of targets that have joined, or that prove to be down.
     alerts: Option<Wait>,
+    /// The waiting recoveries of members.
     recoveries: Option<Wait>,
 }
 
@@ -59,10 +63,12 @@ struct Wait {
     last_change: Wall,
     /// When the wait ends if nothing else changes.
     quiet_at: Wall,
+    /// When the wait ends even if changes keep coming.
     deadline: Wall,
 }
 
 impl Wait {
+    /// Combines two waits: a later change extends the wait, but not beyond the earlier deadline.
     fn merged_with(self, other: Option<Self>) -> Self {
         let other = other.unwrap_or(self);
         Self {
@@ -91,16 +97,17 @@ impl Groups {
         }
     }
 
-    /// Adds the delivery record of an outage.
+    /// Adds the delivery record of an outage to the summary of its group.
     pub(super) fn add(&mut self, record: &DeliveryRecord, subject: &Subject) {
         let group = self.by_key.entry(record.group).or_default();
         group.size += 1;
         group.is_acknowledged |= record.is_acknowledged;
         group.sharing.add(record, subject);
-        group.failed_at = earlier(group.failed_at, subject.onset.map(|onset| onset.failed_at));
-        group.passed_at = group
-            .passed_at
-            .max(subject.onset.map(|onset| onset.passed_at));
+
+        if let Some(onset) = subject.onset {
+            group.failed_at = earlier(group.failed_at, Some(onset.failed_at));
+            group.passed_at = group.passed_at.max(Some(onset.passed_at));
+        }
         group.has_undecided |= subject
             .incident(Kind::Outage)
             .is_some_and(|outage| outage.level.max(record.level) < CERTAIN);
@@ -120,15 +127,10 @@ impl Groups {
         alerts: &mut Vec<Alert>,
         wall: Wall,
     ) -> Option<Wall> {
-        // The end of a gap is needed only until its recovery is delivered, or another outage begins.
-        delivery.gaps_ended.retain(|id, _| {
-            delivery.records.contains_key(id)
-                && subjects
-                    .get(id)
-                    .is_some_and(|subject| subject.incident(Kind::Outage).is_none())
-        });
+        forget_ended_gaps(delivery, subjects);
         delivery.rechecks.clear();
-        // Alertmanager groups alerts by its own rules.
+
+        // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
         if self.by_key.is_empty() || sink.repeat.is_some() {
             return None;
         }
@@ -139,11 +141,11 @@ impl Groups {
         let mut cursor = Cursor::new(subjects);
         let changes: Vec<Alert> = alerts
             .extract_if(.., |alert| {
-                let subject = cursor.find(&alert.id);
-                let Some(subject) = subject.filter(|_| alert.record.kind == Kind::Outage) else {
+                let (Kind::Outage, Some(subject)) = (alert.record.kind, cursor.find(&alert.id))
+                else {
                     return false;
                 };
-                if alert.record.group == 0 {
+                if !alert.record.has_group() {
                     self.join(alert, subject, subjects, delivery, wall);
                 }
                 self.collect_change(sink, delivery, alert, subject, wall)
@@ -153,8 +155,8 @@ impl Groups {
         // Put back those whose wait is over.
         let mut next = self.end_sharing(delivery, wall);
         for alert in changes {
-            let id = alert.record.group;
-            match self.by_key[&id].wait_until(alert.act, delivery.is_open(id), wall) {
+            let key = alert.record.group;
+            match self.by_key[&key].wait_until(alert.act, delivery.is_open(key), wall) {
                 Some(end) => next = earlier(next, Some(end)),
                 None => alerts.push(alert),
             }
@@ -162,7 +164,8 @@ impl Groups {
         next
     }
 
-    /// Notes an alert about an outage in its group, and returns whether it may wait for more changes.
+    /// Adds an alert about an outage to its group's wait for more changes. Returns false if the
+    /// alert is sent without waiting, as a retry and the first message of a new group are.
     fn collect_change(
         &mut self,
         sink: &Sink,
@@ -222,29 +225,39 @@ impl Groups {
         delivery: &Delivery,
         wall: Wall,
     ) {
-        let own = delivery.records(&alert.id);
-        let found = self.causes.find(subject, subjects, self.defect).find(|id| {
-            let is_member = own.iter().any(|record| record.group == *id);
-            !is_member && !self.by_key[id].sharing.is_outlasted_by(subject)
-        });
+        // A target cannot join a group twice, nor one whose ring it has outlasted.
+        let own_records = delivery.records(&alert.id);
+        let may_join = |key: &u64| {
+            let is_member = own_records.iter().any(|record| record.group == *key);
+            !is_member && !self.by_key[key].sharing.is_outlasted_by(subject)
+        };
+        let Some(key) = self
+            .causes
+            .find(subject, subjects, self.defect)
+            .find(may_join)
+        else {
+            return;
+        };
 
-        if let Some(id) = found
-            && let Some(ring) = self.by_key[&id].sharing.ring_for_joiner(wall)
-        {
-            alert.record.group = id;
+        let group = &self.by_key[&key];
+        if let Some(ring) = group.sharing.ring_for_joiner(wall) {
+            alert.record.group = key;
             alert.record.ring = ring;
-            // A gap under an acknowledged key needs its spare record too.
-            alert.record.is_acknowledged = alert.record.is_gap && self.by_key[&id].is_acknowledged;
+            // A gap under an acknowledged key is marked too, so that it gets the spare record that
+            // `record.rs` writes for older releases.
+            alert.record.is_acknowledged = alert.record.is_gap && group.is_acknowledged;
         }
     }
 
-    /// Notes the groups whose sharing has ended. Returns when that of another ends, or its recheck is due.
+    /// Adds the groups whose sharing has ended to [`Delivery::rechecks`]. Returns the next time at
+    /// which the sharing of a group ends, or its recheck is due.
     fn end_sharing(&self, delivery: &mut Delivery, wall: Wall) -> Option<Wall> {
         let mut next = None;
         for (id, group) in &self.by_key {
             let sharing = &group.sharing;
-            let is_awaited = sharing.lacks_recheck() || group.alerts.is_some();
-            if !is_awaited || Defect::SharingNeverEnds.is_in(self.defect) {
+            // The end matters only if some target has joined the group, or is about to.
+            let has_joiners = sharing.lacks_recheck() || group.alerts.is_some();
+            if !has_joiners || Defect::SharingNeverEnds.is_in(self.defect) {
                 continue;
             }
 
@@ -264,6 +277,14 @@ impl Groups {
     }
 }
 
+/// Forgets the end of each gap whose recovery has been delivered, or whose target has another outage.
+fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
+    let has_no_outage = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_none();
+    delivery.gaps_ended.retain(|id, _| {
+        delivery.records.contains_key(id) && subjects.get(id).is_some_and(has_no_outage)
+    });
+}
+
 /// When the target of a due recovery was found to be up. `None` if it has failed again, because its next alert
 /// must follow this recovery.
 fn recovered_at(
@@ -275,7 +296,9 @@ fn recovered_at(
     if subject.state != State::Up || subject.is_gone {
         return None;
     }
-    if subject.since >= alert.record.began {
+
+    let has_changed_state = subject.since >= alert.record.began;
+    if has_changed_state {
         return Some(subject.since);
     }
     if subject.incident(Kind::Outage).is_some() {
@@ -291,7 +314,7 @@ fn recovered_at(
 }
 
 impl Group {
-    /// Notes that a member has recovered at `at`.
+    /// Extends the wait of the group's recoveries, because a member has recovered at `at`.
     fn collect_recovery(&mut self, subject: &Subject, at: Wall) {
         let wait = Wait {
             last_change: at,
@@ -302,10 +325,14 @@ impl Group {
         self.recoveries = Some(wait.merged_with(self.recoveries));
     }
 
-    /// Notes a due alert about a member, and returns whether it may wait for others.
+    /// Extends the wait of the group's alerts by a due alert about a member. Returns false if that
+    /// alert does not wait: only those of targets that join, or that prove to be down, do. `delay`
+    /// is the sink's `after`.
     fn collect_alert(&mut self, alert: &Alert, subject: &Subject, delay: Duration) -> bool {
+        // When an unconfirmed outage is confirmed, its count of deliveries starts again at zero.
         let proves_down = alert.record.times == 0 && self.has_undecided;
-        if !alert.is_first && !proves_down {
+        let may_wait = alert.is_first || proves_down;
+        if !may_wait {
             return false;
         }
         let Some(onset) = subject.onset else {
@@ -320,8 +347,9 @@ impl Group {
         };
         let last_change = after(alert.record.began, delay).max(subject.since);
 
+        // Wait at most until the cause has had time to bring down all targets with the same settings. If this
+        // target went down later than that, checks were missed, so allow one more short wait.
         let failed_at = self.began_to_fail_at(onset.failed_at);
-        // By then, the cause has brought down all targets with the same settings, unless checks were missed.
         let mut deadline = after(failed_at, subject.down_within + GATHER + delay);
         if deadline < last_change {
             deadline = after(last_change, subject.falls_in.min(BATCH_WAIT_MAX));
@@ -348,6 +376,7 @@ impl Group {
     /// Until when the collected alerts or recoveries wait. `is_open` says that a member still fails.
     fn wait_until(&self, act: Act, is_open: bool, wall: Wall) -> Option<Wall> {
         match act {
+            // New alerts do not wait if the recoveries of all members are waiting for them.
             Act::Begins if is_open || self.recoveries.is_none() => self.alerts?.end(wall),
             Act::Ends if is_open && self.size >= LARGE_GROUP => self.recoveries?.end(wall),
             // These recoveries would close the group, so the targets that have joined it go first.

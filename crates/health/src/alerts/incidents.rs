@@ -72,6 +72,7 @@ pub(crate) struct Incidents {
     /// Whether `touched` still has targets from [`Self::touch_all`].
     is_reviewing_all: bool,
     gaps: Gaps,
+    /// The gaps as the journal records them.
     findings: Findings,
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
@@ -88,6 +89,7 @@ pub(crate) struct Incidents {
     thresholds: Thresholds,
     dependents: Dependents,
     recurrences: Recurrences,
+    /// This node's writes that are not on its disk yet, by key.
     pending_writes: PendingWrites<Vec<u8>>,
     /// For each pending write of delivery records, the entries of peers that `alerts` had seen before it.
     replaced: BTreeMap<Vec<u8>, Vec<Version>>,
@@ -107,6 +109,7 @@ pub(crate) struct Incidents {
     isolated: BTreeSet<Arc<str>>,
     /// The sinks that each node has announced it can send to.
     able: BTreeMap<Arc<str>, Able>,
+    /// The senders of the sinks must be chosen again.
     have_members_changed: bool,
     faults: Faults,
     long_pauses: LongPauses,
@@ -224,13 +227,18 @@ impl Incidents {
     }
 }
 
-/// Adds `node` to `nodes` if its store entry has values (`values`), and removes `node` if it has none.
+/// Adds `node` to `nodes` if its store entry has `values`, and removes it if the entry was deleted.
 fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
     if values.is_empty() {
         nodes.remove(node);
     } else {
         nodes.insert(Arc::clone(node));
     }
+}
+
+/// Whether a subject's id is the name of a target, and not that of a node, a zone or a node's fault.
+fn is_target_id(id: &str) -> bool {
+    alerts::node_of_fault(id).is_none() && !alerts::is_node(id)
 }
 
 impl Incidents {
@@ -244,23 +252,22 @@ impl Incidents {
             self.begin_watching(cx, verdicts);
         }
 
+        // Once the store has synced with the peers, this node knows all incidents.
         if cx.members().is_ready() {
             self.handle(cx, alerts::Input::Complete);
         }
     }
 
-    /// Touches every target that may need an alert, because changes were not tracked until the
-    /// first sink was added.
+    /// Marks every target that may need an alert for examination, because changes were not tracked
+    /// until the first sink was added.
     fn begin_watching(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
             let may_be_flapping =
                 || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
-            if row.state() != State::Up
-                || cx.owned(slot).is_fallback
-                || verdicts.yields().cause(slot).is_some()
-                || may_be_flapping()
-            {
+            let may_have_gap =
+                || cx.owned(slot).is_fallback || verdicts.yields().cause(slot).is_some();
+            if row.state() != State::Up || may_have_gap() || may_be_flapping() {
                 self.touched.push(slot);
             }
         }
@@ -270,12 +277,14 @@ impl Incidents {
         for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
-            } else if alerts::node_of_fault(id).is_none() && !alerts::is_node(id) {
+            } else if is_target_id(id) {
                 self.gone.push(Arc::clone(id));
             }
         }
     }
 
+    /// Passes an input to the alerts state machine. If it can change the senders, tells the cluster
+    /// which nodes those are.
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
         let wall = cx.wall();
         let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
@@ -300,11 +309,14 @@ impl Incidents {
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
-        (verdicts, pauses): (&Verdicts, &Pauses),
+        verdicts: &Verdicts,
+        pauses: &Pauses,
         is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        self.is_reviewing_all &= !self.touched.is_empty();
+        if self.touched.is_empty() {
+            self.is_reviewing_all = false;
+        }
 
         // Run the alerts state machine only once it has received every changed target. It would mistake a
         // missing target for a recovery.
@@ -345,11 +357,13 @@ impl Incidents {
         }
     }
 
-    /// Finds the alerts that must wait for a new result. `is_review` is set once a second.
+    /// Finds the alerts that must wait for a new result; see `holds.rs`. `is_review` is set once a
+    /// second, when the existing holds are examined too.
     pub(crate) fn update_holds(
         &mut self,
         cx: &Context<'_>,
-        (verdicts, jobs): (&Verdicts, &Heartbeats),
+        verdicts: &Verdicts,
+        jobs: &Heartbeats,
         is_review: bool,
     ) {
         let sources = Sources {
@@ -371,16 +385,17 @@ impl Incidents {
     /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
-        let is_here =
+        let is_live =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
         let incarnations: BTreeMap<&str, u64> = cluster
             .members()
             .membership
             .members()
-            .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
+            .filter(|member| is_live(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
 
+        // A sender is a live member that has announced its sinks.
         let senders = cluster
             .ownership
             .members()
@@ -416,8 +431,8 @@ impl Incidents {
         self.unconfirmed.insert(version, write);
     }
 
-    /// Merges into `value` the delivery records from peers that the alerts state machine has not
-    /// seen, because they are not on disk yet. If they were overwritten, the recovery messages for
+    /// Returns `value`, merged with the delivery records from peers that the alerts state machine
+    /// has not seen, because they are not on disk yet. If those were overwritten, the recoveries of
     /// their alerts would never be sent.
     fn with_unseen_deliveries(
         &mut self,
@@ -431,8 +446,9 @@ impl Incidents {
             .iter()
             .filter(|entry| Some(entry.version.origin) != store.origin());
 
-        // Until a write is on disk, the store still lists the entries that it replaces. Merging those into the
-        // next write would bring back the records that the first one has deleted.
+        // Remember which entries the state machine has seen, which are those on disk. The store still lists them
+        // until this write is on disk too, and merging them into a further write would bring back the records
+        // that this one deletes.
         if !self.pending_writes.contains(key) {
             let seen: Vec<Version> = of_peers
                 .clone()
@@ -468,6 +484,7 @@ impl Incidents {
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
         let entries = cx.cluster.store.entries(&bytes);
+        // While a newer write of this node is on its way to the disk, the stored values are outdated.
         if !self.pending_writes.settle(&bytes, &entries) {
             return;
         }
@@ -484,6 +501,7 @@ impl Incidents {
     /// Applies a store entry to this component and to the alerts state machine. `values` has the
     /// entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
+        // A delivery record means that some node has notified a sink of this subject, or is about to.
         let notified = match &key {
             Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
             _ => None,
@@ -500,7 +518,8 @@ impl Incidents {
             Key::Able(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            // A mass recovery deletes thousands of records at once, which concerns only `relocated`.
+            // A deleted record matters here only to end a target's entry in `relocated`. Skip it otherwise,
+            // because a mass recovery deletes thousands at once.
             Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
             // pass the target's current state to the alerts state machine.
@@ -524,6 +543,7 @@ impl Incidents {
         }
     }
 
+    /// Applies the stored warnings of a target, and reports them to the rest of the node.
     fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, values: &[Vec<u8>]) {
         let merged = Warning::merge(values);
         match &merged {
@@ -549,8 +569,8 @@ impl Incidents {
         self.members_are_old();
     }
 
-    /// Applies the start times that a node has stored. This node's own entry restores its gaps at
-    /// boot. Later, a peer's entry may tell when this node's zone was lost.
+    /// Applies the start times of gaps and absences that `node` has stored. This node's own entry
+    /// restores its gaps at boot. Later, a peer's entry may tell when this node's zone was lost.
     fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
         let value = values.last().map_or(&[][..], Vec::as_slice);
         let is_own = *node == cx.members().name;

@@ -48,6 +48,7 @@ pub(crate) fn add_long_pause(subject: &mut Subject, pauses: &Pauses, row: &Row, 
         .chain([incident])
         .collect();
 
+    // The detail says who has paused the target, and why.
     let parts: Vec<&str> = [&*pause.by, &*pause.comment]
         .into_iter()
         .filter(|part| !part.is_empty())

@@ -25,6 +25,7 @@ impl Alerts {
         let mut items = Vec::with_capacity(batch.alerts.len());
         for alert in &batch.alerts {
             let mut item = self.item(delivery, alert, wall);
+            // Name the silence that has delayed the alert, if any.
             if alert.act == Act::Begins {
                 item.held_by = delivery.silenced_by.remove(&alert.id);
             }
@@ -36,14 +37,15 @@ impl Alerts {
         let first = &batch.alerts[0];
         let mut message = Message::new(self.last_number, Arc::clone(&sink.name), first.act, items);
         message.reached.clone_from(&first.record.reached);
-        // Alertmanager keeps each alert by itself.
+        // A sink with `repeat` (Alertmanager) keeps each alert by itself, and needs no context.
         if sink.repeat.is_none() {
             self.add_others(&mut message, delivery, batch, wall);
         }
         message
     }
 
-    /// Adds the open alerts of the batch's groups that are not in the batch.
+    /// Adds the open alerts of the batch's groups that are not in the batch, so that the message
+    /// shows the whole incident. Describes up to [`OTHERS_MAX`] of them, and counts the rest.
     fn add_others(&self, message: &mut Message, delivery: &Delivery, batch: &Batch, wall: Wall) {
         let groups: BTreeSet<u64> = batch
             .alerts
@@ -54,9 +56,11 @@ impl Alerts {
             let ids = delivery.members.get(&group).into_iter().flatten();
             ids.map(move |id| (id, group))
         });
-        // A first alert is no member yet, and in a mass outage the search for it would be expensive.
-        let known = batch.alerts.iter().filter(|alert| !alert.is_first);
-        let mut listed: BTreeSet<&Arc<str>> = known.map(|alert| &alert.id).collect();
+
+        // Collect the members that the batch lists itself. A first alert is no member yet, and is left out
+        // because it would make the set expensive in a mass outage.
+        let in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
+        let mut listed: BTreeSet<&Arc<str>> = in_batch.map(|alert| &alert.id).collect();
 
         let unlisted = members.by_ref().filter(|(id, _)| listed.insert(id));
         for (id, group) in unlisted.take(OTHERS_MAX) {
@@ -82,14 +86,17 @@ impl Alerts {
     /// Describes one alert for a message.
     fn item(&self, delivery: &Delivery, alert: &Alert, wall: Wall) -> Item {
         let Alert { id, record, .. } = alert;
-        let known = self.subjects.get(id).cloned();
-        let subject = known.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
+        // A deleted target may still need its recovery, for which a placeholder stands in.
+        let tracked = self.subjects.get(id).cloned();
+        let subject = tracked.unwrap_or_else(|| Arc::new(Subject::forgotten(id, wall)));
 
         // A gap counts as an outage, but the target has not gone down.
         let is_outage = record.kind == Kind::Outage;
-        let went_down = subject
-            .outage_start(record.began, record.level)
-            .filter(|_| is_outage);
+        let went_down = if is_outage {
+            subject.outage_start(record.began, record.level)
+        } else {
+            None
+        };
         let is_gap = is_outage && went_down.is_none();
 
         let is_recovery = alert.act == Act::Ends;
@@ -103,6 +110,7 @@ impl Alerts {
             (at.unwrap_or(wall), how_it_ended(&subject))
         });
 
+        // An outage rings again if it has shared the ring of another, and has outlasted that one.
         let was_shared = |earlier: &DeliveryRecord| {
             earlier.began < record.began && earlier.has_outlasted_sharing(&subject)
         };

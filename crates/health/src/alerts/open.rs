@@ -68,7 +68,8 @@ impl OpenAlert {
         }
     }
 
-    /// The alert about a subject's incident. That about a flapping target's outages is open while it is up.
+    /// The open alert about a subject's incident of this kind, if there is one. The outage alert of a flapping
+    /// target stays open while the target is up, until it has been stable for [`FLAPS_FOR`].
     #[must_use]
     pub fn of(subject: &Arc<Subject>, kind: Kind, wall: Wall) -> Option<Self> {
         if let Some(incident) = subject.incident(kind) {
@@ -80,9 +81,12 @@ impl OpenAlert {
         }
 
         let flapping = subject.flapping?;
-        if kind != Kind::Outage || after(flapping.changed_at, FLAPS_FOR) <= wall {
+        let is_stable = after(flapping.changed_at, FLAPS_FOR) <= wall;
+        if kind != Kind::Outage || is_stable {
             return None;
         }
+
+        // Use the start of the latest outage.
         let began = subject.outages.starts().fold(flapping.floor, Wall::max);
         Some(Self::new(subject, AlertKind::Outage, began))
     }
@@ -167,7 +171,7 @@ impl Alerts {
         let records = self
             .deliveries
             .values()
-            .filter(|delivery| delivery.sink.is_some() || delivery.is_elsewhere)
+            .filter(|delivery| delivery.is_configured())
             .flat_map(|delivery| delivery.records(id));
         for record in records {
             if !alert.has_record(record) {
@@ -175,7 +179,7 @@ impl Alerts {
             }
             alert.keys.push(record.group);
             alert.earliest_start = alert.earliest_start.min(record.began);
-            // The sender's clock may be ahead of this node's.
+            // Each node dates these incidents by itself, and the sender's clock may be ahead of this node's.
             if matches!(
                 alert.id.kind,
                 AlertKind::Gap | AlertKind::Node | AlertKind::Zone
@@ -212,11 +216,11 @@ impl Alerts {
             return None;
         }
 
-        let of_peers = self
+        let sent_by_peers = self
             .deliveries
             .values()
             .filter(|delivery| !delivery.senders.is_empty() && !self.is_sender(delivery));
-        let record = of_peers
+        let record = sent_by_peers
             .flat_map(|delivery| delivery.records(id))
             .find(|record| record.kind == kind)?;
 
@@ -227,11 +231,14 @@ impl Alerts {
                 record.began,
             ));
         }
+
+        // A gap is unconfirmed, and does not change the target's state.
         let is_gap = record.level < CERTAIN && record.began >= subject.since;
         is_gap.then(|| OpenAlert::new(subject, AlertKind::Gap, record.began))
     }
 }
 
+/// The progress of one search for open alerts.
 struct Search<'a> {
     alerts: &'a Alerts,
     acknowledgements: Acknowledgements<'a>,
@@ -242,6 +249,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Adds an alert to the result, unless it is there already or the result is full.
     fn add(&mut self, mut alert: OpenAlert) {
         if !self.seen.insert(alert.id.clone()) {
             return;
@@ -264,6 +272,8 @@ impl Search<'_> {
             .collect()
     }
 
+    /// Adds the alerts of everything that has one of these names: a target, a node, its faults, or
+    /// a zone.
     fn add_names(&mut self, names: &[Arc<str>]) {
         for name in names {
             self.add_subject(name);
@@ -275,6 +285,8 @@ impl Search<'_> {
         }
     }
 
+    /// Adds the open alerts of the target or node `id`, except those that the acknowledgement of
+    /// its outage would suppress too.
     fn add_subject(&mut self, id: &str) {
         let Some(subject) = self.alerts.subjects.get(id) else {
             return;
@@ -283,6 +295,7 @@ impl Search<'_> {
         // While an outage lasts, its acknowledgement suppresses the target's warnings too.
         let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
         let mut has_outage = false;
+        // `Kind::ALL` begins with the outage.
         for &kind in Kind::ALL {
             let is_implied = has_outage && (is_down || kind == Kind::Flapping);
             if !is_implied && let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
@@ -292,6 +305,7 @@ impl Search<'_> {
         }
     }
 
+    /// Adds the open alerts that were sent with a key that `is_wanted`.
     fn add_groups(&mut self, is_wanted: impl Fn(u64) -> bool) {
         let alerts = self.alerts;
         for (id, records) in alerts
@@ -300,8 +314,10 @@ impl Search<'_> {
             .flat_map(|delivery| &delivery.records)
         {
             for record in records.iter().filter(|record| is_wanted(record.group)) {
-                let alert = alerts.alert_of(id, record.kind, self.wall);
-                if let Some(alert) = alert.filter(|alert| alert.keys.contains(&record.group)) {
+                // The record may be about an earlier incident than the one that is open now.
+                if let Some(alert) = alerts.alert_of(id, record.kind, self.wall)
+                    && alert.keys.contains(&record.group)
+                {
                     self.add(alert);
                 }
             }
@@ -311,7 +327,9 @@ impl Search<'_> {
         }
     }
 
-    /// A sink that is never notified of an acknowledged dependency would be notified of its dependents instead.
+    /// Adds the unsent alerts of the targets that depend on the outages found so far, directly or
+    /// not. They must be acknowledged too, because a sink that is never notified of an acknowledged
+    /// dependency would be notified of its dependents instead.
     fn add_dependents(&mut self) {
         let is_outage = |alert: &OpenAlert| {
             alert.id.kind.incident() == Kind::Outage

@@ -50,7 +50,7 @@ pub(crate) struct DeliveryRecord {
     pub(crate) at: Wall,
     /// How often the incident was delivered.
     pub(crate) times: u16,
-    /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has decoded.
+    /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has one.
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
@@ -328,7 +328,7 @@ impl DeliveryRecord {
         })
     }
 
-    /// Merges a concurrently written record with the same key into this decoded.
+    /// Merges a concurrently written record with the same key into this one.
     fn absorb(&mut self, other: &Self) {
         self.level = self.level.max(other.level);
         self.is_delivered |= other.is_delivered;

@@ -21,7 +21,9 @@ const LATER_SILENCES: usize = 100;
 const DELETIONS_MAX: usize = 1_000;
 
 impl Alerts {
-    /// Returns store keys of the sinks that no node has had for `kept`, and drops the sinks that have none left.
+    /// Returns the store keys to delete, of the sinks that no node has had for `kept`, and forgets
+    /// the sinks that have no keys left. If `kept` is `None`, this only tracks since when each sink
+    /// has been removed. `is_announced` returns whether any node can send to a sink.
     pub(super) fn expire_sinks(
         &mut self,
         now: Time,
@@ -30,9 +32,8 @@ impl Alerts {
     ) -> Vec<Key> {
         let mut expired = Vec::new();
         self.deliveries.retain(|name, delivery| {
-            let is_removed =
-                delivery.sink.is_none() && !delivery.is_elsewhere && !is_announced(name);
-            if !is_removed {
+            let is_in_use = delivery.is_configured() || is_announced(name);
+            if is_in_use {
                 delivery.removed_since = None;
                 return true;
             }
@@ -43,6 +44,7 @@ impl Alerts {
                 return true;
             }
 
+            // Keep the sink until the deletions of all its keys have been applied.
             let mut keys = store_keys(name, delivery).peekable();
             let has_keys = keys.peek().is_some();
             expired.extend(keys.take(DELETIONS_MAX - expired.len()));
@@ -54,6 +56,8 @@ impl Alerts {
     /// Updates the active silences. A silence also ends when its duration has passed on the
     /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
+        // At least as much time has passed since a silence was written as since this node received it.
+        // Windows are not received from the store, so they give `None`.
         let millis_left = |silence: &Silence| {
             let known_for = now.since(*self.silences_received.get(&silence.id)?);
             let proven_time = after(silence.updated, known_for);
@@ -63,6 +67,7 @@ impl Alerts {
             |silence: &Silence| millis_left(silence).is_some_and(|millis| millis <= 0);
         self.silences.refresh(&self.quiet, wall, has_elapsed);
 
+        // Search again when the next active silence elapses.
         let next_end = self
             .quiet
             .silences
@@ -85,12 +90,12 @@ impl Alerts {
 
     /// Deletes the silences that have provably ended more than [`KEPT`] ago.
     pub(super) fn forget_old_silences(&mut self, now: Time, wall: Wall) {
-        let expiry = |silence: &Silence| after(silence.until, KEPT);
+        let kept_until = |silence: &Silence| after(silence.until, KEPT);
         let mut old: Vec<Arc<Silence>> = self
             .quiet
             .silences
             .values()
-            .filter(|silence| expiry(silence) < wall)
+            .filter(|silence| kept_until(silence) < wall)
             .cloned()
             .collect();
         if old.is_empty() || !self.deletes_silences() {
@@ -102,8 +107,8 @@ impl Alerts {
         old.retain(|silence| {
             let known_for = now.since(self.silences_received[&silence.id]);
             let time_by_clock = after(silence.updated.min(silence.until), known_for);
-            expiry(silence) < time_by_clock
-                || time_by_silences.is_some_and(|at| expiry(silence) < at)
+            kept_until(silence) < time_by_clock
+                || time_by_silences.is_some_and(|at| kept_until(silence) < at)
                 || Defect::WallClockDeletesSilences.is_in(self.defect)
         });
 

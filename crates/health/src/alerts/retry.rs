@@ -48,8 +48,41 @@ pub(super) struct Retry {
 }
 
 impl Retry {
+    /// Whether the alert is unlikely to be delivered soon.
     const fn is_stuck(&self) -> bool {
         self.failures >= STUCK || self.rejections > 0
+    }
+
+    /// Gives a message that is at fault a delay of its own, which does not hold up the other retries.
+    fn postpone(&mut self, fault: MessageFault, now: Time) {
+        let wait = match fault {
+            MessageFault::Permanent => {
+                self.rejections += 1;
+                delay(RETRY_REJECTED, self.rejections)
+            }
+            MessageFault::Suspected => delay(RETRY_TEMPORARY, self.failures),
+        };
+        self.not_before = now + wait;
+    }
+}
+
+/// Why a failure points to the message rather than to the sink.
+#[derive(Clone, Copy, Debug)]
+enum MessageFault {
+    /// The sink has rejected the message, for all recipients or for some.
+    Permanent,
+    /// The request had no result, although the sink has accepted other messages since this one first failed.
+    Suspected,
+}
+
+impl MessageFault {
+    /// Returns `None` if nothing points to the message.
+    const fn of(answer: &Answer, retry: &Retry) -> Option<Self> {
+        match answer {
+            Answer::Rejected(_) | Answer::Partial(..) => Some(Self::Permanent),
+            Answer::Lost(_) if retry.is_suspect => Some(Self::Suspected),
+            _ => None,
+        }
     }
 }
 
@@ -178,54 +211,42 @@ impl Retries {
         defect: Option<Defect>,
         now: Time,
     ) -> Diagnosis {
-        let first = &batch.alerts[0];
-        let count = batch.alerts.len();
-        let is_partial = matches!(answer, Answer::Partial(..));
-        let is_permanent = is_partial || matches!(answer, Answer::Rejected(_));
-
         // The alerts of one message share their retry state, so the first stands for all.
-        let mut retry = self.get(first).copied().unwrap_or_default();
-        retry.is_suspect |= is_partial;
+        let mut retry = self.get(&batch.alerts[0]).copied().unwrap_or_default();
+        // A partial delivery shows that the sink works, so the message becomes suspect.
+        retry.is_suspect |= matches!(answer, Answer::Partial(..));
         retry.failures = retry.failures.saturating_add(1);
         self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
 
-        // A temporary error points to the message if the sink has accepted others since it first failed.
-        let is_message_at_fault =
-            is_permanent || (retry.is_suspect && matches!(answer, Answer::Lost(_)));
-        let may_split = count > 1 && !is_partial && !Defect::FailedBatchesStayWhole.is_in(defect);
+        let fault = MessageFault::of(answer, &retry);
         let splits =
-            may_split && (is_message_at_fault || retry.failures > tolerated_failures(answer));
+            should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
 
         // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
         // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
-        let blames_message = is_message_at_fault && (retry.is_suspect || first.act == Act::Ends);
+        let blames_message = fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
         retry.blames_sink = !blames_message;
 
         // While parts of a split message are untried, return `Splitting`, so that this node remains the
         // sender. Another node would start again with the whole message.
         let is_splitting = splits || self.has_untried_part(retry.batch);
-        let diagnosis = if !is_message_at_fault {
-            Diagnosis::Sink
-        } else if is_splitting && self.failures_in_a_row <= BURST {
-            Diagnosis::Splitting
-        } else {
-            Diagnosis::Message
+        let diagnosis = match fault {
+            None => Diagnosis::Sink,
+            Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
+            Some(_) => Diagnosis::Message,
         };
         self.back_off(diagnosis, retry.failures, now);
         self.may_skip_back_off |= batch.priority == Priority::Outage;
 
-        // A message that is at fault also has a delay of its own, unless its halves are tried next. Those
-        // start with no failures, which marks them as untried.
-        if is_message_at_fault && splits {
-            retry.failures = 0;
-        } else if is_permanent {
-            retry.rejections += 1;
-            retry.not_before = now + delay(RETRY_REJECTED, retry.rejections);
-        } else if is_message_at_fault {
-            retry.not_before = now + delay(RETRY_TEMPORARY, retry.failures);
+        match fault {
+            None => {}
+            // The halves are tried at once. Having no failures marks them as untried.
+            Some(_) if splits => retry.failures = 0,
+            Some(fault) => retry.postpone(fault, now),
         }
 
+        let count = batch.alerts.len();
         let part_size = if splits { count.div_ceil(2) } else { count };
         for part in batch.alerts.chunks(part_size) {
             self.retry_together(part, retry);
@@ -278,6 +299,15 @@ fn delay(range: (Duration, Duration), failures: u32) -> Duration {
     let (first, longest) = range;
     let doublings = failures.saturating_sub(1).min(8);
     (first * (1 << doublings)).min(longest)
+}
+
+/// Whether to send the halves of a failed message next, in case one of its alerts causes the error. A partial
+/// delivery is not split, because it has failed for some recipients and not for some alerts.
+fn should_split(batch: &Batch, answer: &Answer, retry: &Retry) -> bool {
+    if batch.alerts.len() <= 1 || matches!(answer, Answer::Partial(..)) {
+        return false;
+    }
+    MessageFault::of(answer, retry).is_some() || retry.failures > tolerated_failures(answer)
 }
 
 /// How often a message may fail before it is split. Splitting adds requests, so more failures are tolerated if

@@ -15,7 +15,8 @@ use crate::timing::{GATHER, WARNING_WAIT_MAX};
 pub(super) type Collection = (Act, Kind);
 
 impl Alerts {
-    /// Removes the warnings that wait for others.
+    /// Removes from `alerts` the warnings that still wait for others of their kind, and schedules
+    /// an evaluation for the end of each wait.
     pub(super) fn collect_warnings(
         &mut self,
         sink: &Sink,
@@ -23,7 +24,7 @@ impl Alerts {
         alerts: &mut Vec<Alert>,
         now: Time,
     ) {
-        // Alertmanager groups alerts by its own rules.
+        // A sink with `repeat` (Alertmanager) groups alerts by its own rules.
         if sink.repeat.is_some() {
             return;
         }
@@ -41,8 +42,10 @@ impl Alerts {
         });
 
         alerts.retain(|alert| {
-            let collection = self.collection(delivery, alert);
-            collection.is_none_or(|collection| !waits.contains_key(&collection))
+            let is_waiting = self
+                .collection(delivery, alert)
+                .is_some_and(|collection| waits.contains_key(&collection));
+            !is_waiting
         });
     }
 
@@ -67,7 +70,8 @@ impl Alerts {
         waits
     }
 
-    /// `None` for outages, reminders and retries, which do not wait here.
+    /// The collection in which an alert waits. Returns `None` for outages, reminders and retries,
+    /// which do not wait here.
     pub(super) fn collection(&self, delivery: &Delivery, alert: &Alert) -> Option<Collection> {
         let kind = alert.record.kind;
         if kind == Kind::Outage || !delivery.is_unattempted(alert) {
@@ -76,8 +80,11 @@ impl Alerts {
 
         match alert.act {
             Act::Begins => {
-                let sent_level = delivery.record_of(alert).map(|record| record.level);
-                (sent_level < Some(alert.record.level)).then_some((Act::Begins, kind))
+                // A warning is news if it is the first, or more severe than the one that was sent.
+                let is_news = delivery
+                    .record_of(alert)
+                    .is_none_or(|sent| sent.level < alert.record.level);
+                is_news.then_some((Act::Begins, kind))
             }
             Act::Ends => {
                 // If another warning replaces this one, both are sent at the same time.
@@ -90,6 +97,8 @@ impl Alerts {
         }
     }
 
+    /// How long a warning waits: until the other targets have been checked, or the other nodes have
+    /// reported.
     fn warning_wait(&self, alert: &Alert) -> Duration {
         if alert.record.kind.is_fault() {
             let is_clustered = self.members.is_some();

@@ -130,9 +130,9 @@ impl Node {
     /// Updates the alerts that are on hold, and does what the holds request.
     pub(super) fn update_holds(&mut self, is_review: bool) {
         use incidents::holds::Effect;
-        let sources = (&self.verdicts, &self.heartbeats);
         let cx = &self.shared.context();
-        self.incidents.update_holds(cx, sources, is_review);
+        self.incidents
+            .update_holds(cx, &self.verdicts, &self.heartbeats, is_review);
 
         while let Some(effect) = self.incidents.holds.poll() {
             match effect {

@@ -615,7 +615,8 @@ impl Node {
         let is_any_failing = |cx: &Context<'_>| self.scheduler.is_any_failing(cx);
         self.incidents.turn(
             &mut self.shared.context(),
-            (&self.verdicts, self.pauses.pauses()),
+            &self.verdicts,
+            self.pauses.pauses(),
             &is_any_failing,
         );
         self.apply_effects();

@@ -113,6 +113,7 @@ impl AlertId {
         ))
     }
 
+    /// The id under which the state machine tracks the alert's target, node or zone.
     pub(in crate::alerts) fn subject(&self) -> Arc<str> {
         match self.kind {
             AlertKind::Node => node_id(&self.name),
@@ -141,7 +142,8 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// `None` unless `silence` is an acknowledgement that this release understands.
+    /// Reads the scope from the matchers that [`OpenAlert::acknowledgement`] has written. Returns `None` unless
+    /// `silence` is an acknowledgement that this release understands.
     #[must_use]
     pub fn of(silence: &Silence) -> Option<Self> {
         let Quieting::Acknowledgement(began) = silence.kind else {
@@ -180,16 +182,17 @@ impl OpenAlert {
     /// The silence that acknowledges this alert.
     #[must_use]
     pub fn acknowledgement(&self, id: Arc<str>, by: &str, why: &str, now: Wall) -> Silence {
-        let mut of = vec![Matcher::equal("target", &self.id.name)];
+        let mut matchers = vec![Matcher::equal("target", &self.id.name)];
         if self.id.kind != AlertKind::Outage {
-            of.push(Matcher::equal(KIND_LABEL, self.id.kind.name()));
+            matchers.push(Matcher::equal(KIND_LABEL, self.id.kind.name()));
         }
         if let Some(cause) = &self.cause {
-            of.push(Matcher::equal(CAUSE_LABEL, &cause.to_string()));
+            matchers.push(Matcher::equal(CAUSE_LABEL, &cause.to_string()));
         }
 
         let mut until = after(now, DURATION);
-        // Otherwise, one acknowledgement could hide all remaining warnings of an expiry.
+        // For a certificate or a domain, `began` is the expiry, and the warning repeats `STEPS` days before it.
+        // End at the next step, or one acknowledgement could hide all remaining warnings.
         if self.id.kind.incident().asset().is_some() {
             let steps =
                 STEPS.map(|days| Wall(self.began.0.saturating_sub_unsigned(days * 86_400_000)));
@@ -198,9 +201,10 @@ impl OpenAlert {
                 .filter(|at| *at > now)
                 .fold(until, Wall::min);
         }
+
         Silence {
             id,
-            of: of.into(),
+            of: matchers.into(),
             from: now,
             until,
             by: by.into(),

@@ -20,7 +20,9 @@ const ERROR_MAX: usize = 1_000;
 pub struct Record {
     /// Earlier updates are neither sent nor listed.
     pub(super) since: Wall,
+    /// The updates that were sent, by ID, each with the time at which it was posted.
     pub(super) posts: BTreeMap<u64, Wall>,
+    /// The periods of maintenance that were announced or withdrawn.
     pub(super) periods: BTreeMap<Span, Announcement>,
     pub(super) attempt: Attempt,
     /// When the sink last accepted a bulletin.
@@ -44,6 +46,7 @@ impl Announcement {
         }
     }
 
+    /// Whether `period` is announced in its current form.
     pub(super) const fn includes(self, period: &Planned) -> bool {
         self.is_announced() && self.parts == period.parts
     }
@@ -105,6 +108,8 @@ impl Record {
             .map_or(0, |announcement| announcement.count)
     }
 
+    /// Merges another node's copy into this one. Each part keeps the greater value, so the order of
+    /// merges does not matter.
     pub(super) fn merge(&mut self, other: &Self) {
         self.since = self.since.max(other.since);
         self.delivered = self.delivered.max(other.delivered);
@@ -157,7 +162,7 @@ impl Record {
         }
     }
 
-    /// The stored form.
+    /// The stored form. Each part is a numbered field, which an older release skips if it does not know it.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();

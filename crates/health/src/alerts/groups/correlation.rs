@@ -1,4 +1,4 @@
-//! What two failing targets must share to have one cause.
+//! Correlation keys: what two failing targets must share to have one cause.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ pub(super) enum CorrelationKey {
 }
 
 impl CorrelationKey {
-    /// A dependency explains nothing unless it is down, because all targets may depend on one router.
+    /// Whether the key can explain a failure now. A dependency explains nothing unless it is down,
+    /// because all targets may depend on one router.
     pub(super) fn may_be_cause(&self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) -> bool {
         let Self::Target(name) = self else {
             return true;
@@ -53,6 +54,7 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         return vec![CorrelationKey::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
+        // A detail that names the target's own host would set it apart from all others with this reason.
         let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
         let detail = subject
             .detail
@@ -61,6 +63,7 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         return vec![CorrelationKey::Gap(subject.typed_reason.clone(), detail)];
     }
 
+    // The target itself is a key, so that it matches the targets that depend on it.
     let mut keys = Vec::with_capacity(subject.depends_on.len() + 3);
     keys.push(CorrelationKey::Target(Arc::clone(&subject.name)));
     keys.extend(
@@ -73,10 +76,17 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
 
     if let Some(address) = subject.onset.and_then(|onset| onset.address) {
         let is_public = Scope::of(address) == Scope::Public;
-        let zones = subject.zones.clone().filter(|_| !is_public);
+        let zones = if is_public {
+            None
+        } else {
+            subject.zones.clone()
+        };
         keys.push(CorrelationKey::Subnet(Network::of(address), zones));
-    } else if let Some(host) = subject.host().filter(|_| subject.address.contains(':')) {
-        // Without a scheme or a port, the address may be a plugin that checks many hosts.
+    } else if let Some(host) = subject.host()
+        && subject.address.contains(':')
+    {
+        // The colon requires a scheme or a port. An address without either may be a plugin that checks many
+        // hosts.
         keys.push(CorrelationKey::Host(host.into(), subject.zones.clone()));
     }
 

@@ -24,12 +24,14 @@ struct Moment {
 }
 
 impl Moment {
+    /// When the target of an outage or gap began to fail; `None` if that is not known.
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
         // An outage that follows a gap has the gap's start, unless the target may have passed elsewhere since.
-        let began = subject.incident(Kind::Outage).map(|outage| outage.began);
-        let began = began.filter(|at| *at >= onset.passed_at);
-        let failed_at = began.map_or(onset.failed_at, |at| at.min(onset.failed_at));
+        let failed_at = match subject.incident(Kind::Outage) {
+            Some(outage) if outage.began >= onset.passed_at => outage.began.min(onset.failed_at),
+            _ => onset.failed_at,
+        };
 
         Some(Self {
             passed_at: onset.passed_at,
@@ -66,6 +68,7 @@ impl Sharing {
         }
     }
 
+    /// Notes whether a target of the first message is still down, or when it recovered.
     fn add_cause(&mut self, record: &DeliveryRecord, subject: &Subject) {
         if subject.is_node || !record.is_about_latest_outage(subject) {
             return;
@@ -82,9 +85,11 @@ impl Sharing {
         self.lacks_recheck
     }
 
-    /// When the sharing ends, or has ended, according to what is known at `wall`.
+    /// When the sharing ends, or has ended, according to what is known at `wall`. It lasts while a
+    /// target of the first message is down, but at most [`SHARING_MAX`].
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
-        // A message that a wrong clock has dated could be shared for any length of time.
+        // End it now if no first message is known. Do the same if a wrong clock has dated that message,
+        // because it could otherwise be shared for any length of time.
         let latest_plausible = after(wall, CLOCK_TOLERANCE);
         let Some(rang_at) = self.rang_at.filter(|at| *at <= latest_plausible) else {
             return wall;
@@ -101,6 +106,8 @@ impl Sharing {
     pub(super) fn recheck_at(&self, wall: Wall) -> Option<Wall> {
         let ends_at = self.ends_at(wall);
         let computed = (ends_at <= wall).then(|| after(ends_at, BOOT_WAIT));
+
+        // A stored time takes precedence, but one from a wrong clock must not postpone the recheck.
         let latest = after(wall, BOOT_WAIT + CLOCK_TOLERANCE);
         let decided = self.recheck_at.map(|at| at.min(latest));
         decided.or(computed)
@@ -120,7 +127,8 @@ impl Sharing {
     }
 }
 
-/// The outages that a later one is compared with, by their possible causes.
+/// The outages that a later one is compared with, by their possible causes. Each has the moment of its
+/// failure and the key of its group.
 #[derive(Debug, Default)]
 pub(super) struct Causes(BTreeMap<CorrelationKey, Vec<(Moment, u64)>>);
 
@@ -151,7 +159,9 @@ impl Causes {
         }
     }
 
-    /// The groups with a related target of which neither passed a check after the other's first failed one.
+    /// The keys of the groups that `subject` may join. Such a group has a target with a common
+    /// correlation key, and the two may have failed at the same moment: neither passed a check
+    /// after the other's first failed one.
     pub(super) fn find<'a>(
         &'a self,
         subject: &Subject,

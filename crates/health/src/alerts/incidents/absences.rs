@@ -26,6 +26,7 @@ struct Absence {
     /// When the grace period ends and the absence may be notified.
     report_at: Time,
     why: Why,
+    /// The absence is confirmed, and its grace period has ended.
     is_reported: bool,
 }
 
@@ -38,6 +39,8 @@ impl Absence {
         self.why == *why || (self.is_reported && why.text.is_some())
     }
 
+    /// Describes the absence to the alerts state machine. Its incident is pending until the grace
+    /// period ends.
     fn subject(&self, name: &Arc<str>) -> Subject {
         let lost_zone = self
             .why
@@ -106,6 +109,7 @@ impl Absences {
                 Some(previous) if previous.continues_as(&why) => {
                     (previous.since, previous.report_at)
                 }
+                // A new absence starts now, unless it began before this node restarted.
                 _ => {
                     let since = inherited(&node_id(&name)).map_or(wall, |start| start.min(wall));
                     (since, now + grace_left(since, wall))

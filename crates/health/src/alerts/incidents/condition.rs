@@ -50,8 +50,12 @@ pub(super) enum Gap {
     None,
     /// No node can, but not yet for as long as a verdict takes.
     Young,
-    /// No node has been able to since this time. The second value is when the uplink or the zone returned.
-    Lasting(Wall, Option<Time>),
+    /// No node has been able to for long enough that the gap is an incident.
+    Lasting {
+        since: Wall,
+        /// When the lost uplink or zone returned, if it has.
+        returned_at: Option<Time>,
+    },
     /// The cause is gone, but there is no result yet. Over a lossy link, the cause comes and goes.
     Ending,
 }
@@ -82,12 +86,16 @@ impl Watch {
     }
 }
 
+/// Whether a target has an outage or a gap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     Clear,
     Outage,
+    /// The status shows an outage, but a check must confirm it first.
     PendingOutage,
+    /// No node has been able to check the target since this time.
     Gap(Wall),
+    /// The same, but the next check may end the gap.
     PendingGap(Wall),
     /// The outage that began at this time continues, although the target is up.
     StillDown(Wall, Reason),
@@ -99,8 +107,8 @@ pub(super) enum Condition {
 pub(super) fn condition(facts: &Facts, watch: Watch, now: Time) -> (Condition, Option<Watch>) {
     if let Some(outage) = facts.outage {
         during_outage(facts, outage, watch, now)
-    } else if let Gap::Lasting(since, returned) = facts.gap {
-        during_gap(facts, since, returned, now)
+    } else if let Gap::Lasting { since, returned_at } = facts.gap {
+        during_gap(facts, since, returned_at, now)
     } else {
         without_outage_or_gap(facts, watch, now)
     }
@@ -115,6 +123,7 @@ fn during_outage(
     now: Time,
 ) -> (Condition, Option<Watch>) {
     let rise_time = facts.interval * u32::from(facts.rise);
+    // After a reconnection, a target that works again needs time to be marked as up.
     let longest_wait = if outage.is_reconnected {
         CONFIRM_MAX + rise_time
     } else {
@@ -127,6 +136,8 @@ fn during_outage(
     let is_recovering = has_passed && now < until + rise_time;
     let may_wait = now < until || is_recovering;
 
+    // An old outage may be over by now. It is doubted from when this node learns of it until a check
+    // confirms it.
     let was_waiting = watch.until.is_some();
     let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;
     if is_doubted && may_wait {
@@ -140,15 +151,15 @@ fn during_outage(
     }
 }
 
-/// A gap is pending just after the uplink or the zone has `returned`, because the next check may
+/// A gap is pending just after the uplink or the zone has returned, because the next check may
 /// end it.
 fn during_gap(
     facts: &Facts,
     since: Wall,
-    returned: Option<Time>,
+    returned_at: Option<Time>,
     now: Time,
 ) -> (Condition, Option<Watch>) {
-    let result_due = returned.map(|at| at + RETRY_AFTER + facts.timeout);
+    let result_due = returned_at.map(|at| at + RETRY_AFTER + facts.timeout);
     match result_due {
         Some(until) if now < until => (Condition::PendingGap(since), Some(Watch::ending_at(until))),
         _ => (Condition::Gap(since), None),
@@ -163,6 +174,7 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
         return (Condition::Clear, ending_watch);
     };
 
+    // A later result or a pause has ended the notified incident, unless one of the zones still fails.
     if facts.has_changed_since_notified {
         return match facts.lasting_failure {
             Some(reason) => (Condition::StillDown(began, reason), ending_watch),
@@ -181,6 +193,7 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
         return (Condition::Clear, ending_watch);
     }
 
+    // A target with a young gap needs no watch, because the gap's timer has it examined again.
     let next_watch = (facts.gap != Gap::Young).then_some(Watch {
         // A missing result restarts the wait for steady ones.
         steady_at: facts.is_confirmed.then_some(steady_at),
@@ -212,7 +225,10 @@ mod tests {
             ("ending", Gap::Ending),
             (
                 "gap",
-                Gap::Lasting(BEGAN, has("returned").then_some(Time::ZERO)),
+                Gap::Lasting {
+                    since: BEGAN,
+                    returned_at: has("returned").then_some(Time::ZERO),
+                },
             ),
         ];
         Facts {

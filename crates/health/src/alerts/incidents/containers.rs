@@ -14,13 +14,16 @@ pub(super) fn warnings(report: Option<&Report>, stored: &[Warning], now: Wall) -
 
     let crash = crash_warning(report, stored, now);
     let removal = report.watch.is_removed().then(|| {
-        let mut known = stored.iter();
-        let known = known.find(|warning| matches!(warning, Warning::Removed(_)));
-        known.cloned().unwrap_or(Warning::Removed(now))
+        // A stored warning keeps the time of the removal.
+        let earlier = stored
+            .iter()
+            .find(|warning| matches!(warning, Warning::Removed(_)));
+        earlier.cloned().unwrap_or(Warning::Removed(now))
     });
     crash.into_iter().chain(removal).collect()
 }
 
+/// The warning about a crash that the check reports, or else the stored one while it is recent.
 /// Crashes in quick succession share one warning, and so cause one message.
 fn crash_warning(report: &Report, stored: &[Warning], now: Wall) -> Option<Warning> {
     let open = stored.iter().find(|warning| match warning {

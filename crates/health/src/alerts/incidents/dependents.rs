@@ -23,7 +23,7 @@ struct Dependent {
 }
 
 impl Dependents {
-    /// Notes a slot's new definition, or its removal.
+    /// Replaces a target's dependencies with those of its new definition, or removes them if it has none.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         if let Some(old) = self.targets.remove(&slot) {
             for dependency in old.depends_on {
@@ -37,6 +37,7 @@ impl Dependents {
         let Some(alerting) = &definition.alerting else {
             return;
         };
+        // A per-zone check is part of its target, and must not be counted again.
         let (_, zone) = split_zone(&definition.name);
         if alerting.depends_on.is_empty() || zone.is_some() {
             return;
@@ -63,13 +64,14 @@ impl Dependents {
         let mut seen: BTreeSet<&Arc<str>> = failing.map(|item| &item.subject.name).collect();
         let listed = seen.len();
 
-        let mut next = Vec::from_iter(seen.iter().copied());
-        while let Some(name) = next.pop() {
+        // Follow the dependencies backwards, and visit each target once.
+        let mut to_visit = Vec::from_iter(seen.iter().copied());
+        while let Some(name) = to_visit.pop() {
             let range = (Arc::clone(name), Slot(0))..=(Arc::clone(name), Slot(u32::MAX));
             for (_, slot) in self.by_dependency.range(range) {
                 let dependent = &self.targets[slot].name;
                 if seen.insert(dependent) {
-                    next.push(dependent);
+                    to_visit.push(dependent);
                 }
             }
         }

@@ -25,6 +25,7 @@ impl Incidents {
             self.faults.disconnected(cx.now);
         }
 
+        // If the list of overly long pauses has changed, examine the paused targets again.
         if self.has_sinks && self.long_pauses.refresh(pauses, cx.wall()) {
             let rows = cx.targets.rows().iter();
             let paused = rows.filter(|(_, row)| row.is_suspended());

@@ -39,7 +39,8 @@ impl Findings {
         self.starts.remove(&slot);
     }
 
-    /// Notes that a target has had no result for `delay`, although not since before `floor`.
+    /// Records when a target first had no result, unless that is known already. That was `delay`
+    /// ago, but not before `earliest`.
     pub(super) fn record_start(&mut self, slot: Slot, wall: Wall, earliest: Wall, delay: Duration) {
         let delay = i64::try_from(delay.as_millis()).unwrap_or(0);
         let start = Wall(wall.0.saturating_sub(delay)).max(earliest);
@@ -53,7 +54,9 @@ impl Findings {
             .map_or(opened, |start| opened.min(*start))
     }
 
-    /// A gap as the journal should record it, or `None` while it is left to this node's peers.
+    /// A gap as the journal should record it. A gap that this node's own connection causes counts
+    /// only from when the node was last cut off, and is `None` until the node has caught up with
+    /// its peers.
     fn for_journal(&self, cx: &Context<'_>, gap: &FoundGap) -> Option<Observed> {
         let mut began = gap.observed.began;
         if gap.is_own
@@ -82,7 +85,8 @@ impl Findings {
 }
 
 impl Incidents {
-    /// Whether a target has to be examined although there is no sink: it may have a gap.
+    /// Whether a target has to be examined although there is no sink, because it may have a gap. If
+    /// not, drops what is remembered about its gap.
     pub(super) fn may_have_gap(
         &mut self,
         cx: &Context<'_>,
@@ -100,7 +104,8 @@ impl Incidents {
         false
     }
 
-    /// Notes whether a target's current subject is a gap that can be alerted on.
+    /// Updates the gap that the journal is told of for a target. There is one only if the target's
+    /// current `subject` has a gap that can be alerted on.
     pub(super) fn update_finding(&mut self, slot: Slot, subject: Option<&Subject>) {
         self.findings.gaps.remove(&slot);
         if !self.gaps.is_open(slot) {
@@ -152,7 +157,8 @@ impl Incidents {
         absences.chain(gaps).collect()
     }
 
-    /// The end of a gap or an absence; `None` if it lasts, or if this node has no evidence yet.
+    /// When and how the journal's incident `topic` has ended, if it is a gap or an absence. Returns
+    /// `None` if it lasts, or if this node has no evidence yet.
     pub(crate) fn end_of(
         &self,
         cx: &Context<'_>,
@@ -178,12 +184,15 @@ impl Incidents {
         if is_back {
             Some((cx.wall(), Ending::Recovered))
         } else if is_remembered(cx, &id) {
+            // A peer still knows the node, so it has not been removed from the cluster.
             None
         } else {
             Some((cx.wall(), Ending::Deleted))
         }
     }
 
+    /// When and how the gap of the target `name` has ended. Returns `None` if it lasts, or if this
+    /// node has no evidence yet.
     fn end_of_gap(
         &self,
         cx: &Context<'_>,
@@ -191,6 +200,7 @@ impl Incidents {
         name: &str,
     ) -> Option<(Wall, Ending)> {
         let Some(slot) = cx.known(name).map(|target| target.slot) else {
+            // An unknown target has been deleted, unless this node does not know all targets yet.
             let may_be_defined =
                 cx.is_booting || cx.cluster.revision.is_pending || cx.cluster.is_store_partial();
             return (!may_be_defined).then(|| (cx.wall(), Ending::Deleted));
@@ -208,10 +218,10 @@ impl Incidents {
             ));
         }
 
-        let is_checked = !self.gaps.is_open(slot)
-            && !self.watches.contains_key(&slot)
-            && verdicts.gap_cause(cx, slot).is_none()
-            && verdicts.has_result(cx, slot, None);
+        let may_last = self.gaps.is_open(slot)
+            || self.watches.contains_key(&slot)
+            || verdicts.gap_cause(cx, slot).is_some();
+        let is_checked = !may_last && verdicts.has_result(cx, slot, None);
         is_checked.then(|| (cx.wall(), Ending::Recovered))
     }
 }

@@ -28,6 +28,7 @@ pub(crate) fn unseen_member(name: &str) -> Arc<str> {
     format!("unseen {name}").into()
 }
 
+/// The open gap of one target.
 #[derive(Debug)]
 struct Gap {
     since: Wall,
@@ -85,8 +86,11 @@ struct Waits {
 }
 
 impl Waits {
+    /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
+    /// failed checks would take, plus a grace period.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A node that is cut off has a gap for every job, including those that are not late.
+        // A job with a gap has usually missed its heartbeat already. The exception is a node that is cut
+        // off, which has a gap for every job.
         let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
@@ -130,11 +134,13 @@ impl Waits {
 #[derive(Debug, Default)]
 pub(crate) struct Gaps {
     open: BTreeMap<Slot, Gap>,
+    /// When each gap that is no incident yet becomes one.
     timers: BTreeSet<(Time, Slot)>,
     groups: BTreeMap<AlertReason, Group>,
     /// The summaries of the gaps that were open before the restart, by the description of their
     /// reason, which is their key in the store.
     inherited: BTreeMap<Arc<str>, Inherited>,
+    /// The current value of this node's store entry.
     stored: Vec<u8>,
 }
 
@@ -177,6 +183,7 @@ impl Gaps {
             self.timers.insert((sooner, slot));
         }
 
+        // If the gap began for lack of a live node and now has another cause, a node has returned.
         let has_returned = !cause.is_no_live_node() && gap.reason == AlertReason::NO_LIVE_NODE;
         gap.zone_returned_at = has_returned.then(|| gap.zone_returned_at.unwrap_or(now));
         gap.incident_at.is_none().then_some(gap.since)
@@ -214,7 +221,8 @@ impl Gaps {
         self.open.get(&slot)?.zone_returned_at
     }
 
-    /// Restores the gaps from the bytes that [`Self::take_change`] returned before the restart.
+    /// Restores the summaries of the gaps from the bytes that [`Self::take_change`] returned before
+    /// the restart. Reads as many complete ones as there are.
     pub(crate) fn restore(&mut self, now: Time, value: &[u8]) {
         self.stored = value.to_vec();
 
@@ -262,6 +270,7 @@ impl Gaps {
         Some(encoded)
     }
 
+    /// Encodes the summaries of the open and inherited gaps, and the other `facts`, sorted by key.
     fn encode(&self, facts: Vec<(Arc<str>, Wall)>) -> Vec<u8> {
         let facts: Vec<_> = facts
             .into_iter()
@@ -300,6 +309,8 @@ impl Gaps {
         gap.incident_at.is_none().then_some(gap.since)
     }
 
+    /// Closes a target's gap, if it has one. The last gap of a reason also drops the stored start
+    /// time.
     pub(crate) fn close(&mut self, slot: Slot) {
         let Some(gap) = self.open.remove(&slot) else {
             return;
@@ -323,16 +334,16 @@ impl Gaps {
     /// become incidents early, so that one notification covers them all.
     pub(crate) fn poll(&mut self, now: Time) -> Vec<Slot> {
         let expired = self.timers.iter().take_while(|(due, _)| *due <= now);
-        let reasons: BTreeSet<_> = expired
+        let due_reasons: BTreeSet<_> = expired
             .map(|(_, slot)| self.open[slot].reason.clone())
             .collect();
-        if reasons.is_empty() {
+        if due_reasons.is_empty() {
             return Vec::new();
         }
 
         let is_due = |(due, slot): &(Time, Slot)| {
             let gap = &self.open[slot];
-            let joins_another = gap.joins_at <= now && reasons.contains(&gap.reason);
+            let joins_another = gap.joins_at <= now && due_reasons.contains(&gap.reason);
             *due <= now || joins_another
         };
         let due: Vec<Slot> = self
@@ -341,7 +352,7 @@ impl Gaps {
             .map(|(_, slot)| slot)
             .collect();
 
-        for reason in reasons {
+        for reason in due_reasons {
             self.groups
                 .entry(reason)
                 .and_modify(|group| group.has_incident = true);

@@ -1,5 +1,6 @@
-//! Holds a target's alert until it fails again, after a suppression or a shared ring has ended or a dependency has
-//! recovered.
+//! Holds a target's alert until it fails again, after an *end*: a suppression (a maintenance window, a silence
+//! or an acknowledgement) or a shared ring has ended, or a dependency has recovered. A failure from before the
+//! end says nothing about the time after it.
 //!
 //! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts the affected
 //! targets on hold here. The owner checks at once, or waits for a job's next run, and tells the other nodes
@@ -101,7 +102,7 @@ pub(crate) struct Holds {
     announced: Vec<Arc<str>>,
     /// The targets to examine.
     queue: BTreeSet<Slot>,
-    /// How many suppressions have been matched in this turn.
+    /// The work of this turn, counted in matches of a target against a suppression.
     work_done: usize,
     effects: VecDeque<Effect>,
 }
@@ -135,7 +136,8 @@ impl Holds {
         self.record_recovery(name, &before, EndTime::Local(wall));
     }
 
-    /// Notes whether the target has a gap, and puts its alerts on hold if they have to wait.
+    /// Returns `subject` with its incidents marked as pending where a hold makes them wait. Also
+    /// records whether the target has a gap.
     pub(super) fn apply(
         &mut self,
         cx: &Context<'_>,
@@ -154,9 +156,10 @@ impl Holds {
         }
 
         let hold = self.holds.get(&slot);
-        // The owner releases an alert before it has written `resumed`.
+        // `resumed` is the latest end that the outage has outlasted. Add the ends that this node knows, because
+        // the owner releases an alert before it has written `resumed` to the status.
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
-        // A hold may end without that write, as for a gap.
+        // A hold may also end without that write, as for a gap.
         let rechecked_at = self
             .watched
             .get(&slot)
@@ -165,6 +168,7 @@ impl Holds {
 
         match hold {
             Some(hold) if hold.is_active => Subject {
+                // Other alerts wait for a check, but not for a job's run, which may be hours away.
                 awaits_check: !hold.is_for_run(),
                 ..subject.pending()
             },
@@ -189,7 +193,8 @@ impl Holds {
     fn holds_partial_warning(&self, cx: &Context<'_>, verdicts: &Verdicts, slot: Slot) -> bool {
         let checks = verdicts.overalls().zone_checks(slot);
         let is_down = |check: &Slot| unmasked_row(cx, *check).is_outage();
-        checks.iter().any(|check| self.is_held(*check)) || !checks.iter().any(is_down)
+        let is_any_held = checks.iter().any(|check| self.is_held(*check));
+        is_any_held || !checks.iter().any(is_down)
     }
 
     fn is_held(&self, slot: Slot) -> bool {
@@ -216,6 +221,7 @@ impl Holds {
             self.queue.extend(self.watched.keys());
         }
 
+        // Examine the targets whose shared ring has ended, with their per-zone checks.
         for name in std::mem::take(&mut self.announced) {
             if let Some(target) = cx.known(&name) {
                 self.queue.insert(target.slot);
@@ -231,6 +237,7 @@ impl Holds {
             && let Some(slot) = self.queue.pop_first()
         {
             self.work_done += MATCHES_PER_TARGET;
+            // Use the real row of a target that is shown as `unknown` because its zones have no live node.
             if let Some(row) = cx.masked(slot).or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }
@@ -243,6 +250,7 @@ impl Holds {
         self.recoveries
             .retain(|_, recovery| wall < after(recovery.end.at, NEWS_MAX));
 
+        // Queue the targets whose recheck after a shared ring is due.
         let until_now = ..=(cx.now, Slot(u32::MAX));
         let due = self.rechecks.extract_if(until_now, |_| true);
         self.queue.extend(due.map(|(_, slot)| slot));
@@ -260,6 +268,7 @@ impl Holds {
         }
     }
 
+    /// Starts to watch a target, to which all ends so far have been applied.
     fn watch(&mut self, slot: Slot, mut watched: Watched) {
         for name in &watched.dependencies {
             self.dependents.insert((Arc::clone(name), slot));
@@ -268,6 +277,7 @@ impl Holds {
         self.watched.insert(slot, watched);
     }
 
+    /// Stops watching a target, and returns what was known of it.
     fn unwatch(&mut self, slot: Slot) -> Watched {
         let watched = self.watched.remove(&slot).unwrap_or_default();
         for name in &watched.dependencies {
@@ -289,7 +299,8 @@ impl Holds {
 
     /// Applies a recovery to the dependents of the target `name`.
     fn pass_on(&mut self, name: Arc<str>, mut recovery: Recovery) {
-        // This also stops a recovery from circling in a dependency cycle.
+        // Ignore a recovery that is no later than the last. This also stops one from circling in a
+        // dependency cycle.
         let latest = self.recoveries.get(&name);
         if latest.is_some_and(|latest| latest.end.at >= recovery.end.at) {
             return;
@@ -303,7 +314,9 @@ impl Holds {
         self.recoveries.insert(name, recovery);
     }
 
-    /// Notes a target's recovery, or applies the new ends that affect it and advances its hold.
+    /// Brings one target's hold up to date. If the target has recovered, passes that on to its
+    /// dependents. If it fails or is a job, applies the new ends that affect it, and advances its
+    /// hold.
     fn examine(
         &mut self,
         cx: &Context<'_>,
@@ -343,6 +356,8 @@ impl Holds {
             gap,
             ..before
         };
+        // A job waits for its next run, and any other target for its next check. So does a job that merely
+        // cannot be checked.
         let has_only_gap = gap.is_some() && outage.is_none();
         match sources.jobs.runs(cx, slot) {
             Some(runs) if !has_only_gap => {
@@ -369,6 +384,7 @@ impl Holds {
             return;
         };
 
+        // Collect the ends since the incident began. The latest of them decides what to wait for.
         let mut ends = self.new_ends(row, subject, watched, began);
         while let Some(at) = self.take_due_recheck(cx, sources, row.slot, subject, watched) {
             if at > began {
@@ -379,6 +395,7 @@ impl Holds {
             return;
         };
 
+        // The wait after a maintenance window does not count as downtime.
         let is_excused = ends.iter().any(|end| end.is_window) || self.is_excused(row.slot);
         let end = self.without_earlier_ends(*latest, began);
         self.begin_hold(row.slot, Hold::for_check(cx, row, &end, is_excused));
@@ -436,6 +453,7 @@ impl Holds {
         watched: &mut Watched,
         runs: Runs,
     ) {
+        // The run in question is the one that has failed, or else the one that is due next.
         let missed = if runs.has_failed { runs.last } else { runs.due };
         let began = watched.outage.unwrap_or(missed);
         if began > cx.wall() {
@@ -449,6 +467,7 @@ impl Holds {
             return;
         };
 
+        // A run that was missed during a window is not downtime, unless a sink has been notified of it.
         let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
         if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             watched.is_excused = true;
@@ -495,13 +514,15 @@ impl Holds {
             return;
         };
 
+        // From here on, the hold carries the excuse.
         let is_excused = std::mem::take(&mut watched.is_excused);
         let mut hold = Hold::for_run(cx, end.at, deadline, is_excused);
         hold.is_renewal = is_renewal;
         self.begin_hold(row.slot, hold);
     }
 
-    /// The ends later than `began` that affect a target and have not been applied to it yet.
+    /// The ends later than `began` that affect a target and have not been applied to it yet: the
+    /// recoveries of its dependencies, and the ends of the suppressions that select it.
     fn new_ends(
         &mut self,
         row: &Row,
@@ -532,6 +553,7 @@ impl Holds {
         let patterns = self.suppressions.quiet().patterns;
         self.work_done += ended.len();
         for (end, suppression) in ended {
+            // Ask about the suppression's start, because it is no longer active now.
             if is_new(end)
                 && suppression.suppresses(subject, Kind::Outage, suppression.from, patterns)
             {

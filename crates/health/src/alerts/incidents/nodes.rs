@@ -44,17 +44,20 @@ impl Incidents {
         self.pass_over_unsteady(cx, verdicts.uplink());
 
         let absent = self.find_absent(cx, verdicts, attendance);
+        // A returned node may have been on the other side of a partition, with other results and records.
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
         }
 
+        // Pass on the absences that are new or have changed.
         let inherited = |id: &str| self.gaps.inherited(id);
         let changed = self.absences.update(cx.now, cx.wall(), absent, inherited);
         for (id, subject) in changed {
             self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
         }
 
+        // End the incidents of the nodes and zones that are back or were removed.
         for id in self.alerts.nodes_with_incidents() {
             if let Some(subject) = self.subject_after_absence(cx, verdicts, attendance, &id) {
                 self.handle(cx, alerts::Input::Subject(id, Some(Arc::new(subject))));
@@ -94,8 +97,8 @@ impl Incidents {
             None => member.is_some(),
         };
         if !is_back {
-            // The node with the incident is not a known member. But if this node has just started,
-            // it may not know all members yet.
+            // A node that is neither absent nor back has been removed from the cluster. But if this node has
+            // just started, it may not know all members yet.
             let may_be_member = has_just_started || is_remembered(cx, &name);
             return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
         }
@@ -117,6 +120,7 @@ impl Incidents {
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
+        // A peer that is or recently was absent, but from which packets still arrive, has a lossy link.
         self.alerts.has_lossy_peer = unsteady
             .clone()
             .filter_map(|name| cx.members().last_packet_at(name))
@@ -141,6 +145,8 @@ impl Incidents {
     ) -> BTreeMap<Arc<str>, Why> {
         let cluster = &*cx.cluster;
         let lost_zones = &attendance.lost_zones;
+
+        // A suspect has no description, so its absence is tracked but raises no alert.
         let suspects = attendance.suspects.iter().cloned();
         let mut absent: BTreeMap<_, _> = suspects.map(|name| (name, Why::default())).collect();
         let mut add = |name: &Arc<str>, text: &str, zone: Option<&Arc<str>>| {
@@ -162,15 +168,13 @@ impl Incidents {
             add(name, why, None);
         }
 
+        // Add the dead members, including those that `membership` has forgotten, and the lost zones.
         for name in &self.dropped {
             add(name, SILENT, None);
         }
         for (name, zone) in cluster.members().missing() {
-            add(
-                name,
-                SILENT,
-                zone.filter(|zone| lost_zones.contains_key(*zone)),
-            );
+            let lost_zone = zone.filter(|zone| lost_zones.contains_key(*zone));
+            add(name, SILENT, lost_zone);
         }
         for (zone, why) in lost_zones {
             add(&alerts::zone_as_node(zone), why, None);
@@ -262,6 +266,7 @@ impl Incidents {
             self.write_entry(cx, Key::Able(Arc::clone(&me)), Some(able.encode()));
         }
 
+        // A node is isolated if no target responds to it, while its peers keep reaching them.
         let is_isolated = uplink.is_contradicted();
         if is_isolated != self.isolated.contains(&me) {
             self.write_entry(cx, Key::Isolation(me), is_isolated.then(Vec::new));

@@ -53,7 +53,9 @@ impl Recurrences {
         self.0.remove(&(slot, Topic::Latency));
     }
 
-    /// Counts a check, and returns the warning after it.
+    /// Counts a check, and returns the warning after it. That is the one that the check has
+    /// `found`, except that a `stored` warning that is recurring stays until it has had enough
+    /// clean checks.
     pub(super) fn count(
         &mut self,
         probed: &Probed,
@@ -66,20 +68,23 @@ impl Recurrences {
         let counted = self.0.remove(&key);
         let checks = counted.unwrap_or(0) + u8::from(is_conclusive);
 
-        // A later expiry ends the stored warning, and a sooner one is a beginning.
+        // Compare the warnings by their starts. The stored one ends if the check has found none, or a later
+        // expiry. A warning begins if none was stored, or if the expiry is sooner.
         let ends = began(found.warning.as_ref()) > began(stored.warning.as_ref());
         let begins = began(found.warning.as_ref()) < began(stored.warning.as_ref());
-        let is_held = stored.is_recurring && found.is_clean && checks < CHECKS;
 
-        if ends && is_held {
+        let needs_more_clean_checks = stored.is_recurring && found.is_clean && checks < CHECKS;
+        if ends && needs_more_clean_checks {
             self.0.insert(key, checks);
             return stored.clone();
         }
 
+        // A count is still running only if the previous warning ended recently.
         let has_returned = begins && counted.is_some();
         let is_recurring = !ends && (stored.is_recurring || has_returned);
 
-        let count = if ends {
+        // Decide which count continues after this check, if any.
+        let next_count = if ends {
             // Count the checks within which the warning may return.
             found.is_clean.then_some(0)
         } else if begins {
@@ -92,7 +97,9 @@ impl Recurrences {
             let may_return = counted.is_some() && checks < CHECKS;
             may_return.then_some(checks)
         };
-        self.0.extend(count.map(|count| (key, count)));
+        if let Some(count) = next_count {
+            self.0.insert(key, count);
+        }
 
         Standing {
             warning: found.warning,

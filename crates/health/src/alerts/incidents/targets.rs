@@ -1,6 +1,7 @@
 //! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
 //!
-//! A gap in the results is an incident like an outage. This file collects the facts, and `condition.rs` decides.
+//! A *gap*, a time in which no node can check a target, is an incident like an outage. This file collects the
+//! facts, and `condition.rs` decides. To *touch* a target is to mark it for examination in the next turn.
 
 use std::sync::Arc;
 
@@ -46,6 +47,7 @@ impl Incidents {
 
     /// Writes this node's entry with the start times of gaps and absences, if it has changed.
     fn store_start_times(&mut self, cx: &mut Context<'_>) {
+        // Besides its gaps, the entry holds these values under keys of their own.
         let mut facts = Vec::new();
 
         // Store the time at which each absent peer went missing, but only if the live nodes are not a
@@ -57,6 +59,9 @@ impl Incidents {
         for (key, (since, _)) in &self.zone_losses {
             facts.push((Arc::clone(key), *since));
         }
+
+        // Tell the peers of the absent members that this node knows only from its disk, so that a node that
+        // has joined since does not take them for forgotten.
         for (NodeId(id), name) in cx.members().unseen_members() {
             if self.is_node_out(name) {
                 // This fact holds the member's id in place of a time.
@@ -82,7 +87,8 @@ impl Incidents {
         }
 
         for (&slot, watch) in &self.watches {
-            if cx.targets.rows().get(slot).is_none() {
+            let is_removed = cx.targets.rows().get(slot).is_none();
+            if is_removed {
                 continue;
             }
 
@@ -120,12 +126,13 @@ impl Incidents {
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Any role counts, because a target that is being handed to the returned node may come
+            // Consider the down targets that this node checks. Any role counts, because a target that is being handed to the returned node may come
             // back, if that node yields it.
             if active.role == Role::None || active.counters.state != State::Down {
                 continue;
             }
 
+            // The alerts about a per-zone check are those of its target.
             let (target, _) = split_zone(cx.row(slot).name());
             let all_sinks_know = self.alerts.has_outage_by_sink(target).all(|knows| knows);
             if !all_sinks_know {
@@ -171,6 +178,7 @@ impl Incidents {
                 continue;
             };
 
+            // After a suppression has ended, the alert may have to wait for a new failure.
             let subject = self.holds.apply(cx, verdicts, slot, subject);
             if self.has_sinks {
                 let name = Arc::clone(&subject.name);
@@ -208,6 +216,7 @@ impl Incidents {
         let report = verdicts.awaited_report(cx, slot, &self.warnings);
         let owner = cx.cluster.ownership.owners(slot).next();
         let (Some((waited, limit)), Some(owner)) = (report, owner) else {
+            // No report is awaited, which is the usual case.
             return cause;
         };
 
@@ -219,20 +228,22 @@ impl Incidents {
         let keeps_gap_open = is_failure_current && self.gaps.is_open(slot);
         let is_overdue = waited >= limit && (is_owner_flapping || keeps_gap_open);
 
-        let cause = if is_overdue {
-            Cause::silent_owner()
-        } else {
-            let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
-            self.reports_due.insert(slot, cx.now + wait);
-            if !is_failure_current {
-                return cause;
-            }
-            cause?
-        };
-        Some(Cause {
+        let with_wait = |cause: Cause| Cause {
             delay: waited.max(cause.delay),
             ..cause
-        })
+        };
+        if is_overdue {
+            return Some(with_wait(Cause::silent_owner()));
+        }
+
+        // Examine the target again when the report is overdue.
+        let wait = limit.saturating_sub(waited).max(OLD_NEWS / 2);
+        self.reports_due.insert(slot, cx.now + wait);
+        if is_failure_current {
+            cause.map(with_wait)
+        } else {
+            cause
+        }
     }
 
     /// Updates a target's gap and watch, and describes the target with its incident, if it has one.
@@ -253,6 +264,7 @@ impl Incidents {
         let watch = self.watches.remove(&slot).unwrap_or_default();
 
         let row = unmasked_row(cx, slot);
+        // A target that has no verdict yet, no alert and no gap cannot have an incident.
         let has_never_changed = row.transition() == 0;
         if has_never_changed && !self.alerts.is_tracked(row.name()) && cause.is_none() {
             self.gaps.close(slot);
@@ -265,6 +277,7 @@ impl Incidents {
         let condition = self.update_condition(slot, &facts, watch, cx.now);
 
         let mut subject = self.describe(cx, pauses, &row);
+        // The alert waits while a dependency is being checked, which may turn out to be the cause.
         if !subject.depends_on.is_empty() && verdicts.awaits_dependency(cx, &row) {
             subject.awaits_check = true;
             self.waiting_dependents.insert(slot);
@@ -275,6 +288,7 @@ impl Incidents {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
+                // An outage that follows a gap keeps the gap's start, so that a sink's `after` does not restart.
                 let earlier_start = gap_began
                     .or(self.alerts.known_outage_start(row.name()))
                     .or(self.zone_lost_before(cx, slot, &row));
@@ -292,6 +306,7 @@ impl Incidents {
             ),
         };
 
+        // Sinks get neither an alert nor a recovery for a pending incident.
         let is_certain = matches!(condition, Condition::Outage | Condition::Gap(_));
         if is_certain && !subject.awaits_check {
             Some(subject)
@@ -353,6 +368,7 @@ impl Incidents {
         let first_missing_result = self.findings.start(slot, since);
         subject.onset = Some(gap_onset(first_missing_result, subject.falls_in));
 
+        // The target depends on its lost zones, so that their alerts replace its own.
         let lost_zones = cx.zones_of(slot).filter(|_| cause.is_no_live_node());
         subject.unchecked(
             since,
@@ -363,7 +379,8 @@ impl Incidents {
         )
     }
 
-    /// Collects the facts about a target, except for its gap.
+    /// Collects what `condition.rs` needs to know about a target, except for its gap. `cause` is
+    /// set if the target cannot be checked, and `watch` is from its last examination.
     fn collect_facts(
         &self,
         cx: &Context<'_>,
@@ -377,6 +394,7 @@ impl Incidents {
             .is_outage()
             .then(|| self.outage_facts(cx, verdicts, slot, row, cause));
 
+        // Only a check that has run since this node learned of an outage confirms it.
         let learned_at = outage
             .is_some()
             .then(|| watch.held_since().unwrap_or(cx.now));
@@ -386,6 +404,8 @@ impl Incidents {
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
         let notified_start = self.alerts.notified_outage_start(row.name());
+        // A zone that still fails keeps a notified outage open, unless an operator has since changed the
+        // target's zones or paused it.
         let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
         let lasting_failure = match notified_start {
             Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
@@ -423,6 +443,7 @@ impl Incidents {
         let wall = cx.wall();
         let is_old = after(began, OLD_NEWS) < wall || began > after(wall, CLOCK_AHEAD);
 
+        // The last check lacked the uplink, which has returned since.
         let is_reconnected = cause.is_some_and(Cause::is_no_uplink) && !verdicts.uplink().is_lost();
         let is_known = self.alerts.has_outage(row.name()) && !self.alerts.has_gap(row.name());
 
@@ -436,7 +457,8 @@ impl Incidents {
         }
     }
 
-    /// Opens, keeps or closes a target's gap.
+    /// Opens or keeps a target's gap if there is a `cause` for one, and otherwise closes it once
+    /// the target has a result. Returns the state of the gap.
     fn update_gap(
         &mut self,
         cx: &Context<'_>,
@@ -455,21 +477,26 @@ impl Incidents {
         };
 
         let wall = cx.wall();
-        let floor = earliest_gap_start(row);
-        self.findings.record_start(slot, wall, floor, cause.delay);
+        let last_change = earliest_gap_start(row);
+        self.findings
+            .record_start(slot, wall, last_change, cause.delay);
 
         // A gap does not take over a start from before the restart if the target has had a result
         // since.
         let has_had_result = cx.active[slot.index()].passed.get().is_some();
-        let earliest_start = if has_had_result { wall } else { floor };
-        let incident =
+        let earliest_start = if has_had_result { wall } else { last_change };
+        let incident_start =
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
 
+        // If the cause has just gone, the next check may end the gap, so its alert waits for that check.
         let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
         let zone_returned = self.gaps.zone_returned_at(slot);
-        match incident {
-            Some(since) => Gap::Lasting(since, uplink_returned.max(zone_returned)),
+        match incident_start {
+            Some(since) => Gap::Lasting {
+                since,
+                returned_at: uplink_returned.max(zone_returned),
+            },
             None => Gap::Young,
         }
     }
@@ -543,18 +570,21 @@ fn gap_onset(start: Wall, between_checks: Duration) -> Onset {
     }
 }
 
-/// Returns the earliest possible start of a gap: the time of the last state change by a result or a pause.
+/// Returns the earliest possible start of a gap: the time of the last state change by a result or a
+/// pause.
 fn earliest_gap_start(row: &OpenRow) -> Wall {
     if row.status.obstacle().is_some() {
         // The gap continues the alert of an outage that it interrupts, because nothing has recovered.
         return row.status.last_recovery();
     }
 
+    // A change to `unknown` without a reason comes from neither, so skip it.
     let mut transitions = row.status.recent.iter();
     let last =
         transitions.rfind(|change| change.to != State::Unknown || change.reason != Reason::None);
     match last {
         Some(last) => last.at,
+        // No result is known, so the gap may have begun at any time.
         None if row.status.state == State::Unknown => Wall(i64::MIN),
         None => row.status.since,
     }

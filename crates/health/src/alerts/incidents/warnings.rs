@@ -53,6 +53,7 @@ struct Streak {
 }
 
 impl Thresholds {
+    /// Replaces a target's thresholds with those of its new definition, or removes them if it has none.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -86,8 +87,9 @@ impl Thresholds {
     }
 }
 
-/// Whether a check leaves the domain's term that `ends` in place. A `domain` check passes without a date
-/// while the registrar has not confirmed a renewal.
+/// Whether a check shows that a domain's term still `ends` as stored. Nearly equal dates count as
+/// the same. A `domain` check passes without a date while the registrar has not confirmed a
+/// renewal.
 fn is_unrenewed_domain(cx: &Context<'_>, probed: &Probed, ends: Expiry) -> bool {
     if ends.of != Asset::Domain || !ProbeSpec::is_domain_tag(cx.row(probed.slot).probe_tag()) {
         return false;
@@ -110,6 +112,7 @@ fn stored_field<'a>(cx: &'a Context<'_>, slot: Slot, tag: u64) -> Option<Reader<
     Some(field)
 }
 
+/// The warning period, in microseconds, with which the target's stored warning was raised.
 fn stored_threshold(cx: &Context<'_>, slot: Slot) -> Option<u64> {
     stored_field(cx, slot, THRESHOLD_TAG)?.number().ok()
 }
@@ -142,17 +145,18 @@ fn with_asset_name(
     let Warning::Expiry(expiry, steps, _) = warning else {
         return warning;
     };
-    let known = stored
+    let stored_name = stored
         .filter(|stored| matches!(stored, Warning::Expiry(ends, ..) if *ends == expiry))
         .and_then(Warning::asset_name);
 
+    // Take the name from this check only if it has seen the certificate or domain of the warning.
     let is_seen = probed.expiry == Some(expiry) || is_unrenewed_domain(cx, probed, expiry);
     let is_first_check = !cx.active[probed.slot.index()].had_result;
-    let may_rename = known.is_none() || is_first_check;
+    let may_rename = stored_name.is_none() || is_first_check;
     let name = if is_seen && probed.expiry.is_some() && may_rename {
         probed.asset_name.as_ref()
     } else {
-        known
+        stored_name
     };
     Warning::Expiry(expiry, steps, name.cloned())
 }
@@ -179,15 +183,21 @@ impl Incidents {
 
         let shared = self.warnings.get(cx.row(slot).name()).cloned();
         let stored = shared.as_deref().unwrap_or_default();
+        // The new warnings follow from the stored ones and this check.
         let forgets = Defect::OwnerForgetsWarnings.is_in(cx.defect) && is_first_check;
-        let known = if forgets { &[] } else { stored };
-        let expiry = self.next_expiry(cx, probed, &stored_standing(cx, slot, Topic::Expiry, known));
+        let previous = if forgets { &[] } else { stored };
+        let expiry = self.next_expiry(
+            cx,
+            probed,
+            &stored_standing(cx, slot, Topic::Expiry, previous),
+        );
         let slow = self.next_latency(
             cx,
             probed,
-            &stored_standing(cx, slot, Topic::Latency, known),
+            &stored_standing(cx, slot, Topic::Latency, previous),
         );
 
+        // The period is stored with an expiry warning, so that a later check can tell if it has changed.
         let warning_period = match expiry.warning {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
@@ -287,14 +297,16 @@ impl Incidents {
             .count(probed, Topic::Latency, stored, found)
     }
 
-    /// The expiry warning that a check calls for, regardless of recurrence.
+    /// The expiry warning after a check, regardless of recurrence: either the `stored` one, or what
+    /// the check has found. `None` means no warning.
     fn expiry_warning(
         &self,
         cx: &Context<'_>,
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // The verdict comes first, because the outage replaces this warning for most sinks.
+        // When the expiry arrives, keep the stored warning until the target is down. For most sinks, the
+        // outage replaces the warning's last step.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)
@@ -303,6 +315,7 @@ impl Incidents {
             return stored;
         }
 
+        // Find the expiry that this check has seen, and the warning that it calls for by itself.
         let seen = match stored {
             Some(Warning::Expiry(ends, ..)) if is_unrenewed_domain(cx, probed, ends) => Some(ends),
             _ => probed.expiry,
@@ -333,8 +346,9 @@ impl Incidents {
         if is_replaced { found } else { stored }
     }
 
-    /// Counts a check towards the streak, and returns the latency warning, regardless of
-    /// recurrence.
+    /// Counts a check towards the streak of slow or fast ones, and returns the latency warning
+    /// after it, regardless of recurrence. [`IN_A_ROW`] slow checks begin a warning, and as many
+    /// fast ones end the `stored` one.
     fn latency_warning(
         &mut self,
         cx: &mut Context<'_>,
@@ -368,7 +382,8 @@ impl Incidents {
         }
 
         // A streak counts only the checks that contradict the stored warning, or the lack of one.
-        let length = if is_slow == stored.is_some() {
+        let confirms_stored = is_slow == stored.is_some();
+        let length = if confirms_stored {
             0
         } else if is_slow == streak.is_slow {
             streak.length.saturating_add(1)

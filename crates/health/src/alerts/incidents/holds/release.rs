@@ -1,5 +1,8 @@
 //! Obtains the result that a hold waits for, and decides when the hold is over.
 //!
+//! The owner of a target reports a new failure to the other nodes by writing the time of the end to `resumed`
+//! in the target's status. For a job, `resumed` instead says that the owner waits for the next run.
+//!
 //! An owner on an older release neither checks early nor sets `resumed`. Its watermark then ends the hold, or
 //! else the time by which it would have marked the target as up.
 
@@ -20,6 +23,7 @@ const OWNER_AHEAD: i64 = 60_000;
 /// The reason why a target's alert is held.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hold {
+    /// When the suppression or the shared ring ended, or the dependency recovered.
     pub(super) end: Wall,
     /// When this node learned of the end.
     since: Time,
@@ -34,6 +38,7 @@ pub(super) struct Hold {
     pub(super) is_renewal: bool,
 }
 
+/// What a hold waits for.
 #[derive(Clone, Copy, Debug)]
 enum Wait {
     /// For a failed check, at most `until`. A `resumed` of at least `accepted` reports one on another node.
@@ -60,7 +65,9 @@ fn needs_early_check(cx: &Context<'_>, slot: Slot, since: Time) -> bool {
 }
 
 impl Hold {
+    /// A hold that waits for the target to fail a check after `end`.
     pub(super) fn for_check(cx: &Context<'_>, row: &OpenRow, end: &End, is_excused: bool) -> Self {
+        // Decide the earliest `resumed` that counts as the owner's report about this end.
         let accepted = if end.is_shared || cx.owns(row.slot) {
             end.at
         } else {
@@ -81,6 +88,7 @@ impl Hold {
         }
     }
 
+    /// A hold that waits until `deadline` for the first run of a job after `end`.
     pub(super) const fn for_run(
         cx: &Context<'_>,
         end: Wall,
@@ -145,6 +153,7 @@ impl Holds {
         self.set_active(slot, false);
     }
 
+    /// Puts the alert of a target that has a hold back on hold, or releases it.
     fn set_active(&mut self, slot: Slot, is_active: bool) {
         if let Some(hold) = self.holds.get_mut(&slot)
             && std::mem::replace(&mut hold.is_active, is_active) != is_active
@@ -153,7 +162,8 @@ impl Holds {
         }
     }
 
-    /// Applies what the owner has written to the target's status.
+    /// Applies what the owner has written to the target's status: ends a hold whose check has had
+    /// its result, or joins the owner's wait for a job's run.
     pub(super) fn read_status(&mut self, cx: &Context<'_>, sources: &Sources<'_>, row: &OpenRow) {
         let slot = row.slot;
         let status = &row.status;
@@ -166,6 +176,7 @@ impl Holds {
                 // The owner has confirmed the outage, or this outage began after the end.
                 status.resumed >= Some(accepted) || status.since >= hold.end
             } else {
+                // The target has recovered, unless it has a gap.
                 !self.gaps.contains_key(&slot)
             };
             if is_over {
@@ -206,11 +217,13 @@ impl Holds {
         let (_, timeout) = row.pace();
         let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
         if is_result_overdue {
+            // A target that is on hold without an outage has a gap, whose alert need not wait any longer.
             if !row.is_outage() {
                 return self.end_hold(slot);
             }
             if verdicts.gap_cause(cx, slot).is_some() {
-                // Other nodes may see no gap and keep waiting, so a later failure must still be reported.
+                // No check can confirm the outage, so release its alert. Keep the hold, because other nodes
+                // may see no gap and keep waiting, so a later failure must still be reported.
                 return self.release(slot);
             }
         }
@@ -221,6 +234,7 @@ impl Holds {
                 self.confirm(cx, slot);
             }
         } else if !cx.owns(slot) && row.is_outage() && verdicts.has_result(cx, slot, Some(since)) {
+            // The owner has checked the target since the end, and it is still down.
             self.end_hold(slot);
         } else if needs_early_check(cx, slot, since) {
             self.effects.push_back(Effect::CheckSoon(slot));
@@ -254,38 +268,50 @@ impl Holds {
         let wall = cx.wall();
         let status = sources.verdicts.newest_of(row, cx.cluster);
 
+        // Until the job runs, its alert is held up to the deadline.
         let has_run_since_end = runs.last > hold.end;
         if !has_run_since_end {
             let is_waiting = crate::heartbeats::is_waiting(wall, hold.end, deadline);
             self.set_active(slot, is_waiting);
-            if status.state == State::Up && runs.due > hold.end && status.resumed.is_none() {
-                // The job had reported before the end, and its status has caught up.
+
+            // The job may have reported before the end, and its status has only now caught up.
+            let has_missed_nothing =
+                status.state == State::Up && runs.due > hold.end && status.resumed.is_none();
+            if has_missed_nothing {
                 self.end_hold(slot);
             } else if is_waiting && cx.owns(slot) {
                 self.announce_wait(slot, hold, &status);
             }
-        } else if row.state() == State::Up && !runs.has_failed {
-            // The job has succeeded. Its hold ends once the owner has cleared `resumed`.
+            return;
+        }
+
+        // After a success, the hold ends once the owner has cleared `resumed`.
+        let has_succeeded = !runs.has_failed;
+        if has_succeeded && row.state() == State::Up {
             match status.resumed {
                 Some(_) if cx.owns(slot) => self.effects.push_back(Effect::Resume(slot, None)),
                 Some(_) => self.release(slot),
                 None => self.end_hold(slot),
             }
-        } else {
-            // After a successful run, the status lags behind until the owner's next checks.
-            let is_rising = !runs.has_failed
-                && row.since() < runs.last
-                && wall < after(runs.last, rise_time(&row.open()));
-            self.set_active(slot, is_rising);
+            return;
         }
+
+        // A failed run releases the alert. After a successful one, the status lags behind until the owner's
+        // next checks, and the alert stays on hold for that long.
+        let is_rising = has_succeeded
+            && row.since() < runs.last
+            && wall < after(runs.last, rise_time(&row.open()));
+        self.set_active(slot, is_rising);
     }
 
     /// Writes the wait for a run to the status of a job that this node owns, unless the status has
     /// it.
     fn announce_wait(&mut self, slot: Slot, hold: Hold, status: &Status) {
+        // The status may have no end yet, or that of the wait which this one renews.
         let lacks_end = status
             .resumed
             .is_none_or(|at| hold.is_renewal && at < hold.end);
+        // An excused job is shown as `unknown` instead of down.
         let shows_excuse = status.state == State::Unknown && !status.is_outage();
         if hold.is_excused {
             if lacks_end || !shows_excuse {

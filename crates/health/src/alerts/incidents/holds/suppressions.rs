@@ -76,6 +76,7 @@ pub(super) struct Suppressions {
     active_since: BTreeMap<Arc<str>, Wall>,
     /// Sorted by [`End::at`].
     ended: Vec<(End, Arc<Silence>)>,
+    /// The last [`End::number`] that was given out.
     last_number: u64,
 }
 
@@ -97,7 +98,8 @@ fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> W
 }
 
 impl Suppressions {
-    /// Returns whether a suppression has ended since the last call.
+    /// Brings the lists of active and ended suppressions up to date. Returns whether any has ended
+    /// since the last call.
     pub(super) fn update(&mut self, alerts: &Alerts, now: Time, wall: Wall) -> bool {
         let quiet = alerts.quiet();
         if self.is_current(quiet, now, wall) {
@@ -108,6 +110,7 @@ impl Suppressions {
         self.valid_until = quiet.next(wall);
         self.ended.retain(|(end, _)| is_recent(end.at, wall));
 
+        // Find the suppressions that are active now.
         let was_active = std::mem::take(&mut self.active);
         let was_active_since = std::mem::take(&mut self.active_since);
         self.active = self.find_active(alerts, now, wall);
@@ -123,6 +126,7 @@ impl Suppressions {
             );
         }
 
+        // Record the ends. All nodes know a scheduled one, but each learns of an early one at its own time.
         let expired = self.newly_expired(wall);
         let cut_short = self.cut_short(was_active, wall);
         let has_ended = !expired.is_empty() || !cut_short.is_empty();
@@ -170,7 +174,8 @@ impl Suppressions {
 
     /// The suppressions that have recently ended on schedule, and whose ends are not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // A silence that has elapsed on the monotonic clock ends again at the time that other nodes know.
+        // Only a shared end counts as recorded. A silence that has elapsed early on the monotonic clock thus
+        // ends again at the time that other nodes know.
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
