@@ -4,8 +4,8 @@
 //! sink that may have received the alert is also notified of the recovery. Messages are not stored. Instead,
 //! the store holds *delivery records* for each sink: what may have been delivered (written before the
 //! request) and what was delivered (written after the response). An *evaluation* compares these records with
-//! the current state to find the alerts that are due (`due.rs`). One node sends to a sink, and the next takes
-//! over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
+//! the current state to find the alerts that are due (`evaluation.rs`). One node sends to a sink, and the next
+//! takes over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
 //! `dispatch.rs`, `message.rs`, `outcome.rs` and `retry.rs`.
 //!
 //! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. A *gap* is a
@@ -21,46 +21,47 @@ mod delivery;
 mod dispatch;
 mod doubt;
 mod due;
+mod evaluation;
 mod faults;
 mod groups;
 pub(crate) mod incidents;
+mod inputs;
 mod long_pauses;
 mod message;
 mod open;
 mod outcome;
+mod queries;
 mod record;
 mod retention;
 mod retry;
 mod sender;
 mod silences;
+mod status;
 #[cfg(test)]
 mod tests;
 mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::ops::Bound;
 use std::sync::Arc;
 
 use base::{Duration, Time, Wall};
-use model::State;
 use ownership::Member;
 
 pub(crate) use crate::cluster::keys::alerts::Key;
 pub(crate) use able::Able;
 pub use acknowledgements::{AlertId, AlertKind, Scope};
-use delivery::{Alert, Delivery};
+use delivery::Delivery;
 pub(crate) use faults::Faults;
 pub(crate) use incidents::absences::Absences;
 pub(crate) use long_pauses::{LongPauses, add_long_pause};
 pub(crate) use model::alerting::*;
 pub use open::{AlertQuery, OpenAlert, OpenAlerts};
 pub(crate) use record::DeliveryRecord;
-use retry::Retries;
 pub use sender::Failure;
 use silences::Silences;
+pub use status::{AlertStatus, Standing};
 
 use crate::defect::Defect;
-use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
 use crate::uplink::Avoided;
 
 /// The minimum time between two searches for due alerts. If many targets and nodes are tracked, the minimum
@@ -110,43 +111,6 @@ pub(crate) enum Output {
     Send(Box<Message>),
     /// The state shown to readers has changed.
     AlertStatus(Arc<AlertStatus>),
-}
-
-/// The state of alerting, as the API and the web UI show it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AlertStatus {
-    /// The silences and maintenance windows.
-    pub quiet: Arc<Quiet>,
-    /// The IDs of the unexpired acknowledgements that no longer apply, except those that
-    /// [follow a status](Scope::follows_status).
-    pub lapsed: Arc<BTreeSet<Arc<str>>>,
-    /// Every sink.
-    pub sinks: Vec<Standing>,
-}
-
-impl AlertStatus {
-    /// Whether no sink is failing or has rejected a pending message.
-    #[must_use]
-    pub fn is_delivered(&self) -> bool {
-        let works = |sink: &Standing| sink.failure.is_none() && sink.rejected.is_none();
-        self.sinks.iter().all(works)
-    }
-}
-
-/// The delivery state of a sink.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Standing {
-    /// The sink's name.
-    pub name: Arc<str>,
-    /// The node that currently sends to the sink.
-    pub sender: Option<Arc<str>>,
-    /// The error, if no node can reach the sink.
-    pub failure: Option<Failure>,
-    /// The latest error of a pending message that the sink does not accept.
-    pub rejected: Option<Failure>,
-    /// This node should not report to the sink that alerting works. Either this node cannot reach the sink,
-    /// or it has just started or reconnected and does not know yet which alerts are due.
-    pub is_avoided: bool,
 }
 
 /// The state machine that decides which alerts this node sends; see the module documentation.
@@ -227,174 +191,6 @@ impl Alerts {
         }
     }
 
-    pub(crate) fn has_sinks(&self) -> bool {
-        self.deliveries
-            .values()
-            .any(|delivery| delivery.sink.is_some())
-    }
-
-    pub(crate) const fn quiet(&self) -> &Arc<Quiet> {
-        &self.quiet
-    }
-
-    /// Whether any message is in flight.
-    pub(crate) fn is_sending(&self) -> bool {
-        self.deliveries
-            .values()
-            .any(|delivery| !delivery.attempts.is_empty())
-    }
-
-    /// Whether a target or node is tracked: it has an incident, or a sink has a delivery record for it.
-    pub(crate) fn is_tracked(&self, id: &str) -> bool {
-        let mut deliveries = self.deliveries.values();
-        self.subjects.contains_key(id)
-            || deliveries.any(|delivery| delivery.records.contains_key(id))
-    }
-
-    /// The ids of the targets and nodes that this process knows to have an outage.
-    pub(crate) fn outages(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.subjects.keys().filter(|id| self.has_outage(id))
-    }
-
-    pub(crate) fn has_outage(&self, id: &str) -> bool {
-        self.known_outage_start(id).is_some()
-    }
-
-    /// When the outage of the target or node `id` began, if this process knows of one.
-    pub(crate) fn known_outage_start(&self, id: &str) -> Option<Wall> {
-        Some(self.subjects.get(id)?.incident(Kind::Outage)?.began)
-    }
-
-    /// Whether the outage of `id` is a gap, which means that no node can check the target.
-    pub(crate) fn has_gap(&self, id: &str) -> bool {
-        self.subjects
-            .get(id)
-            .is_some_and(|subject| subject.is_unchecked)
-    }
-
-    /// Whether the target `id` has a gap because this node has lost its uplink.
-    pub(crate) fn lacks_uplink(&self, id: &str) -> bool {
-        self.subjects
-            .get(id)
-            .is_some_and(|subject| subject.lacks_uplink())
-    }
-
-    /// Whether the target or node `id` has an outage, or a sink may have been notified of one.
-    pub(crate) fn has_outage_or_record(&self, id: &str) -> bool {
-        let mut records = self
-            .deliveries
-            .values()
-            .flat_map(|delivery| delivery.records(id));
-        self.has_outage(id) || records.any(|record| record.kind == Kind::Outage)
-    }
-
-    /// Whether `id` has an outage whose first alert may be days away.
-    pub(crate) fn may_await_hours(&self, id: &str) -> bool {
-        let mut sinks = self.deliveries.values().flat_map(|delivery| &delivery.sink);
-        self.has_outage(id) && sinks.any(|sink| sink.hours.is_some() && sink.subscriptions.unknown)
-    }
-
-    /// For each configured sink, whether it is known to have received an outage alert about `id`.
-    pub(crate) fn has_outage_by_sink(&self, id: &str) -> impl Iterator<Item = bool> {
-        let sinks = self
-            .deliveries
-            .values()
-            .filter(|delivery| delivery.is_configured());
-        sinks.map(move |delivery| delivery.has_outage(id))
-    }
-
-    /// The start time of the latest outage of `id` that any sink may have been notified of.
-    pub(crate) fn notified_outage_start(&self, id: &str) -> Option<Wall> {
-        let records = self
-            .deliveries
-            .values()
-            .flat_map(|delivery| delivery.records(id));
-        let outages = records.filter(|record| record.kind == Kind::Outage);
-        outages.map(|record| record.began).max()
-    }
-
-    /// When the target `id` must be checked next, because a ring that it shared has ended; see
-    /// `groups/sharing.rs`. Only the rechecks later than `checked_at` count, or all if it is `None`.
-    pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
-        self.deliveries
-            .values()
-            .filter_map(|delivery| delivery.latest_outage(id)?.recheck_at())
-            .filter(|at| checked_at.is_none_or(|checked_at| *at > checked_at))
-            .min()
-    }
-
-    /// The ids of the nodes and zones that have an incident. This includes any node or zone that appears only
-    /// in a delivery record, because the sink has not been sent its recovery yet.
-    pub(crate) fn nodes_with_incidents(&self) -> BTreeSet<Arc<str>> {
-        // The ids of nodes and zones begin with U+0001, so they form one range of each map.
-        let node_ids = (Bound::Included("\u{1}"), Bound::Excluded("\u{2}"));
-
-        let with_incident = self
-            .subjects
-            .range::<str, _>(node_ids)
-            .filter(|(_, subject)| !subject.incidents.is_empty())
-            .map(|(id, _)| id);
-        let only_recorded = self
-            .deliveries
-            .values()
-            .flat_map(|delivery| delivery.records.range::<str, _>(node_ids))
-            .map(|(id, _)| id)
-            .filter(|id| !self.subjects.contains_key(*id));
-        with_incident.chain(only_recorded).cloned().collect()
-    }
-
-    /// The ids of all tracked targets and nodes, possibly repeated.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = &Arc<str>> {
-        let recorded = self
-            .deliveries
-            .values()
-            .flat_map(|delivery| delivery.records.keys());
-        self.subjects.keys().chain(recorded)
-    }
-
-    /// Applies an input. Call [`Self::turn`] afterwards.
-    pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
-        self.is_dirty = true;
-        match input {
-            Input::Plan(plan) => self.apply_plan(&plan, wall),
-            Input::Members(members) => self.apply_members(now, wall, members),
-            Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
-            Input::Complete => self.is_complete = true,
-            Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
-            Input::Safe(write) => self.confirm_write(now, write),
-            Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
-            Input::Avoid(servers) => self.avoid(servers),
-            Input::Restored => self.mark_restored(),
-            Input::Stopping => {
-                self.is_stopping = true;
-                self.withdraw_unsent(wall);
-            }
-            Input::StoodStill => {
-                self.catch_up_until = now + CATCH_UP;
-                self.withdraw_unsent(wall);
-            }
-            Input::Reconnected => self.catch_up_after_reconnection(now),
-        }
-    }
-
-    /// Replaces the live members, and chooses each sink's senders among them.
-    fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, Able)>) {
-        // A node that has just started does not know yet which alerts are due.
-        if self.members.is_none() {
-            self.backlog_until = now + STARTUP;
-        }
-        self.members = Some(members);
-        self.order_senders(wall);
-    }
-
-    /// Pauses sending until the writes of a returned peer can have arrived. A reconnection during or just
-    /// after a pause is ignored, so that a peer that keeps reconnecting cannot block all alerts.
-    fn catch_up_after_reconnection(&mut self, now: Time) {
-        if now >= self.catch_up_until + SPREAD / 2 {
-            self.catch_up_until = now + SPREAD;
-        }
-    }
-
     /// Ends the flapping incidents of targets that have been stable long enough. This needs a timer, because
     /// no input arrives when a target merely stays in its state.
     fn expire_flapping(&mut self, now: Time, wall: Wall) {
@@ -449,49 +245,6 @@ impl Alerts {
         });
     }
 
-    /// Outputs the state that readers see, if it has changed.
-    fn publish_status(&mut self) {
-        let sinks: Vec<Standing> = self
-            .deliveries
-            .iter()
-            .filter(|(_, delivery)| delivery.is_configured())
-            .map(|(name, delivery)| self.standing(name, delivery))
-            .collect();
-        let is_unchanged = self.status.sinks == sinks
-            && Arc::ptr_eq(&self.status.quiet, &self.quiet)
-            && Arc::ptr_eq(&self.status.lapsed, &self.lapsed);
-        if is_unchanged {
-            return;
-        }
-
-        self.status = Arc::new(AlertStatus {
-            quiet: Arc::clone(&self.quiet),
-            lapsed: Arc::clone(&self.lapsed),
-            sinks,
-        });
-        self.outputs
-            .push_back(Output::AlertStatus(Arc::clone(&self.status)));
-    }
-
-    /// The state of one sink, as readers see it.
-    fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
-        // Until the sink's backlog has been searched for, this node cannot say that alerting works.
-        let may_have_backlog = delivery.backlog_until.max(self.backlog_until) > self.evaluated_at;
-        let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
-            let is_unreachable =
-                self.avoided.error(sink).is_some() || delivery.avoided_since.is_some();
-            is_unreachable || may_have_backlog
-        });
-
-        Standing {
-            name: Arc::clone(name),
-            sender: delivery.sender().cloned(),
-            failure: delivery.failure_of_sink().cloned(),
-            rejected: delivery.failures.get(sender::REJECTED).cloned(),
-            is_avoided,
-        }
-    }
-
     /// The next output; drain until `None`.
     pub(crate) fn poll(&mut self) -> Option<Output> {
         self.outputs.pop_front()
@@ -523,295 +276,6 @@ impl Alerts {
     fn evaluation_interval(&self) -> Duration {
         let count = u32::try_from(self.subjects.len()).unwrap_or(u32::MAX);
         EVALUATE_EVERY.max(EVALUATE_PER_SUBJECT * count)
-    }
-
-    /// Applies the sinks and maintenance windows of a config.
-    fn apply_plan(&mut self, plan: &Plan, wall: Wall) {
-        for delivery in self.deliveries.values_mut() {
-            // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
-            // must keep matching the store. Reset only the sink's config and the pending work.
-            delivery.sink = None;
-            delivery.is_elsewhere = false;
-            delivery.queue.clear();
-            delivery.evaluation = None;
-        }
-
-        for name in &plan.elsewhere {
-            self.deliveries
-                .entry(Arc::clone(name))
-                .or_default()
-                .is_elsewhere = true;
-        }
-        for sink in &plan.sinks {
-            let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
-            delivery.sink = Some(Arc::new(sink.clone()));
-            // A changed config may have repaired the sink, so its failed alerts are retried at once.
-            if plan.is_new {
-                delivery.retries = Retries::default();
-                delivery.requested_pause = None;
-            }
-        }
-
-        let windows = plan.windows.iter().cloned().map(Arc::new).collect();
-        Arc::make_mut(&mut self.quiet).windows = windows;
-        self.order_senders(wall);
-    }
-
-    /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
-    fn avoid(&mut self, servers: Avoided) {
-        let before = std::mem::replace(&mut self.avoided, servers);
-        for delivery in self.deliveries.values_mut() {
-            let is_reachable_again = delivery.sink.as_ref().is_some_and(|sink| {
-                before.error(sink).is_some() && self.avoided.error(sink).is_none()
-            });
-            if is_reachable_again {
-                delivery.retries = Retries::default();
-            }
-        }
-    }
-
-    /// Decides for each sink which nodes can send to it, and in which order they take over.
-    fn order_senders(&mut self, wall: Wall) {
-        // Take the map out, so that the loop can borrow `self`.
-        let mut deliveries = std::mem::take(&mut self.deliveries);
-        for (name, delivery) in &mut deliveries {
-            delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
-            // This node lacks what the sink needs, whatever it has last announced.
-            if delivery.is_elsewhere {
-                delivery.senders.retain(|node| *node != self.me);
-            }
-
-            let has_no_sender = delivery.is_elsewhere && delivery.senders.is_empty();
-            if has_no_sender {
-                let why = "no live node has the secrets or files that this sink needs";
-                delivery
-                    .unserved
-                    .get_or_insert_with(|| Failure::of_sink(wall, wall, why));
-            } else {
-                delivery.unserved = None;
-            }
-        }
-        self.deliveries = deliveries;
-    }
-
-    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of `key`.
-    fn rank_nodes(&self, key: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
-        let Some(members) = &self.members else {
-            return vec![Arc::clone(&self.me)];
-        };
-        let able = members.iter().filter(|(_, able)| is_able(able));
-        let able: Vec<Member> = able.map(|(member, _)| member.clone()).collect();
-        sender::order(key, &able)
-    }
-
-    /// For each sink, its preferred sender and the next two, which are in different zones if possible.
-    pub(crate) fn senders(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.deliveries
-            .values()
-            .flat_map(|delivery| delivery.senders.iter().take(3))
-    }
-
-    /// The names of all sinks in the config.
-    pub(crate) fn sinks(&self) -> impl Iterator<Item = &str> {
-        let known = self
-            .deliveries
-            .iter()
-            .filter(|(_, delivery)| delivery.sink.is_some());
-        known.map(|(name, _)| &**name)
-    }
-
-    /// Applies the current state of a target or node; see [`Input::Subject`].
-    fn apply_subject(
-        &mut self,
-        now: Time,
-        wall: Wall,
-        id: Arc<str>,
-        subject: Option<Arc<Subject>>,
-    ) {
-        let before = self.subjects.get(&id).cloned();
-        let subject = match (subject, &before) {
-            // A recovered target keeps the time and the address of its failure (`onset`), because
-            // related outages may join its group until its recovery is sent.
-            (Some(mut subject), Some(before)) if subject.state == State::Up => {
-                Arc::make_mut(&mut subject).onset = before.onset;
-                Some(subject)
-            }
-            (Some(subject), _) => Some(subject),
-            // A removed target is kept without incidents, so that its recovery can be described.
-            (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
-            (None, None) => None,
-        };
-
-        self.invalidate_alerts(&id, subject.as_deref());
-        self.track_stability(now, &id, before.as_deref(), subject.as_deref());
-        if before != subject {
-            self.silences.forget(&id);
-        }
-
-        // A subject without incidents is still needed to describe the recovery of a delivery record.
-        let has_record = self
-            .deliveries
-            .values()
-            .any(|delivery| delivery.records.contains_key(&id));
-        if let Some(subject) = subject
-            && (has_record || !subject.incidents.is_empty())
-        {
-            self.subjects.insert(id, subject);
-        } else {
-            self.subjects.remove(&id);
-            self.silences.forget(&id);
-        }
-    }
-
-    /// Holds back the queued alerts about a subject that has changed. Also ends the wait in
-    /// [`Delivery::awaited_incidents`] once the subject has an incident for each delivery record.
-    fn invalidate_alerts(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
-        let has_incident = |record: &DeliveryRecord| {
-            subject.is_some_and(|subject| subject.incident(record.kind).is_some())
-        };
-        for delivery in self.deliveries.values_mut() {
-            if delivery.sink.is_none() {
-                continue;
-            }
-            delivery.invalidate(id);
-            if delivery.records(id).iter().all(has_incident) {
-                delivery.awaited_incidents.remove(id);
-            }
-        }
-    }
-
-    /// Restarts the time that a flapping target needs to count as stable, whenever its state changes.
-    fn track_stability(
-        &mut self,
-        now: Time,
-        id: &Arc<str>,
-        before: Option<&Subject>,
-        subject: Option<&Subject>,
-    ) {
-        let Some(subject) = subject.filter(|subject| self.is_flapping(id, subject)) else {
-            self.stable_at.remove(id);
-            return;
-        };
-
-        let has_changed_state = before.is_none_or(|before| before.since != subject.since);
-        if has_changed_state {
-            self.stable_at.insert(Arc::clone(id), now + FLAPS_FOR);
-        }
-    }
-
-    /// Whether an active target is flapping, according to its own incidents or to a delivery record.
-    fn is_flapping(&self, id: &str, subject: &Subject) -> bool {
-        if subject.is_gone || subject.state == State::Paused {
-            return false;
-        }
-
-        let mut records = self
-            .deliveries
-            .values()
-            .filter(|delivery| delivery.sink.is_some())
-            .flat_map(|delivery| delivery.records(id));
-        subject.incident(Kind::Flapping).is_some()
-            || records.any(|record| record.kind == Kind::Flapping)
-    }
-
-    /// Applies the current values of a store key; see [`Input::Stored`].
-    fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
-        let newest = entries.last();
-        match key {
-            Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
-            Key::OpenGroup(sink, group) => {
-                let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
-                match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
-                    Some(alert) => left_open.insert(group, alert),
-                    None => left_open.remove(&group),
-                };
-            }
-            Key::Failure(sink, node) => {
-                let failure = newest.and_then(|bytes| Failure::decode(bytes).ok());
-                let delivery = self.deliveries.entry(sink).or_default();
-                delivery.failures.set(&node, failure, now);
-            }
-            Key::Silence(id) => self.apply_silence(now, id, entries),
-            // Other components apply these keys.
-            Key::Warnings(_)
-            | Key::Heartbeat(_)
-            | Key::Container(_)
-            | Key::Isolation(_)
-            | Key::Dropped(_)
-            | Key::Able(_)
-            | Key::Faults(_)
-            | Key::Gaps(_) => {}
-        }
-    }
-
-    /// Replaces a sink's delivery records about the target or node `id` with the stored ones.
-    fn apply_records(
-        &mut self,
-        now: Time,
-        wall: Wall,
-        sink: Arc<str>,
-        id: Arc<str>,
-        entries: &[Vec<u8>],
-    ) {
-        let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
-        let delivery = self.deliveries.entry(sink).or_default();
-        delivery.invalidate(&id);
-        if records.is_empty() {
-            delivery.awaited_incidents.remove(&id);
-            delivery.records.remove(&id);
-            return;
-        }
-
-        // A peer's record may arrive before the incident that it describes, which looks as if the incident
-        // had ended. Delay the recovery, so that the incident can arrive.
-        let subject = self.subjects.get(&id);
-        let lacks_incident = |record: &DeliveryRecord| {
-            subject.is_none_or(|subject| subject.incident(record.kind).is_none())
-        };
-        let is_new = |record: &DeliveryRecord| {
-            delivery
-                .records(&id)
-                .iter()
-                .all(|old| old.kind != record.kind || old.began != record.began)
-        };
-        let early_record = records
-            .iter()
-            .find(|record| lacks_incident(record) && is_new(record));
-        if let Some(record) = early_record {
-            // The incident may be as late as a lossy link makes it, counted from when the alert was sent.
-            let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
-            let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
-            delivery
-                .awaited_incidents
-                .insert(Arc::clone(&id), now + wait);
-        }
-
-        delivery.records.insert(id, records);
-    }
-
-    /// Adds, replaces or removes a silence. Of concurrent values, the one that was updated last wins.
-    fn apply_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
-        let latest = entries
-            .iter()
-            .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
-            .max_by_key(|silence| (silence.updated, silence.until));
-        let silences = &mut Arc::make_mut(&mut self.quiet).silences;
-        if let Some(silence) = latest {
-            self.silences_received.insert(Arc::clone(&id), now);
-            silences.insert(id, Arc::new(silence));
-        } else {
-            self.silences_received.remove(&id);
-            silences.remove(&id);
-        }
-
-        // Discard the queued alerts, because the changed silence may suppress some of them.
-        for delivery in self.deliveries.values_mut() {
-            delivery.queue.clear();
-            if let Some(due) = &mut delivery.evaluation {
-                due.have_silences_changed = true;
-            }
-        }
-        self.dispatch_at(now + SLICE_EVERY);
     }
 
     /// Finds the alerts that are due and sends them. Does nothing before the time that `deadline` returns.
@@ -913,20 +377,6 @@ impl Alerts {
         let millis = u64::try_from(at.0.saturating_sub(wall.0)).unwrap_or(0);
         // Wake after at most 15 s, because the wall clock may be corrected during a long wait.
         self.evaluate_at(now + Duration::from_millis(millis.clamp(10, 15_000)));
-    }
-
-    /// Records that a write is durable. If a message has waited only for that write, it can be sent.
-    fn confirm_write(&mut self, now: Time, write: u64) {
-        let attempts = self
-            .deliveries
-            .values_mut()
-            .flat_map(|delivery| &mut delivery.attempts);
-        for attempt in attempts {
-            let was_awaited = attempt.unconfirmed_writes.remove(&write);
-            if was_awaited && attempt.unconfirmed_writes.is_empty() {
-                return self.dispatch_at(now);
-            }
-        }
     }
 }
 

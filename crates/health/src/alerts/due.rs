@@ -3,6 +3,9 @@
 //! Start reading at [`Evaluation::compare`]. The choice of sender and the batching are outside this
 //! module.
 
+mod dependents;
+mod recoveries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,13 +13,13 @@ use base::{Duration, Time, Wall};
 use model::{Reason, State};
 
 use super::cursor::{Cursor, following};
-use super::delivery::{Alert, Delivery, add_member};
+use super::delivery::{Alert, Delivery};
 use super::groups::Groups;
-use super::record::{DeliveryRecord, Ring};
+use super::record::DeliveryRecord;
 use super::silences::{Query, Silences, Suppression};
 use super::{
-    Act, AlertReason, CERTAIN, FLAPS, FLAPS_FOR, Flapping, Graph, Incident, Kind, PENDING, STEPS,
-    Sink, Subject, after, is_node,
+    Act, AlertReason, CERTAIN, FLAPS, Flapping, Incident, Kind, PENDING, STEPS, Sink, Subject,
+    after,
 };
 use crate::defect::Defect;
 use crate::timing::{CLOCK_AHEAD, CLOCK_TOLERANCE, DEPENDENCY_WAIT, RESTORED_AFTER};
@@ -81,22 +84,6 @@ impl Due {
                 .and_then(|hours| hours.last_end(delivery.failures.since(None)?, wall)),
             ..Self::default()
         }
-    }
-}
-
-/// A target or node that has an outage.
-struct Outage<'a> {
-    id: &'a Arc<str>,
-    subject: &'a Subject,
-    incident: &'a Incident,
-}
-
-impl Outage<'_> {
-    fn is_delivered(&self, delivery: &Delivery) -> bool {
-        delivery
-            .records(self.id)
-            .iter()
-            .any(|record| record.is_delivered && record.is_about(self.subject, self.incident))
     }
 }
 
@@ -522,230 +509,6 @@ impl Evaluation<'_> {
             self.match_silences(id, subject, Query::past_outage(**at)) == Suppression::Clear
         });
         unsilenced.count() >= FLAPS
-    }
-
-    /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
-    fn suppress_dependents(&mut self, delivery: &mut Delivery) {
-        delivery.suppressed_dependents.clear();
-        if !self.due.has_dependents {
-            return;
-        }
-
-        let outages: Vec<Outage<'_>> = self
-            .subjects
-            .iter()
-            .filter_map(|(id, subject)| {
-                let incident = subject.incident(Kind::Outage)?;
-                Some(Outage {
-                    id,
-                    subject,
-                    incident,
-                })
-            })
-            .collect();
-
-        // An alert that keeps failing may never arrive, so it suppresses nothing.
-        let being_sent: BTreeSet<&Arc<str>> = self
-            .due
-            .alerts
-            .iter()
-            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
-            .map(|alert| &alert.id)
-            .collect();
-        let counts_as_notified = |outage: &Outage<'_>| {
-            // The result of a dependency's check decides whether its dependents need an alert.
-            outage.subject.awaits_check
-                || being_sent.contains(outage.id)
-                || self.due.imminent.contains(outage.id)
-                || outage.is_delivered(delivery)
-                || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
-        };
-        delivery.suppressed_dependents =
-            self.outages_with_notified_cause(&outages, counts_as_notified);
-
-        self.due.alerts.retain(|alert| {
-            let is_suppressed = alert.record.kind == Kind::Outage
-                && delivery.suppressed_dependents.contains(&alert.id);
-            !is_suppressed
-        });
-    }
-
-    /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
-    fn outages_with_notified_cause(
-        &self,
-        outages: &[Outage<'_>],
-        is_notified: impl Fn(&Outage<'_>) -> bool,
-    ) -> BTreeSet<Arc<str>> {
-        // The nodes of the graph are indices into `outages`, and a node's parents are its dependencies.
-        let dependencies = outages
-            .iter()
-            .map(|outage| (&**outage.id, &*outage.subject.depends_on));
-        let mut graph = Graph::new(dependencies);
-        // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
-        // alerts of dependents that no node can check either.
-        let is_unchecked = |node: usize| outages[node].subject.is_unchecked;
-        graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
-
-        // For each outage, whether the sink knows of that outage or of a dependency's outage.
-        let mut is_known = vec![false; outages.len()];
-        let mut dependents = BTreeSet::new();
-
-        // The components list each dependency before its dependents.
-        for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for all members
-            // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
-            let mut parents = members.iter().flat_map(|node| graph.parents(*node));
-            let has_known_cause = parents.any(|parent| is_known[*parent])
-                || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
-            let are_members_known =
-                has_known_cause || members.iter().any(|node| is_notified(&outages[*node]));
-
-            for node in members {
-                is_known[node] = are_members_known;
-                if has_known_cause {
-                    dependents.insert(Arc::clone(outages[node].id));
-                }
-            }
-        }
-        dependents
-    }
-
-    /// Visits the delivery records of the next `slice` targets and nodes. A record whose incident has ended
-    /// needs a recovery, and any other may need a repeat. Returns whether all have now been visited.
-    fn find_recoveries_and_repeats(&mut self, delivery: &mut Delivery, slice: usize) -> bool {
-        let mut remaining = following(&delivery.records, self.due.last_record.as_deref());
-        let mut subjects = Cursor::new(self.subjects);
-        let mut last = None;
-        for (id, records) in remaining.by_ref().take(slice) {
-            let subject = subjects.get(id).map(Arc::as_ref);
-            last = Some(id);
-            for record in records {
-                if let Some(subject) = subject
-                    && record.kind == Kind::Outage
-                {
-                    self.add_to_group(id, record, subject, &delivery.rechecks);
-                }
-                // Every group that has a record gets an entry, even if all of its incidents have ended.
-                let open_kind = delivery.open_kinds.entry(record.group).or_default();
-
-                // A peer's record may have arrived before its incident, which is then still awaited.
-                let is_open = delivery.awaited_incidents.contains_key(id)
-                    || self.is_still_open(id, subject, record);
-                if !is_open {
-                    self.push_recovery(id, record);
-                    continue;
-                }
-
-                // Incidents that were first sent together form a group. An ongoing incident keeps its group
-                // open only if its alert was delivered (`times > 0`). A successful retry reopens the group.
-                if record.times > 0 {
-                    *open_kind = Some(open_kind.map_or(record.kind, |kind| kind.min(record.kind)));
-                    add_member(&mut delivery.members, id, record);
-                }
-
-                // Some sinks need each open incident once in every round of repeats.
-                let needs_repeats = self.sink.repeat.is_some() && record.is_delivered;
-                if needs_repeats && !delivery.repeated.contains(&(Arc::clone(id), record.kind)) {
-                    self.push(id, Act::Repeats, record.clone());
-                }
-            }
-        }
-
-        self.due.last_record = last.cloned();
-        remaining.next().is_none()
-    }
-
-    /// Adds the recovery of `record` to the alerts that are due.
-    fn push_recovery(&mut self, id: &Arc<str>, record: &DeliveryRecord) {
-        let mut record = record.clone();
-        // Unless `is_ending` is set, `reached` lists the recipients of the alert, which need the recovery too.
-        if !record.is_ending {
-            record.reached.clear();
-        }
-        self.push(id, Act::Ends, record);
-    }
-
-    /// Adds the record of an outage to its group. If the outage has shared the group's ring and
-    /// that sharing has ended, the record first gets the time at which its target is checked again.
-    /// `rechecks` has those times by group.
-    fn add_to_group(
-        &mut self,
-        id: &Arc<str>,
-        record: &DeliveryRecord,
-        subject: &Subject,
-        rechecks: &BTreeMap<u64, Wall>,
-    ) {
-        let (Ring::Shared, Some(at)) = (record.ring, rechecks.get(&record.group)) else {
-            self.due.groups.add(record, subject);
-            return;
-        };
-
-        let record = DeliveryRecord {
-            ring: Ring::Recheck(*at),
-            ..record.clone()
-        };
-        self.due.groups.add(&record, subject);
-        self.due.rechecks.push((Arc::clone(id), record));
-    }
-
-    /// Whether the incident of a record is still open.
-    fn is_still_open(
-        &mut self,
-        id: &Arc<str>,
-        subject: Option<&Subject>,
-        record: &DeliveryRecord,
-    ) -> bool {
-        let Some(subject) = subject else {
-            // This process may have just started and not know the node or target yet. Keep the incident open
-            // if `id` is a node, or if a pending config revision may define the target.
-            return is_node(id) || self.awaits_targets;
-        };
-        let has_incident = subject
-            .incidents
-            .iter()
-            .any(|incident| record.is_about(subject, incident));
-        if has_incident {
-            return true;
-        }
-
-        match record.kind {
-            // A flapping incident lasts while the target is down or has not been stable long enough.
-            Kind::Flapping => {
-                subject.incident(Kind::Outage).is_some() || self.stable_at.contains_key(id)
-            }
-            Kind::Outage => self.awaits_stability(id, subject, record),
-            Kind::Certificate
-            | Kind::Domain
-            | Kind::Condition(_)
-            | Kind::LongPause
-            | Kind::Fault(_) => false,
-        }
-    }
-
-    /// Whether the alert about an earlier outage stays open, because its target is flapping.
-    fn awaits_stability(
-        &mut self,
-        id: &Arc<str>,
-        subject: &Subject,
-        record: &DeliveryRecord,
-    ) -> bool {
-        let is_part_of_flapping = subject
-            .flapping
-            .is_some_and(|flapping| record.began >= flapping.floor);
-        let is_confirmed = record.level >= CERTAIN;
-        if !is_confirmed || !is_part_of_flapping {
-            return false;
-        }
-        // A lasting outage or a gap has its own alert, but a recovery of the earlier one would be false.
-        if subject.state != State::Up {
-            return true;
-        }
-
-        let Some(flapping) = self.unsilenced_flapping(id, subject) else {
-            return false;
-        };
-        let is_stable = self.has_lasted(flapping.changed_at, FLAPS_FOR);
-        !is_stable
     }
 }
 

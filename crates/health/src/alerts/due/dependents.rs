@@ -1,0 +1,113 @@
+//! Suppresses the outage alerts of targets whose dependency is down, so that a sink is notified only of the cause.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Evaluation;
+use crate::alerts::delivery::Delivery;
+use crate::alerts::{Graph, Incident, Kind, Subject};
+use crate::defect::Defect;
+
+/// A target or node that has an outage.
+struct Outage<'a> {
+    id: &'a Arc<str>,
+    subject: &'a Subject,
+    incident: &'a Incident,
+}
+
+impl Outage<'_> {
+    fn is_delivered(&self, delivery: &Delivery) -> bool {
+        delivery
+            .records(self.id)
+            .iter()
+            .any(|record| record.is_delivered && record.is_about(self.subject, self.incident))
+    }
+}
+
+impl Evaluation<'_> {
+    /// Drops a target's outage alert if the sink was or is being notified of a dependency's outage.
+    pub(super) fn suppress_dependents(&mut self, delivery: &mut Delivery) {
+        delivery.suppressed_dependents.clear();
+        if !self.due.has_dependents {
+            return;
+        }
+
+        let outages: Vec<Outage<'_>> = self
+            .subjects
+            .iter()
+            .filter_map(|(id, subject)| {
+                let incident = subject.incident(Kind::Outage)?;
+                Some(Outage {
+                    id,
+                    subject,
+                    incident,
+                })
+            })
+            .collect();
+
+        // An alert that keeps failing may never arrive, so it suppresses nothing.
+        let being_sent: BTreeSet<&Arc<str>> = self
+            .due
+            .alerts
+            .iter()
+            .filter(|alert| alert.record.kind == Kind::Outage && !delivery.retries.is_stuck(alert))
+            .map(|alert| &alert.id)
+            .collect();
+        let counts_as_notified = |outage: &Outage<'_>| {
+            // The result of a dependency's check decides whether its dependents need an alert.
+            outage.subject.awaits_check
+                || being_sent.contains(outage.id)
+                || self.due.imminent.contains(outage.id)
+                || outage.is_delivered(delivery)
+                || Defect::UnnotifiedCauseSuppresses.is_in(self.defect)
+        };
+        delivery.suppressed_dependents =
+            self.outages_with_notified_cause(&outages, counts_as_notified);
+
+        self.due.alerts.retain(|alert| {
+            let is_suppressed = alert.record.kind == Kind::Outage
+                && delivery.suppressed_dependents.contains(&alert.id);
+            !is_suppressed
+        });
+    }
+
+    /// The ids of the `outages` that depend on a notified outage, directly or through other outages.
+    fn outages_with_notified_cause(
+        &self,
+        outages: &[Outage<'_>],
+        is_notified: impl Fn(&Outage<'_>) -> bool,
+    ) -> BTreeSet<Arc<str>> {
+        // The nodes of the graph are indices into `outages`, and a node's parents are its dependencies.
+        let dependencies = outages
+            .iter()
+            .map(|outage| (&**outage.id, &*outage.subject.depends_on));
+        let mut graph = Graph::new(dependencies);
+        // A dependency that no node can check may be healthy. Such a dependency therefore suppresses only the
+        // alerts of dependents that no node can check either.
+        let is_unchecked = |node: usize| outages[node].subject.is_unchecked;
+        graph.retain(|node, parent| is_unchecked(node) || !is_unchecked(parent));
+
+        // For each outage, whether the sink knows of that outage or of a dependency's outage.
+        let mut is_known = vec![false; outages.len()];
+        let mut dependents = BTreeSet::new();
+
+        // The components list each dependency before its dependents.
+        for members in graph.components() {
+            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for all members
+            // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
+            let mut parents = members.iter().flat_map(|node| graph.parents(*node));
+            let has_known_cause = parents.any(|parent| is_known[*parent])
+                || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));
+            let are_members_known =
+                has_known_cause || members.iter().any(|node| is_notified(&outages[*node]));
+
+            for node in members {
+                is_known[node] = are_members_known;
+                if has_known_cause {
+                    dependents.insert(Arc::clone(outages[node].id));
+                }
+            }
+        }
+        dependents
+    }
+}

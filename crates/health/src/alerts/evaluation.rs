@@ -1,0 +1,442 @@
+//! Runs the evaluation of one sink: decides whether this node is its sender, searches for the due alerts slice
+//! by slice, and drops those that must not be sent.
+//!
+//! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `batching.rs` queues its result.
+
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+
+use super::delivery::{Alert, Delivery};
+use super::due::{Due, Evaluation};
+use super::record::NO_GROUP;
+use super::retry::Retries;
+use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
+use super::silences::{Query, Suppression};
+use super::{Act, Alerts, DeliveryRecord, Hours, SLICE_EVERY, Sink, after, node_of_fault};
+use crate::defect::Defect;
+use crate::timing::{BACKLOG, LOSSY_MAX, POLL_EVERY, SETTLE};
+
+impl Alerts {
+    /// Discards a sink's queue and, if this node is the sink's sender, begins a new search for its
+    /// due alerts.
+    pub(super) fn begin_evaluation(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+    ) {
+        delivery.queue.clear();
+        delivery.outdated.clear();
+        delivery
+            .silenced_by
+            .retain(|id, _| self.subjects.contains_key(id));
+        self.expire_awaited(sink, delivery, now);
+        self.track_backlog(sink, delivery, now, wall);
+
+        if !self.is_complete || now < self.catch_up_until {
+            // This node may not know all incidents yet. Try again later, because a missing incident would be
+            // mistaken for a recovery.
+            self.evaluate_at(self.catch_up_until.max(now + POLL_EVERY));
+            return;
+        }
+
+        // The stored failures decide which node sends, so update them first.
+        self.expire_oldest_failure(sink, delivery, now);
+        self.exclude_older_releases(sink, delivery, now, wall);
+        self.defer_to_peers(sink, delivery, now, wall);
+        if !self.is_sender(delivery) {
+            reset_sender_state(delivery, now);
+            return;
+        }
+
+        self.schedule_repeats(sink, delivery, now);
+        // The sink's hours may begin or end at the next full minute.
+        if sink.hours.is_some() && !self.subjects.is_empty() {
+            self.evaluate_at_wall(now, wall, Hours::next_minute(wall));
+        }
+
+        delivery.open_kinds.clear();
+        delivery.members.clear();
+        delivery.evaluation = Some(Due::new(sink, delivery, wall));
+    }
+
+    /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those records are
+    /// sent. Such a wait begins when a peer's delivery record arrives before its incident.
+    fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        // Nothing expires while this node's link is lossy, because the incident may be in transit.
+        if !self.avoided.is_lossy(sink) {
+            delivery.awaited_incidents.retain(|id, until| {
+                let records = delivery.records.get(id).map_or(&[][..], Vec::as_slice);
+                now < *until + self.extra_wait_for_lossy_peer(id, records)
+            });
+        }
+
+        if let Some(until) = delivery.awaited_incidents.values().min() {
+            self.evaluate_at((*until).max(now + POLL_EVERY * 4));
+        }
+    }
+
+    /// How much longer to wait before the recovery of `id` is sent, because a peer's writes arrive late.
+    fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
+        if !self.has_lossy_peer {
+            return Duration::ZERO;
+        }
+
+        // No check on this node would find a peer's fault, so only that peer can report it.
+        let is_unknown_fault = node_of_fault(id).is_some() && !self.subjects.contains_key(id);
+        // If the peer's attempt has failed, the deletion of its record may still be on its way.
+        let is_never_delivered = records.iter().all(|record| record.times == 0);
+        if is_unknown_fault || is_never_delivered {
+            LOSSY_MAX
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Suspends the calls to dead man's switches when a sink works again after a long failure.
+    /// Those calls tell an external monitor that alerting works, which is not true until the alerts
+    /// that have piled up are sent.
+    fn track_backlog(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
+        // A failure of this node's link suspends the calls to this sink only.
+        if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
+            delivery.avoided_since.get_or_insert(now);
+        } else if let Some(since) = delivery.avoided_since.take()
+            && now.since(since) >= SETTLE
+        {
+            delivery.backlog_until = now + BACKLOG;
+        }
+
+        // A failure of all nodes to reach the sink suspends the calls to every sink.
+        let failure = delivery.failures.get(FAILING);
+        let has_just_recovered = delivery.has_backlog && failure.is_none();
+        if has_just_recovered {
+            self.backlog_until = now + BACKLOG;
+        }
+        delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
+
+        // Search again when a suspension ends, so that its end is published.
+        if self.backlog_until > now {
+            self.evaluate_at(self.backlog_until);
+        }
+        if delivery.backlog_until > now {
+            self.evaluate_at(delivery.backlog_until);
+        }
+    }
+
+    /// Deletes the oldest stored failure if it has expired, so that its node may become the sender again.
+    fn expire_oldest_failure(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        if let Some((at, node)) = delivery.failures.next_expiry() {
+            self.evaluate_at(at);
+            if at <= now {
+                self.clear_failure(sink, delivery, now, node);
+            }
+        }
+    }
+
+    /// Begins the next periodic resend of all open incidents, if the sink needs those and one is due.
+    fn schedule_repeats(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        let Some(every) = sink.repeat else {
+            return;
+        };
+        if now >= delivery.repeat_at {
+            delivery.repeat_at = now + every;
+            delivery.repeated.clear();
+        }
+        self.evaluate_at(delivery.repeat_at);
+    }
+
+    /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
+    pub(super) fn continue_evaluation(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+        is_any_failing: &dyn Fn() -> bool,
+    ) {
+        let Some(mut due) = delivery.evaluation.take() else {
+            return;
+        };
+
+        let evaluation = Evaluation {
+            sink,
+            subjects: &self.subjects,
+            stable_at: &self.stable_at,
+            silences: &mut self.silences,
+            wall,
+            awaits_targets: self.awaits_targets,
+            defect: self.defect,
+            due: &mut due,
+        };
+        let is_finished = evaluation.compare(delivery, self.slice);
+
+        // Store the records that this slice has given the time of their recheck.
+        for (id, record) in due.rechecks.drain(..) {
+            delivery.outdated.insert(Arc::clone(&id));
+            delivery.put_record(&id, record);
+            self.write_records(sink, delivery, &id);
+        }
+
+        if is_finished {
+            self.finish_evaluation(sink, delivery, due, now, wall, is_any_failing);
+        } else {
+            delivery.evaluation = Some(due);
+            self.next_slice = Some(now + SLICE_EVERY);
+        }
+    }
+
+    /// Turns the result of a finished search into the sink's queue.
+    fn finish_evaluation(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        mut due: Due,
+        now: Time,
+        wall: Wall,
+        is_any_failing: &dyn Fn() -> bool,
+    ) {
+        delivery.count_recoveries(&due.alerts);
+        self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
+        if let Some(next) = due.next {
+            self.evaluate_at_wall(now, wall, next);
+        }
+
+        restore_groups_of_retries(delivery, &mut due.alerts);
+
+        // Add the alerts that are about whole groups.
+        due.alerts.extend(closing_recoveries(delivery));
+        due.alerts
+            .extend(self.due_acknowledgements(sink, delivery, now, wall));
+        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
+
+        self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
+        self.forget_obsolete_failures(sink, delivery, &due, now);
+
+        // Hold back the alerts that wait for more changes of their group, and the warnings that wait for others.
+        let groups = std::mem::take(&mut due.groups);
+        if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
+            self.evaluate_at_wall(now, wall, next);
+        }
+        self.collect_warnings(sink, delivery, &mut due.alerts, now);
+
+        // If the sharing of a ring has ended, another evaluation must store the times of its rechecks.
+        self.is_dirty |= !delivery.rechecks.is_empty();
+
+        self.enqueue(sink, delivery, due, now, wall, is_any_failing);
+    }
+
+    /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
+    fn drop_unreliable_alerts(
+        &mut self,
+        sink: &Sink,
+        delivery: &Delivery,
+        due: &mut Due,
+        now: Time,
+        wall: Wall,
+    ) {
+        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
+        due.alerts
+            .retain(|alert| !delivery.outdated.contains(&alert.id));
+
+        if due.have_silences_changed {
+            self.refresh_silences(now, wall);
+            self.drop_silenced_alerts(due);
+        }
+
+        // While its link is lossy, this node does not report the gaps that its own lost uplink has caused.
+        if self.avoided.is_lossy(sink) {
+            let is_own_gap =
+                |alert: &Alert| alert.act == Act::Begins && self.lacks_uplink(&alert.id);
+            due.alerts.retain(|alert| !is_own_gap(alert));
+        }
+    }
+
+    /// Drops the alerts about open incidents that a changed silence suppresses, or may suppress.
+    fn drop_silenced_alerts(&mut self, due: &mut Due) {
+        due.alerts.retain(|alert| {
+            if alert.act != Act::Begins {
+                return true;
+            }
+            let Some(subject) = self.subjects.get(&alert.id) else {
+                return true;
+            };
+
+            let suppression =
+                self.silences
+                    .suppression(&alert.id, subject, Query::now(alert.record.kind));
+            due.is_incomplete |= suppression == Suppression::Unknown;
+            suppression == Suppression::Clear
+        });
+    }
+
+    /// Forgets the retries of alerts that are no longer due, and the sink's failures if nothing is left to send.
+    fn forget_obsolete_failures(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        due: &Due,
+        now: Time,
+    ) {
+        let knows_all_alerts = !due.is_incomplete && delivery.outdated.is_empty();
+        if !knows_all_alerts {
+            return;
+        }
+
+        delivery.retries.retain(&due.alerts);
+        let has_nothing_to_send =
+            due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending;
+        if has_nothing_to_send {
+            self.clear_failures(sink, delivery, now);
+        }
+    }
+
+    /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
+    /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
+    fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
+        let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
+        let has_peers = delivery.senders.len() > 1;
+        if is_idle && has_peers && self.avoided.is_lossy(sink) {
+            let at = delivery.failures.timestamp(wall);
+            let since = delivery.failing_since().unwrap_or(wall);
+            let failure = Failure::of_node(at, since, "the connection loses packets");
+            self.set_failure(sink, delivery, now, Arc::clone(&self.me), failure);
+        }
+    }
+
+    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
+    /// them. Those releases do not know gaps or targets that are restricted to zones (`from`), and would send
+    /// false recoveries for both. Only the first up-to-date node in `delivery.senders` stores the failures.
+    fn exclude_older_releases(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        now: Time,
+        wall: Wall,
+    ) {
+        let older: Vec<Arc<str>> = self
+            .members
+            .iter()
+            .flatten()
+            .filter(|(member, able)| {
+                !able.supports_gaps || (self.needs_zones && !member.supports_zones)
+            })
+            .map(|(member, _)| Arc::clone(&member.name))
+            .collect();
+        let first_up_to_date = delivery.senders.iter().find(|node| !older.contains(node));
+        if first_up_to_date != Some(&self.me) {
+            return;
+        }
+
+        for node in older {
+            if delivery.failures.get(&node).is_none() {
+                let since = delivery.failing_since().unwrap_or(wall);
+                let why =
+                    format!("node '{node}' runs a release that would omit alerts; upgrade it");
+                self.set_failure(
+                    sink,
+                    delivery,
+                    now,
+                    node,
+                    Failure::of_node(wall, since, &why),
+                );
+            }
+        }
+    }
+
+    /// Whether this node is the one that currently sends to the sink.
+    pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
+        match Defect::of(self.defect) {
+            Some(Defect::AllNodesSend) => true,
+            Some(Defect::NoSenderTakesOver) => delivery.senders.first() == Some(&self.me),
+            _ => delivery.sender() == Some(&self.me),
+        }
+    }
+
+    /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
+    fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
+        delivery.retries = Retries::default();
+        if let Some(pause) = &mut delivery.requested_pause {
+            // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
+            pause.failure.is_partial = true;
+        }
+
+        // Delete this node's failure, and the marks that are stored under placeholder names.
+        for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
+            // The failure that `defer_to_peers` has stored must stay while the link is lossy.
+            let is_partial = delivery
+                .failures
+                .get(&node)
+                .is_some_and(|failure| failure.is_partial);
+            let is_deferring = node == self.me && is_partial && self.avoided.is_lossy(sink);
+            if !is_deferring {
+                self.clear_failure(sink, delivery, now, node);
+            }
+        }
+    }
+
+    /// Drops the recoveries that the sink is not subscribed to or keeps rejecting, and deletes their records.
+    fn drop_needless_recoveries(
+        &mut self,
+        sink: &Sink,
+        delivery: &mut Delivery,
+        alerts: &mut Vec<Alert>,
+    ) {
+        alerts.retain(|alert| {
+            let is_needless =
+                alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
+            if is_needless {
+                delivery.remove_record(&alert.id, &alert.record);
+                self.close_group(sink, delivery, alert.record.group);
+                self.write_records(sink, delivery, &alert.id);
+            }
+            !is_needless
+        });
+    }
+
+    /// Whether a recovery is dropped instead of sent, because the sink does not want it or further
+    /// attempts are futile.
+    fn is_needless_recovery(&self, sink: &Sink, delivery: &Delivery, recovery: &Alert) -> bool {
+        let record = &recovery.record;
+        // An event, such as a crash, has no end worth a message. Only a receiver that tracks incidents needs
+        // one, in order to close the incident.
+        let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
+        let is_wanted = sink.subscriptions.up && (tracks_incidents || !record.kind.is_event());
+
+        !is_wanted
+            || delivery.retries.is_exhausted(sink, recovery)
+            || self.should_abandon_recovery(recovery)
+            || (!record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect))
+    }
+}
+
+/// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.
+fn reset_sender_state(delivery: &mut Delivery, now: Time) {
+    delivery.outages_waiting_since = None;
+    delivery.recoveries_waiting_since = None;
+    delivery.warnings_waiting_since.clear();
+    delivery.rechecks.clear();
+    delivery.repeat_at = now;
+    delivery.requested_pause = None;
+    delivery.suppressed_dependents.clear();
+}
+
+/// Gives each retried alert the group of its first attempt, whose failure has deleted the delivery record.
+fn restore_groups_of_retries(delivery: &Delivery, alerts: &mut [Alert]) {
+    for alert in alerts.iter_mut().filter(|alert| alert.is_first) {
+        alert.record.group = delivery
+            .retries
+            .get(alert)
+            .map_or(NO_GROUP, |retry| retry.group);
+    }
+}
+
+/// The recoveries that close the groups in [`Delivery::left_open`] that have no delivery records left.
+fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
+    delivery
+        .left_open
+        .iter()
+        .filter(|(group, _)| !delivery.open_kinds.contains_key(group))
+        .map(|(_, recovery)| recovery.clone())
+}

@@ -1,0 +1,351 @@
+//! Applies the inputs of the alerts state machine: the config, the members, the subjects and the stored records.
+//!
+//! An input only changes the state. The next turn finds the alerts that follow from it. Start reading at
+//! [`Alerts::handle`].
+
+use std::sync::Arc;
+
+use base::{Duration, Time, Wall};
+use model::State;
+use ownership::Member;
+
+use super::delivery::Alert;
+use super::retry::Retries;
+use super::{
+    Able, Alerts, DeliveryRecord, FLAPS_FOR, Failure, Input, Key, Kind, Plan, SLICE_EVERY, Silence,
+    Subject, sender,
+};
+use crate::timing::{CATCH_UP, LOSSY_DELAY, SPREAD, STARTUP};
+use crate::uplink::Avoided;
+
+impl Alerts {
+    /// Applies an input. Call [`Self::turn`] afterwards.
+    pub(crate) fn handle(&mut self, now: Time, wall: Wall, input: Input) {
+        self.is_dirty = true;
+        match input {
+            Input::Plan(plan) => self.apply_plan(&plan, wall),
+            Input::Members(members) => self.apply_members(now, wall, members),
+            Input::Subject(id, subject) => self.apply_subject(now, wall, id, subject),
+            Input::Complete => self.is_complete = true,
+            Input::Stored(key, entries) => self.apply_stored(now, wall, key, &entries),
+            Input::Safe(write) => self.confirm_write(now, write),
+            Input::Answered(id, answer) => self.answered(now, wall, id, &answer),
+            Input::Avoid(servers) => self.avoid(servers),
+            Input::Restored => self.mark_restored(),
+            Input::Stopping => {
+                self.is_stopping = true;
+                self.withdraw_unsent(wall);
+            }
+            Input::StoodStill => {
+                self.catch_up_until = now + CATCH_UP;
+                self.withdraw_unsent(wall);
+            }
+            Input::Reconnected => self.catch_up_after_reconnection(now),
+        }
+    }
+
+    /// Replaces the live members, and chooses each sink's senders among them.
+    fn apply_members(&mut self, now: Time, wall: Wall, members: Vec<(Member, Able)>) {
+        // A node that has just started does not know yet which alerts are due.
+        if self.members.is_none() {
+            self.backlog_until = now + STARTUP;
+        }
+        self.members = Some(members);
+        self.order_senders(wall);
+    }
+
+    /// Pauses sending until the writes of a returned peer can have arrived. A reconnection during or just
+    /// after a pause is ignored, so that a peer that keeps reconnecting cannot block all alerts.
+    fn catch_up_after_reconnection(&mut self, now: Time) {
+        if now >= self.catch_up_until + SPREAD / 2 {
+            self.catch_up_until = now + SPREAD;
+        }
+    }
+
+    /// Applies the sinks and maintenance windows of a config.
+    fn apply_plan(&mut self, plan: &Plan, wall: Wall) {
+        for delivery in self.deliveries.values_mut() {
+            // Keep the `Delivery` even if the new config no longer has its sink, because its delivery records
+            // must keep matching the store. Reset only the sink's config and the pending work.
+            delivery.sink = None;
+            delivery.is_elsewhere = false;
+            delivery.queue.clear();
+            delivery.evaluation = None;
+        }
+
+        for name in &plan.elsewhere {
+            self.deliveries
+                .entry(Arc::clone(name))
+                .or_default()
+                .is_elsewhere = true;
+        }
+        for sink in &plan.sinks {
+            let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
+            delivery.sink = Some(Arc::new(sink.clone()));
+            // A changed config may have repaired the sink, so its failed alerts are retried at once.
+            if plan.is_new {
+                delivery.retries = Retries::default();
+                delivery.requested_pause = None;
+            }
+        }
+
+        let windows = plan.windows.iter().cloned().map(Arc::new).collect();
+        Arc::make_mut(&mut self.quiet).windows = windows;
+        self.order_senders(wall);
+    }
+
+    /// Replaces the servers to avoid. A sink that has become reachable again is retried without back-off.
+    fn avoid(&mut self, servers: Avoided) {
+        let before = std::mem::replace(&mut self.avoided, servers);
+        for delivery in self.deliveries.values_mut() {
+            let is_reachable_again = delivery.sink.as_ref().is_some_and(|sink| {
+                before.error(sink).is_some() && self.avoided.error(sink).is_none()
+            });
+            if is_reachable_again {
+                delivery.retries = Retries::default();
+            }
+        }
+    }
+
+    /// Decides for each sink which nodes can send to it, and in which order they take over.
+    fn order_senders(&mut self, wall: Wall) {
+        // Take the map out, so that the loop can borrow `self`.
+        let mut deliveries = std::mem::take(&mut self.deliveries);
+        for (name, delivery) in &mut deliveries {
+            delivery.senders = self.rank_nodes(name, |able| able.has_sink(name));
+            // This node lacks what the sink needs, whatever it has last announced.
+            if delivery.is_elsewhere {
+                delivery.senders.retain(|node| *node != self.me);
+            }
+
+            let has_no_sender = delivery.is_elsewhere && delivery.senders.is_empty();
+            if has_no_sender {
+                let why = "no live node has the secrets or files that this sink needs";
+                delivery
+                    .unserved
+                    .get_or_insert_with(|| Failure::of_sink(wall, wall, why));
+            } else {
+                delivery.unserved = None;
+            }
+        }
+        self.deliveries = deliveries;
+    }
+
+    /// The live nodes that satisfy `is_able`, ordered by rendezvous hashing of `key`.
+    pub(super) fn rank_nodes(&self, key: &str, is_able: impl Fn(&Able) -> bool) -> Vec<Arc<str>> {
+        let Some(members) = &self.members else {
+            return vec![Arc::clone(&self.me)];
+        };
+        let able = members.iter().filter(|(_, able)| is_able(able));
+        let able: Vec<Member> = able.map(|(member, _)| member.clone()).collect();
+        sender::order(key, &able)
+    }
+
+    /// Applies the current state of a target or node; see [`Input::Subject`].
+    fn apply_subject(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        id: Arc<str>,
+        subject: Option<Arc<Subject>>,
+    ) {
+        let before = self.subjects.get(&id).cloned();
+        let subject = match (subject, &before) {
+            // A recovered target keeps the time and the address of its failure (`onset`), because
+            // related outages may join its group until its recovery is sent.
+            (Some(mut subject), Some(before)) if subject.state == State::Up => {
+                Arc::make_mut(&mut subject).onset = before.onset;
+                Some(subject)
+            }
+            (Some(subject), _) => Some(subject),
+            // A removed target is kept without incidents, so that its recovery can be described.
+            (None, Some(before)) => Some(Arc::new(Subject::clone(before).gone(wall))),
+            (None, None) => None,
+        };
+
+        self.invalidate_alerts(&id, subject.as_deref());
+        self.track_stability(now, &id, before.as_deref(), subject.as_deref());
+        if before != subject {
+            self.silences.forget(&id);
+        }
+
+        // A subject without incidents is still needed to describe the recovery of a delivery record.
+        let has_record = self
+            .deliveries
+            .values()
+            .any(|delivery| delivery.records.contains_key(&id));
+        if let Some(subject) = subject
+            && (has_record || !subject.incidents.is_empty())
+        {
+            self.subjects.insert(id, subject);
+        } else {
+            self.subjects.remove(&id);
+            self.silences.forget(&id);
+        }
+    }
+
+    /// Holds back the queued alerts about a subject that has changed. Also ends the wait in
+    /// `Delivery::awaited_incidents` once the subject has an incident for each delivery record.
+    fn invalidate_alerts(&mut self, id: &Arc<str>, subject: Option<&Subject>) {
+        let has_incident = |record: &DeliveryRecord| {
+            subject.is_some_and(|subject| subject.incident(record.kind).is_some())
+        };
+        for delivery in self.deliveries.values_mut() {
+            if delivery.sink.is_none() {
+                continue;
+            }
+            delivery.invalidate(id);
+            if delivery.records(id).iter().all(has_incident) {
+                delivery.awaited_incidents.remove(id);
+            }
+        }
+    }
+
+    /// Restarts the time that a flapping target needs to count as stable, whenever its state changes.
+    fn track_stability(
+        &mut self,
+        now: Time,
+        id: &Arc<str>,
+        before: Option<&Subject>,
+        subject: Option<&Subject>,
+    ) {
+        let Some(subject) = subject.filter(|subject| self.is_flapping(id, subject)) else {
+            self.stable_at.remove(id);
+            return;
+        };
+
+        let has_changed_state = before.is_none_or(|before| before.since != subject.since);
+        if has_changed_state {
+            self.stable_at.insert(Arc::clone(id), now + FLAPS_FOR);
+        }
+    }
+
+    /// Whether an active target is flapping, according to its own incidents or to a delivery record.
+    fn is_flapping(&self, id: &str, subject: &Subject) -> bool {
+        if subject.is_gone || subject.state == State::Paused {
+            return false;
+        }
+
+        let mut records = self
+            .deliveries
+            .values()
+            .filter(|delivery| delivery.sink.is_some())
+            .flat_map(|delivery| delivery.records(id));
+        subject.incident(Kind::Flapping).is_some()
+            || records.any(|record| record.kind == Kind::Flapping)
+    }
+
+    /// Applies the current values of a store key; see [`Input::Stored`].
+    pub(super) fn apply_stored(&mut self, now: Time, wall: Wall, key: Key, entries: &[Vec<u8>]) {
+        let newest = entries.last();
+        match key {
+            Key::Delivery(sink, id) => self.apply_records(now, wall, sink, id, entries),
+            Key::OpenGroup(sink, group) => {
+                let left_open = &mut self.deliveries.entry(sink).or_default().left_open;
+                match newest.and_then(|bytes| Alert::decode_recovery(bytes)) {
+                    Some(alert) => left_open.insert(group, alert),
+                    None => left_open.remove(&group),
+                };
+            }
+            Key::Failure(sink, node) => {
+                let failure = newest.and_then(|bytes| Failure::decode(bytes).ok());
+                let delivery = self.deliveries.entry(sink).or_default();
+                delivery.failures.set(&node, failure, now);
+            }
+            Key::Silence(id) => self.apply_silence(now, id, entries),
+            // Other components apply these keys.
+            Key::Warnings(_)
+            | Key::Heartbeat(_)
+            | Key::Container(_)
+            | Key::Isolation(_)
+            | Key::Dropped(_)
+            | Key::Able(_)
+            | Key::Faults(_)
+            | Key::Gaps(_) => {}
+        }
+    }
+
+    /// Replaces a sink's delivery records about the target or node `id` with the stored ones.
+    fn apply_records(
+        &mut self,
+        now: Time,
+        wall: Wall,
+        sink: Arc<str>,
+        id: Arc<str>,
+        entries: &[Vec<u8>],
+    ) {
+        let records = DeliveryRecord::decode_all(entries.iter().map(Vec::as_slice));
+        let delivery = self.deliveries.entry(sink).or_default();
+        delivery.invalidate(&id);
+        if records.is_empty() {
+            delivery.awaited_incidents.remove(&id);
+            delivery.records.remove(&id);
+            return;
+        }
+
+        // A peer's record may arrive before the incident that it describes, which looks as if the incident
+        // had ended. Delay the recovery, so that the incident can arrive.
+        let subject = self.subjects.get(&id);
+        let lacks_incident = |record: &DeliveryRecord| {
+            subject.is_none_or(|subject| subject.incident(record.kind).is_none())
+        };
+        let is_new = |record: &DeliveryRecord| {
+            delivery
+                .records(&id)
+                .iter()
+                .all(|old| old.kind != record.kind || old.began != record.began)
+        };
+        let early_record = records
+            .iter()
+            .find(|record| lacks_incident(record) && is_new(record));
+        if let Some(record) = early_record {
+            // The incident may be as late as a lossy link makes it, counted from when the alert was sent.
+            let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
+            let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
+            delivery
+                .awaited_incidents
+                .insert(Arc::clone(&id), now + wait);
+        }
+
+        delivery.records.insert(id, records);
+    }
+
+    /// Adds, replaces or removes a silence. Of concurrent values, the one that was updated last wins.
+    fn apply_silence(&mut self, now: Time, id: Arc<str>, entries: &[Vec<u8>]) {
+        let latest = entries
+            .iter()
+            .filter_map(|bytes| Silence::decode(Arc::clone(&id), bytes).ok())
+            .max_by_key(|silence| (silence.updated, silence.until));
+        let silences = &mut Arc::make_mut(&mut self.quiet).silences;
+        if let Some(silence) = latest {
+            self.silences_received.insert(Arc::clone(&id), now);
+            silences.insert(id, Arc::new(silence));
+        } else {
+            self.silences_received.remove(&id);
+            silences.remove(&id);
+        }
+
+        // Discard the queued alerts, because the changed silence may suppress some of them.
+        for delivery in self.deliveries.values_mut() {
+            delivery.queue.clear();
+            if let Some(due) = &mut delivery.evaluation {
+                due.have_silences_changed = true;
+            }
+        }
+        self.dispatch_at(now + SLICE_EVERY);
+    }
+
+    /// Records that a write is durable. If a message has waited only for that write, it can be sent.
+    fn confirm_write(&mut self, now: Time, write: u64) {
+        let attempts = self
+            .deliveries
+            .values_mut()
+            .flat_map(|delivery| &mut delivery.attempts);
+        for attempt in attempts {
+            let was_awaited = attempt.unconfirmed_writes.remove(&write);
+            if was_awaited && attempt.unconfirmed_writes.is_empty() {
+                return self.dispatch_at(now);
+            }
+        }
+    }
+}

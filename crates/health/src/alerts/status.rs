@@ -1,0 +1,89 @@
+//! Publishes the state of the sinks and the silences, for the API and the web UI.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::delivery::Delivery;
+use super::{Alerts, Failure, Output, Quiet, sender};
+
+/// The state of alerting, as the API and the web UI show it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AlertStatus {
+    /// The silences and maintenance windows.
+    pub quiet: Arc<Quiet>,
+    /// The IDs of the unexpired acknowledgements that no longer apply, except those that
+    /// [follow a status](super::Scope::follows_status).
+    pub lapsed: Arc<BTreeSet<Arc<str>>>,
+    /// Every sink.
+    pub sinks: Vec<Standing>,
+}
+
+impl AlertStatus {
+    /// Whether no sink is failing or has rejected a pending message.
+    #[must_use]
+    pub fn is_delivered(&self) -> bool {
+        let works = |sink: &Standing| sink.failure.is_none() && sink.rejected.is_none();
+        self.sinks.iter().all(works)
+    }
+}
+
+/// The delivery state of a sink.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Standing {
+    /// The sink's name.
+    pub name: Arc<str>,
+    /// The node that currently sends to the sink.
+    pub sender: Option<Arc<str>>,
+    /// The error, if no node can reach the sink.
+    pub failure: Option<Failure>,
+    /// The latest error of a pending message that the sink does not accept.
+    pub rejected: Option<Failure>,
+    /// This node should not report to the sink that alerting works. Either this node cannot reach the sink,
+    /// or it has just started or reconnected and does not know yet which alerts are due.
+    pub is_avoided: bool,
+}
+
+impl Alerts {
+    /// Outputs the state that readers see, if it has changed.
+    pub(super) fn publish_status(&mut self) {
+        let sinks: Vec<Standing> = self
+            .deliveries
+            .iter()
+            .filter(|(_, delivery)| delivery.is_configured())
+            .map(|(name, delivery)| self.standing(name, delivery))
+            .collect();
+        let is_unchanged = self.status.sinks == sinks
+            && Arc::ptr_eq(&self.status.quiet, &self.quiet)
+            && Arc::ptr_eq(&self.status.lapsed, &self.lapsed);
+        if is_unchanged {
+            return;
+        }
+
+        self.status = Arc::new(AlertStatus {
+            quiet: Arc::clone(&self.quiet),
+            lapsed: Arc::clone(&self.lapsed),
+            sinks,
+        });
+        self.outputs
+            .push_back(Output::AlertStatus(Arc::clone(&self.status)));
+    }
+
+    /// The state of one sink, as readers see it.
+    fn standing(&self, name: &Arc<str>, delivery: &Delivery) -> Standing {
+        // Until the sink's backlog has been searched for, this node cannot say that alerting works.
+        let may_have_backlog = delivery.backlog_until.max(self.backlog_until) > self.evaluated_at;
+        let is_avoided = delivery.sink.as_ref().is_some_and(|sink| {
+            let is_unreachable =
+                self.avoided.error(sink).is_some() || delivery.avoided_since.is_some();
+            is_unreachable || may_have_backlog
+        });
+
+        Standing {
+            name: Arc::clone(name),
+            sender: delivery.sender().cloned(),
+            failure: delivery.failure_of_sink().cloned(),
+            rejected: delivery.failures.get(sender::REJECTED).cloned(),
+            is_avoided,
+        }
+    }
+}
