@@ -10,15 +10,11 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, Batch, Delivery, Priority};
-use super::due::{Due, Evaluation};
-use super::retry::{Retries, Retry};
-use super::sender::{FAILING, Failure, REJECTED, THROTTLED};
-use super::silences::Coverage;
-use super::{Act, Alerts, Hours, Kind, SLICE_EVERY, Sink, after};
+use super::due::Due;
+use super::retry::Retry;
+use super::{Act, Alerts, Kind, Sink, after};
 use crate::defect::Defect;
-use crate::timing::{
-    BACKLOG, BATCH_WAIT_MAX, LOSSY_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK, SETTLE,
-};
+use crate::timing::{BATCH_WAIT_MAX, OVERDUE, PEER_VERDICT_WAIT, POLL_EVERY, RECHECK};
 
 /// The most alerts in one message.
 const ITEMS_MAX: usize = 10_000;
@@ -54,403 +50,36 @@ struct BatchKey {
 }
 
 impl Alerts {
-    /// Begins to rebuild a sink's queue from the current state.
-    pub(super) fn begin_evaluation(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        now: Time,
-        wall: Wall,
-    ) {
-        delivery.queue.clear();
-        delivery.outdated.clear();
-        delivery.held.retain(|id, _| self.subjects.contains_key(id));
-        self.expire_awaited(sink, delivery, now);
-        self.track_backlog(sink, delivery, now, wall);
-
-        if !self.is_complete || now < self.hold_until {
-            // This node may not know all incidents yet. Try again later, because a missing incident would be
-            // mistaken for a recovery.
-            self.wake(self.hold_until.max(now + POLL_EVERY));
-            return;
-        }
-
-        // The stored failures decide which node sends, so update them first.
-        self.expire_oldest_failure(sink, delivery, now);
-        self.exclude_older_releases(sink, delivery, now, wall);
-        self.defer_to_peers(sink, delivery, now, wall);
-        if !self.is_sender(delivery) {
-            reset_sender_state(delivery, now);
-            return;
-        }
-
-        self.schedule_repeats(sink, delivery, now);
-        // The sink's hours may begin or end at the next full minute.
-        if sink.hours.is_some() && !self.subjects.is_empty() {
-            self.wake_at(now, wall, Hours::next_minute(wall));
-        }
-
-        delivery.groups.clear();
-        delivery.members.clear();
-        delivery.evaluation = Some(Due::new(sink, delivery, wall));
-    }
-
-    /// Removes the expired entries of [`Delivery::awaited`], which delays the recovery of a delivery record
-    /// that arrived before its incident.
-    fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        // Nothing expires while this node's link is lossy, because the incident may be in transit.
-        if !self.avoided.is_lossy(sink) {
-            delivery.awaited.retain(|id, until| {
-                let mut records = delivery.records.get(id).into_iter().flatten();
-                // No check on this node would find a peer's fault, so only that peer can report it.
-                let is_fault =
-                    super::node_of_fault(id).is_some() && !self.subjects.contains_key(id);
-                let is_delayed =
-                    self.has_lossy_peer && (is_fault || records.all(|record| record.times == 0));
-                let extension = if is_delayed {
-                    LOSSY_MAX
-                } else {
-                    Duration::ZERO
-                };
-                *until + extension > now
-            });
-        }
-
-        if let Some(until) = delivery.awaited.values().min() {
-            self.wake((*until).max(now + POLL_EVERY * 4));
-        }
-    }
-
-    /// Suspends the calls to dead man's switches when a sink works again after a long failure. The alerts that
-    /// have piled up meanwhile need time to be sent.
-    fn track_backlog(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
-        // A failure of this node's link suspends the calls to this sink only.
-        if self.avoided.error(sink).is_some() || self.avoided.is_lossy(sink) {
-            delivery.avoided_since.get_or_insert(now);
-        } else if let Some(since) = delivery.avoided_since.take()
-            && now.since(since) >= SETTLE
-        {
-            delivery.settled_at = now + BACKLOG;
-        }
-
-        // A failure of all nodes to reach the sink suspends the calls to every sink.
-        let failure = delivery.failures.get(FAILING);
-        if delivery.has_backlog && failure.is_none() {
-            self.backlog_until = now + BACKLOG;
-        }
-        delivery.has_backlog = failure.is_some_and(|failure| after(failure.at, SETTLE) <= wall);
-
-        if self.backlog_until > now {
-            self.wake(self.backlog_until);
-        }
-        if delivery.settled_at > now {
-            self.wake(delivery.settled_at);
-        }
-    }
-
-    /// Deletes the oldest stored failure if it has expired, so that its node may become the sender again.
-    fn expire_oldest_failure(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        if let Some((at, node)) = delivery.failures.next_expiry() {
-            self.wake(at);
-            if at <= now {
-                self.set_failure(sink, delivery, now, node, None);
-            }
-        }
-    }
-
-    /// Begins the next periodic resend of all open incidents, if the sink needs those and one is due.
-    fn schedule_repeats(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        let Some(every) = sink.repeat else {
-            return;
-        };
-        if now >= delivery.repeat_at {
-            delivery.repeat_at = now + every;
-            delivery.repeated.clear();
-        }
-        self.wake(delivery.repeat_at);
-    }
-
-    /// Searches the next slice of targets and nodes for due alerts. After the last, fills the sink's queue.
-    pub(super) fn continue_evaluation(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        now: Time,
-        wall: Wall,
-        fails: &dyn Fn() -> bool,
-    ) {
-        let Some(mut due) = delivery.evaluation.take() else {
-            return;
-        };
-
-        let evaluation = Evaluation {
-            sink,
-            subjects: &self.subjects,
-            stable_at: &self.stable_at,
-            silences: &mut self.silences,
-            wall,
-            awaits_targets: self.awaits_targets,
-            defect: self.defect,
-            due: &mut due,
-        };
-        let is_finished = evaluation.compare(delivery, self.slice);
-
-        // Store the records that this slice has given the time of their recheck.
-        for (id, record) in due.rechecks.drain(..) {
-            delivery.outdated.insert(Arc::clone(&id));
-            delivery.put(&id, record);
-            self.write_records(sink, delivery, &id);
-        }
-
-        if is_finished {
-            self.finish_evaluation(sink, delivery, due, now, wall, fails);
-        } else {
-            delivery.evaluation = Some(due);
-            self.next_slice = Some(now + SLICE_EVERY);
-        }
-    }
-
-    /// Turns the result of a finished search into the sink's queue.
-    fn finish_evaluation(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        mut due: Due,
-        now: Time,
-        wall: Wall,
-        fails: &dyn Fn() -> bool,
-    ) {
-        delivery.count_recoveries(&due.alerts);
-        self.drop_unreliable_alerts(sink, delivery, &mut due, now, wall);
-        if let Some(next) = due.next {
-            self.wake_at(now, wall, next);
-        }
-
-        restore_groups_of_retries(delivery, &mut due.alerts);
-        due.alerts.extend(closing_recoveries(delivery));
-        due.alerts
-            .extend(self.due_acknowledgements(sink, delivery, now, wall));
-        self.drop_needless_recoveries(sink, delivery, &mut due.alerts);
-
-        self.keep_failing_while_in_doubt(sink, delivery, &due.alerts, now);
-        self.forget_obsolete_failures(sink, delivery, &due, now);
-
-        // Hold back the alerts that wait for more changes of their group, and the warnings that wait for others.
-        let groups = std::mem::take(&mut due.groups);
-        if let Some(next) = groups.arrange(sink, delivery, &self.subjects, &mut due.alerts, wall) {
-            self.wake_at(now, wall, next);
-        }
-        self.is_dirty |= !delivery.rechecks.is_empty();
-        self.collect_warnings(sink, delivery, &mut due.alerts, now);
-
-        self.enqueue(sink, delivery, due, now, wall, fails);
-    }
-
-    /// Drops the alerts that may be wrong. A later search finds them again if they are still due.
-    fn drop_unreliable_alerts(
-        &mut self,
-        sink: &Sink,
-        delivery: &Delivery,
-        due: &mut Due,
-        now: Time,
-        wall: Wall,
-    ) {
-        // Drop the alerts of targets and nodes that have changed since the search for due alerts began.
-        due.alerts
-            .retain(|alert| !delivery.outdated.contains(&alert.id));
-
-        if due.are_silences_old {
-            self.refresh_silences(now, wall);
-            self.drop_silenced_alerts(due);
-        }
-
-        // While its link is lossy, this node does not report the gaps that its own lost uplink has caused.
-        if self.avoided.is_lossy(sink) {
-            due.alerts
-                .retain(|alert| alert.act != Act::Begins || !self.lacks_uplink(&alert.id));
-        }
-    }
-
-    /// Matches the alerts about open incidents against the silences again.
-    fn drop_silenced_alerts(&mut self, due: &mut Due) {
-        due.alerts.retain(|alert| {
-            if alert.act != Act::Begins {
-                return true;
-            }
-            let Some(subject) = self.subjects.get(&alert.id) else {
-                return true;
-            };
-
-            let coverage = self
-                .silences
-                .coverage(&alert.id, subject, (alert.record.kind, None));
-            due.is_incomplete |= coverage == Coverage::Unknown;
-            coverage == Coverage::Clear
-        });
-    }
-
-    /// Forgets the retries of alerts that are no longer due, and the sink's failures if nothing is left to send.
-    fn forget_obsolete_failures(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        due: &Due,
-        now: Time,
-    ) {
-        let knows_all_alerts = !due.is_incomplete && delivery.outdated.is_empty();
-        if !knows_all_alerts {
-            return;
-        }
-
-        delivery.retries.retain(&due.alerts);
-        if due.alerts.is_empty() && delivery.attempts.is_empty() && !due.has_pending {
-            self.clear_failures(sink, delivery, now);
-        }
-    }
-
-    /// If this node's link to the sink is lossy, stores a failure so that another node becomes the sender.
-    /// Waiting for a failed request is not enough, because this node may never learn that an alert is due.
-    fn defer_to_peers(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time, wall: Wall) {
-        let is_idle = delivery.attempts.is_empty() && delivery.failures.get(&self.me).is_none();
-        if is_idle && delivery.order.len() > 1 && self.avoided.is_lossy(sink) {
-            let failure = Failure {
-                at: delivery.failures.timestamp(wall),
-                since: delivery.failing_since().unwrap_or(wall),
-                why: "the connection loses packets".into(),
-                times: 1,
-                is_partial: true,
-            };
-            self.set_failure(sink, delivery, now, Arc::clone(&self.me), Some(failure));
-        }
-    }
-
-    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
-    /// them. Those releases do not know gaps or targets that are restricted to zones (`from`), and would send
-    /// false recoveries for both. Only the first up-to-date node in `delivery.order` stores the failures.
-    fn exclude_older_releases(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        now: Time,
-        wall: Wall,
-    ) {
-        let older: Vec<Arc<str>> = self
-            .members
-            .iter()
-            .flatten()
-            .filter(|(member, able)| {
-                !able.knows_gaps || (self.needs_zones && !member.supports_zones)
-            })
-            .map(|(member, _)| Arc::clone(&member.name))
-            .collect();
-        let first_up_to_date = delivery.order.iter().find(|node| !older.contains(node));
-        if first_up_to_date != Some(&self.me) {
-            return;
-        }
-
-        for node in older {
-            if delivery.failures.get(&node).is_none() {
-                let failure = Failure {
-                    at: wall,
-                    since: delivery.failing_since().unwrap_or(wall),
-                    why: format!("node '{node}' runs a release that would omit alerts; upgrade it")
-                        .into(),
-                    times: 1,
-                    is_partial: true,
-                };
-                self.set_failure(sink, delivery, now, node, Some(failure));
-            }
-        }
-    }
-
-    pub(super) fn is_sender(&self, delivery: &Delivery) -> bool {
-        match Defect::of(self.defect) {
-            Some(Defect::AllNodesSend) => true,
-            Some(Defect::NoSenderTakesOver) => delivery.order.first() == Some(&self.me),
-            _ => delivery.failures.sender(&delivery.order) == Some(&self.me),
-        }
-    }
-
-    /// Clears a sink's failures once nothing is left to send. Normally, a successful delivery clears them.
-    fn clear_failures(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
-        delivery.retries = Retries::default();
-        if let Some((_, failure)) = &mut delivery.postponed {
-            // Setting `is_partial` stops the sink from counting as failing, but keeps its requested pause.
-            failure.is_partial = true;
-        }
-
-        for node in [&*self.me, REJECTED, THROTTLED, FAILING].map(Arc::from) {
-            // The failure that `defer_to_peers` has stored must stay while the link is lossy.
-            let is_partial = delivery
-                .failures
-                .get(&node)
-                .is_some_and(|failure| failure.is_partial);
-            let is_deferring = node == self.me && is_partial && self.avoided.is_lossy(sink);
-            if !is_deferring {
-                self.set_failure(sink, delivery, now, node, None);
-            }
-        }
-    }
-
-    /// Drops the recoveries that the sink is not subscribed to or keeps rejecting, and deletes their records.
-    fn drop_needless_recoveries(
-        &mut self,
-        sink: &Sink,
-        delivery: &mut Delivery,
-        alerts: &mut Vec<Alert>,
-    ) {
-        alerts.retain(|alert| {
-            let is_needless =
-                alert.act == Act::Ends && self.is_needless_recovery(sink, delivery, alert);
-            if is_needless {
-                delivery.take(&alert.id, &alert.record);
-                self.close_group(sink, delivery, alert.record.group);
-                self.write_records(sink, delivery, &alert.id);
-            }
-            !is_needless
-        });
-    }
-
-    fn is_needless_recovery(&self, sink: &Sink, delivery: &Delivery, recovery: &Alert) -> bool {
-        let record = &recovery.record;
-        // A receiver that tracks incidents needs even the end of an event.
-        let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
-        let is_wanted = sink.subscriptions.up && (tracks_incidents || !record.kind.is_event());
-
-        !is_wanted
-            || delivery.retries.is_exhausted(sink, recovery)
-            || self.abandons_recovery(recovery)
-            || (!record.is_delivered && Defect::RecoveryNeedsDelivery.is_in(self.defect))
-    }
-
     /// Sorts the due alerts into messages and queues them. Alerts that must wait are left to a later search.
-    fn enqueue(
+    pub(super) fn enqueue(
         &mut self,
         sink: &Sink,
         delivery: &mut Delivery,
         due: Due,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) {
-        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, fails);
+        let waiting = self.decide_waiting(sink, delivery, &due, now, wall, is_any_failing);
         if waiting.outages || waiting.recoveries {
-            self.wake(now + POLL_EVERY);
+            self.evaluate_at(now + POLL_EVERY);
         }
 
         let mut batches: BTreeMap<BatchKey, Vec<Alert>> = BTreeMap::new();
         for alert in due.alerts {
+            // Skip an alert that has failed or is in doubt until its next attempt is due.
             let retry = delivery.retries.get(&alert);
             if let Some(retry) = retry
                 && retry.not_before > now
             {
-                self.wake(retry.not_before);
+                self.evaluate_at(retry.not_before);
                 continue;
             }
             if let Some(at) = alert.doubt().and_then(|doubt| doubt.wait_until(wall)) {
-                self.wake_at(now, wall, at);
+                self.evaluate_at_wall(now, wall, at);
                 continue;
             }
+
             if let Some(key) = self.batch_key(sink, delivery, &alert, retry, &waiting) {
                 batches.entry(key).or_default().push(alert);
             }
@@ -467,7 +96,7 @@ impl Alerts {
         due: &Due,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) -> Waiting {
         let unattempted = |act| -> Vec<&Alert> {
             due.alerts
@@ -475,54 +104,61 @@ impl Alerts {
                 .filter(|alert| alert.act == act && delivery.is_unattempted(alert))
                 .collect()
         };
-        let mut begins = unattempted(Act::Begins);
-        let mut ends = unattempted(Act::Ends);
+        let mut problems = unattempted(Act::Begins);
+        let mut recoveries = unattempted(Act::Ends);
 
-        let ending: BTreeSet<_> = ends.iter().map(|alert| alert.incident()).collect();
-        let blocked = begins
+        // A new alert is blocked while the recovery from the previous incident of its kind is unsent.
+        let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
+        let blocked = problems
             .iter()
             .map(|alert| alert.incident())
-            .filter(|incident| ending.contains(incident))
+            .filter(|incident| recovering.contains(incident))
             .collect();
 
-        // Warnings have been collected already.
-        begins.retain(|alert| alert.record.kind == Kind::Outage);
-        ends.retain(|alert| alert.record.kind == Kind::Outage);
+        // Only outages wait here, because `collect_warnings` has already held back the warnings.
+        problems.retain(|alert| alert.record.kind == Kind::Outage);
+        recoveries.retain(|alert| alert.record.kind == Kind::Outage);
 
-        let outages = waited(&mut delivery.begins_since, &begins, now).is_some_and(|waited| {
+        let outages_waited = track_wait(&mut delivery.outages_waiting_since, &problems, now);
+        let outages_wait = outages_waited.is_some_and(|waited| {
             if awaits_known_alerts(sink, due, waited, wall) {
                 return true;
             }
-            !self.is_any_overdue(sink, &begins, wall)
-                && self.expects_more(&begins, waited, now, wall, fails)
+            !self.is_any_overdue(sink, &problems, wall)
+                && self.expects_more_outages(&problems, waited, now, wall, is_any_failing)
         });
-        let recoveries = waited(&mut delivery.ends_since, &ends, now).is_some_and(|waited| {
-            ends.iter()
+
+        let recoveries_waited =
+            track_wait(&mut delivery.recoveries_waiting_since, &recoveries, now);
+        let recoveries_wait = recoveries_waited.is_some_and(|waited| {
+            recoveries
+                .iter()
                 .any(|recovery| self.expects_more_recoveries(delivery, recovery, waited))
         });
+
         Waiting {
-            outages,
-            recoveries,
+            outages: outages_wait,
+            recoveries: recoveries_wait,
             blocked,
         }
     }
 
-    /// Whether one of the outage alerts `begins` has been due for [`OVERDUE`], which ends the batching. Only a
+    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the batching. Only a
     /// cluster needs this: each node that takes over as sender restarts the batching timer, which could delay
     /// an alert again and again.
-    fn is_any_overdue(&self, sink: &Sink, begins: &[&Alert], wall: Wall) -> bool {
+    fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
         let is_overdue = |alert: &Alert| {
             let Some(subject) = self.subjects.get(&alert.id) else {
                 return false;
             };
             // An outage that follows a gap has the gap's start, but is due only since its verdict.
             let due_at = after(alert.record.began, sink.after).max(subject.since);
-            let is_verdict = !subject.is_unchecked && !subject.is_node;
-            is_verdict && after(due_at, OVERDUE) <= wall
+            let is_failing_target = !subject.is_unchecked && !subject.is_node;
+            is_failing_target && after(due_at, OVERDUE) <= wall
         };
 
         let is_clustered = self.members.is_some();
-        is_clustered && begins.iter().any(|alert| is_overdue(alert))
+        is_clustered && outages.iter().any(|alert| is_overdue(alert))
     }
 
     /// Whether other members of a recovery's group are still down, and may not have had time to rise yet.
@@ -539,7 +175,8 @@ impl Alerts {
                 .is_some_and(|subject| waited < subject.rises_in)
     }
 
-    /// Chooses the message for a due alert; `None` if the alert waits for others.
+    /// The key of the message that a due alert belongs in. Alerts with equal keys are sent
+    /// together. Returns `None` if the alert waits for others.
     fn batch_key(
         &self,
         sink: &Sink,
@@ -565,6 +202,7 @@ impl Alerts {
             Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
         };
 
+        // Doubtful attempts are stored in the record, so they count even if another node has made them.
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         Some(BatchKey {
@@ -579,22 +217,22 @@ impl Alerts {
         })
     }
 
-    /// Whether the new alerts (`begins`) should wait because more targets are likely to go down. Returns true
+    /// Whether the alerts about new `outages` should wait because more targets are likely to go down. Returns true
     /// if checks are failing on this node. This node cannot see the checks of other nodes, so it also returns
-    /// true for about one check interval if `begins` holds at least two recent outages.
-    fn expects_more(
+    /// true for about one check interval if `outages` holds at least two recent outages.
+    fn expects_more_outages(
         &mut self,
-        begins: &[&Alert],
+        outages: &[&Alert],
         waited: Duration,
         now: Time,
         wall: Wall,
-        fails: &dyn Fn() -> bool,
+        is_any_failing: &dyn Fn() -> bool,
     ) -> bool {
-        let mut recent = begins.iter().filter_map(|alert| {
+        let mut recent = outages.iter().filter_map(|alert| {
             let subject = self.subjects.get(&alert.id)?;
             // An outage that follows a gap has the gap's start, so also consider when the target went down.
-            let went_down = subject.outages.starts().next().unwrap_or(Wall(i64::MIN));
-            let began = alert.record.began.max(went_down);
+            let went_down = subject.outages.starts().next();
+            let began = went_down.map_or(alert.record.began, |at| at.max(alert.record.began));
             (after(began, BATCH_WAIT_MAX) > wall).then_some(subject)
         });
         let has_several = recent.clone().nth(1).is_some();
@@ -602,17 +240,18 @@ impl Alerts {
             return true;
         }
 
-        if fails() {
-            self.failing = Some(now);
+        // Keep waiting briefly after the last failing check here, for the verdicts of peers.
+        if is_any_failing() {
+            self.failing_seen_at = Some(now);
         }
-        self.failing
+        self.failing_seen_at
             .is_some_and(|at| now.since(at) < PEER_VERDICT_WAIT)
     }
 }
 
 /// Returns how long `alerts` have waited; `None` if there are none or the wait has reached
 /// [`BATCH_WAIT_MAX`]. Sets `since` when the first alert appears, and clears it when no alert is left.
-fn waited(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
+fn track_wait(since: &mut Option<Time>, alerts: &[&Alert], now: Time) -> Option<Duration> {
     if alerts.is_empty() {
         *since = None;
         return None;
@@ -633,33 +272,6 @@ fn awaits_known_alerts(sink: &Sink, due: &Due, waited: Duration, wall: Wall) -> 
         || due.next.is_some_and(is_soon)
 }
 
-/// Resets the state that only the sender keeps, so that this node starts afresh if it takes over.
-fn reset_sender_state(delivery: &mut Delivery, now: Time) {
-    delivery.begins_since = None;
-    delivery.ends_since = None;
-    delivery.warnings_since.clear();
-    delivery.rechecks.clear();
-    delivery.repeat_at = now;
-    delivery.postponed = None;
-    delivery.explained.clear();
-}
-
-/// Gives each retried alert the group of its first attempt, whose failure has deleted the delivery record.
-fn restore_groups_of_retries(delivery: &Delivery, alerts: &mut [Alert]) {
-    for alert in alerts.iter_mut().filter(|alert| alert.is_first) {
-        alert.record.group = delivery.retries.get(alert).map_or(0, |retry| retry.group);
-    }
-}
-
-/// The recoveries that close the groups in [`Delivery::left_open`] that have no delivery records left.
-fn closing_recoveries(delivery: &Delivery) -> impl Iterator<Item = Alert> {
-    delivery
-        .left_open
-        .iter()
-        .filter(|(group, _)| !delivery.groups.contains_key(group))
-        .map(|(_, recovery)| recovery.clone())
-}
-
 /// Queues the messages, most urgent first. One with more than [`ITEMS_MAX`] alerts is split.
 fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) {
     for (key, alerts) in batches {
@@ -676,7 +288,8 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
     delivery.queue.make_contiguous().sort_by_key(|batch| {
         // Routine messages rank with recoveries here, so that their first attempts precede retried recoveries.
         let urgency = batch.priority.min(Priority::Recovery);
-        // Among retries, send the smallest message first, because it is the most likely to succeed.
+        // First attempts (`None`) precede retries. Among retries that have failed equally often, the
+        // smallest goes first, because it is the most likely to succeed.
         let retry = batch
             .failures
             .map(|failures| (failures, batch.alerts.len()));

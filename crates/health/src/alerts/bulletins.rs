@@ -1,5 +1,8 @@
 //! Decides what a status page sends to one sink, when, and from which node.
 //!
+//! A *bulletin* is one such message, about a notice or about planned maintenance. No node is elected to send
+//! it. Instead, each waits longer than the one before it, and sends only if the shared record still lacks it.
+//!
 //! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`]. It does not
 //! know the texts, and runs beside the node instead of inside it.
 
@@ -23,7 +26,9 @@ use crate::timing::{
 
 /// An older update is no longer news.
 pub const AGE_MAX_MS: i64 = BULLETIN_AGE_MAX.as_millis() as i64;
+/// A bulletin that some recipients have is given up after this many failures.
 const PARTIAL_ATTEMPTS: u32 = 8;
+/// Limits the messages about one period, so that nodes that disagree cannot flood a sink.
 const MESSAGES_PER_PERIOD: u32 = 8;
 
 /// The start and end of a period of maintenance.
@@ -113,14 +118,18 @@ pub enum Output {
 pub struct Subscription {
     node: Arc<str>,
     began: Wall,
+    /// This node's copy of what has been sent.
     record: Option<Record>,
     /// The last write, and when to repeat it.
     written: Option<(Record, Time)>,
+    /// See [`Snapshot::nodes`].
     nodes: Vec<Arc<str>>,
-    settled: Time,
+    /// Nothing is sent before this time, because `nodes` has changed.
+    settled_at: Time,
     /// The next bulletin and the serial number of the latest attempt, and since when both are unchanged.
     waiting: Option<((u64, u64), Time)>,
     deadline: Option<Time>,
+    /// The ID and the content of the bulletin that is being sent.
     in_flight: Option<(u64, News)>,
     outputs: VecDeque<Output>,
 }
@@ -135,7 +144,7 @@ impl Subscription {
             record: None,
             written: None,
             nodes: Vec::new(),
-            settled: Time::ZERO,
+            settled_at: Time::ZERO,
             waiting: None,
             deadline: None,
             in_flight: None,
@@ -146,12 +155,12 @@ impl Subscription {
     /// Handles an event.
     pub fn handle(&mut self, now: Time, input: Input) {
         match input {
-            Input::Seen(seen) => self.see(now, &seen),
+            Input::Seen(snapshot) => self.apply_snapshot(now, &snapshot),
             Input::Answered(wall, answer) => {
                 if let Some((id, news)) = self.in_flight.take()
                     && let Some(record) = &mut self.record
                 {
-                    conclude(record, id, news, wall, answer);
+                    record_answer(record, id, news, wall, answer);
                     self.store(now);
                 }
             }
@@ -170,31 +179,37 @@ impl Subscription {
     }
 
     /// Merges the stored record into this node's, and starts a delivery if one is due.
-    fn see(&mut self, now: Time, seen: &Snapshot) {
+    fn apply_snapshot(&mut self, now: Time, snapshot: &Snapshot) {
         self.deadline = None;
 
-        if let Some(stored) = &seen.stored {
+        if let Some(stored) = &snapshot.stored {
             match &mut self.record {
                 Some(own) => own.merge(stored),
                 None => self.record = Some(stored.clone()),
             }
         } else if self.record.is_none()
-            && let Some(periods) = &seen.periods
+            && let Some(periods) = &snapshot.periods
         {
+            // The subscription is new, so what the page already shows counts as sent.
             self.record = Some(Record::new(self.began, periods));
         }
-        if self.record != seen.stored {
+        // Write back whatever the store lacks, because a concurrent write may have replaced it.
+        if self.record != snapshot.stored {
             self.store(now);
         }
 
         // A node may have returned, so wait for the records of what was sent in the meantime.
-        if self.nodes != seen.nodes {
-            let is_alone = self.nodes.is_empty() && seen.nodes == [Arc::clone(&self.node)];
-            self.settled = if is_alone { now } else { now + BULLETIN_SETTLE };
-            self.nodes.clone_from(&seen.nodes);
+        if self.nodes != snapshot.nodes {
+            let starts_alone = self.nodes.is_empty() && snapshot.nodes == [Arc::clone(&self.node)];
+            self.settled_at = if starts_alone {
+                now
+            } else {
+                now + BULLETIN_SETTLE
+            };
+            self.nodes.clone_from(&snapshot.nodes);
         }
 
-        self.send(now, seen);
+        self.send_if_due(now, snapshot);
     }
 
     /// Writes the record, unless the same one was written recently.
@@ -211,15 +226,16 @@ impl Subscription {
     }
 
     /// Sends the next bulletin if it is this node's turn, or else sets the deadline to that turn.
-    fn send(&mut self, now: Time, seen: &Snapshot) {
+    fn send_if_due(&mut self, now: Time, snapshot: &Snapshot) {
         let waiting = self.waiting.take();
         if self.in_flight.is_some() {
             return;
         }
-        let (Some(record), Some(timeout)) = (&self.record, seen.timeout) else {
+        // Without a timeout, this node cannot send to the sink.
+        let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
-        let Some((id, news)) = due(record, seen) else {
+        let Some((id, news)) = next_bulletin(record, snapshot) else {
             return;
         };
 
@@ -232,18 +248,18 @@ impl Subscription {
         self.waiting = Some((key, since));
 
         // Each node leaves the nodes before it enough time to send the bulletin and to record the result.
-        let attempt = record.attempt.of(id);
+        let attempt = record.attempt.progress_of(id);
         let delay = match news {
             News::Post(_) => BULLETIN_DELAY,
             News::Planned(..) | News::Withdrawn(_) => BULLETIN_SETTLE,
         };
-        let first_turn = (since + delay.max(attempt.pause)).max(self.settled);
+        let first_turn = (since + delay.max(attempt.pause)).max(self.settled_at);
         let own_turn = first_turn + (timeout + BULLETIN_TAKEOVER) * self.rank(attempt.failures);
         if now < own_turn {
             self.deadline = Some(own_turn);
             return;
         }
-        if seen.is_unsettled {
+        if snapshot.is_unsettled {
             return;
         }
 
@@ -264,18 +280,22 @@ impl Subscription {
 }
 
 /// The next bulletin, with its ID.
-fn due(record: &Record, seen: &Snapshot) -> Option<(u64, News)> {
-    let oldest = record.since.max(Wall(seen.wall.0 - AGE_MAX_MS));
+fn next_bulletin(record: &Record, snapshot: &Snapshot) -> Option<(u64, News)> {
+    let oldest = record.since.max(Wall(snapshot.wall.0 - AGE_MAX_MS));
     let is_due = |post: &&Post| post.at >= oldest && !record.posts.contains_key(&post.id);
-    if let Some(post) = seen.posts.iter().find(is_due) {
+    if let Some(post) = snapshot.posts.iter().find(is_due) {
         return Some((post.id, News::Post(*post)));
     }
 
-    due_maintenance(record, seen.periods.as_ref()?, seen.wall)
+    next_maintenance_bulletin(record, snapshot.periods.as_ref()?, snapshot.wall)
 }
 
 /// The next bulletin about maintenance, with its ID. New periods are announced before any is withdrawn.
-fn due_maintenance(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u64, News)> {
+fn next_maintenance_bulletin(
+    record: &Record,
+    shown: &[Planned],
+    wall: Wall,
+) -> Option<(u64, News)> {
     let unended = record
         .periods
         .iter()
@@ -286,15 +306,16 @@ fn due_maintenance(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u6
         announcement.is_announced() && shown.iter().all(|period| period.span != **span)
     });
 
-    let is_new = |period: &&Planned| {
-        let known = record
+    let needs_announcement = |period: &&Planned| {
+        let announcement = record
             .periods
             .get(&period.span)
             .copied()
             .unwrap_or_default();
-        period.is_news && !known.includes(period) && known.count < MESSAGES_PER_PERIOD
+        period.is_news && !announcement.includes(period) && announcement.count < MESSAGES_PER_PERIOD
     };
-    if has_space && let Some(period) = shown.iter().find(is_new) {
+    if has_space && let Some(period) = shown.iter().find(needs_announcement) {
+        // If a period of the same window is gone, this one announces its new times.
         let replaced = gone
             .find(|(_, announcement)| announcement.window == period.window)
             .map(|(span, _)| *span);
@@ -304,6 +325,7 @@ fn due_maintenance(record: &Record, shown: &[Planned], wall: Wall) -> Option<(u6
         ));
     }
 
+    // Withdraw a period that is gone, unless its window continues with one that needs no announcement.
     let is_continued = |window| {
         shown
             .iter()
@@ -320,34 +342,38 @@ fn period_id(record: &Record, span: Span) -> u64 {
     hash64(text.as_bytes())
 }
 
-/// Records the result of an attempt.
-fn conclude(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
+/// Records the result of an attempt to send the bulletin `id`: when to try again, or that it needs
+/// no further attempt.
+fn record_answer(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer) {
     let mut attempt = Attempt {
         serial: record.attempt.serial + 1,
         id,
         failure: record.attempt.failure.clone(),
-        ..record.attempt.of(id)
+        ..record.attempt.progress_of(id)
     };
     // Assume a failure. After a success, the bulletin is no longer due, so its count and pause are not used.
     attempt.failures += 1;
     attempt.pause = Duration::from_secs(1 << attempt.failures.min(16)).min(BULLETIN_RETRY_MAX);
 
-    let (is_over, why) = match answer {
+    let (is_over, error) = match answer {
         Answer::Delivered => (true, None),
+        // A rejected bulletin is skipped, because it would delay all later ones.
         Answer::Rejected(why) => (true, Some(why)),
         Answer::Partial(reached, why) | Answer::Doubtful(reached, why) => {
             attempt.reached = reached;
             (attempt.failures >= PARTIAL_ATTEMPTS, Some(why))
         }
         Answer::Later(pause, why) => {
+            // The record stores whole seconds.
             attempt.pause = attempt.pause.max(Duration::from_secs(pause.as_secs()));
             (false, Some(why))
         }
         Answer::Refused(why) | Answer::Lost(why) => (false, Some(why)),
     };
 
+    // Consecutive failures keep the time of the first, and a delivery clears it.
     let since = attempt.failure.take().map_or(wall, |(since, _)| since);
-    match why {
+    match error {
         Some(why) => attempt.failure = Some((since, why)),
         None => record.delivered = record.delivered.max(Some(wall)),
     }
@@ -359,12 +385,12 @@ fn conclude(record: &mut Record, id: u64, news: News, wall: Wall, answer: Answer
     record.trim();
 }
 
-/// Notes that a bulletin needs no further attempt.
+/// Records that a bulletin needs no further attempt, as of the time `at`.
 fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
-            // One wrong clock must not move the start into the future.
+            // Use the earlier of two clocks, so that one wrong clock cannot move `record.since` too far.
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {
@@ -376,6 +402,7 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
         News::Withdrawn(span) => mark_withdrawn(record, span),
     }
 
+    // Older updates are no longer news, so the record need not list them.
     record.since = record.since.max(Wall(at.0 - AGE_MAX_MS));
 }
 

@@ -60,9 +60,9 @@ pub(crate) enum Effect {
 /// Tracks the incidents of targets, nodes and zones, and drives the alerts state machine.
 #[derive(Debug, Default)]
 pub(crate) struct Incidents {
-    core: Alerts,
+    alerts: Alerts,
     /// Whether any sink is configured.
-    is_watching: bool,
+    has_sinks: bool,
     /// The targets whose rows have changed since the last turn. `gone` names those that were removed.
     touched: Vec<Slot>,
     gone: Vec<Arc<str>>,
@@ -72,6 +72,7 @@ pub(crate) struct Incidents {
     /// Whether `touched` still has targets from [`Self::touch_all`].
     is_reviewing_all: bool,
     gaps: Gaps,
+    /// The gaps as the journal records them.
     findings: Findings,
     pub(crate) holds: Holds,
     /// Targets whose zones (`from`) an operator has changed since their outage began.
@@ -88,10 +89,11 @@ pub(crate) struct Incidents {
     thresholds: Thresholds,
     dependents: Dependents,
     recurrences: Recurrences,
+    /// This node's writes that are not on its disk yet, by key.
     pending_writes: PendingWrites<Vec<u8>>,
-    /// For each pending write of delivery records, the entries of peers that `core` had seen before it.
+    /// For each pending write of delivery records, the entries of peers that `alerts` had seen before it.
     replaced: BTreeMap<Vec<u8>, Vec<Version>>,
-    /// The writes that are not on a second disk yet, as store version to the write's number in `core`.
+    /// The writes that are not on a second disk yet, as store version to the write's number in `alerts`.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -107,7 +109,8 @@ pub(crate) struct Incidents {
     isolated: BTreeSet<Arc<str>>,
     /// The sinks that each node has announced it can send to.
     able: BTreeMap<Arc<str>, Able>,
-    are_members_old: bool,
+    /// The senders of the sinks must be chosen again.
+    have_members_changed: bool,
     faults: Faults,
     long_pauses: LongPauses,
     probes: ProbeKinds,
@@ -125,9 +128,9 @@ impl Incidents {
         // A config revision changes `slice` targets per turn. Examine four times as many to avoid a backlog.
         let slice = slice.max(1).saturating_mul(4);
         Self {
-            core: Alerts::new(me, patterns, slice, defect),
+            alerts: Alerts::new(me, patterns, slice, defect),
             slice,
-            are_members_old: true,
+            have_members_changed: true,
             probes,
             ..Self::default()
         }
@@ -149,7 +152,7 @@ impl Incidents {
 
     /// Notes that a target's zones (`from`) have changed. Only the new zones now decide when its outage ends.
     pub(crate) fn relocate(&mut self, slot: Slot, name: &str) {
-        if self.core.is_out(name) {
+        if self.alerts.has_outage_or_record(name) {
             self.relocated.insert(slot);
         }
     }
@@ -163,22 +166,22 @@ impl Incidents {
         self.watches.remove(&slot);
         self.rechecks.remove(&slot);
         self.relocated.remove(&slot);
-        if self.is_watching {
+        if self.has_sinks {
             self.gone.push(name.into());
         }
     }
 
     pub(crate) const fn members_are_old(&mut self) {
-        self.are_members_old = true;
+        self.have_members_changed = true;
     }
 
     pub(crate) const fn is_watching(&self) -> bool {
-        self.is_watching
+        self.has_sinks
     }
 
     /// Whether a notification has been sent and the sink has not responded yet.
     pub(crate) fn is_sending(&self) -> bool {
-        self.core.is_sending()
+        self.alerts.is_sending()
     }
 
     /// Whether no notification is in flight and every write of an alert record is confirmed. A peer can then
@@ -188,7 +191,7 @@ impl Incidents {
     }
 
     pub(crate) const fn alerts(&self) -> &Alerts {
-        &self.core
+        &self.alerts
     }
 
     pub(crate) const fn warnings(&self) -> &Warnings {
@@ -200,12 +203,12 @@ impl Incidents {
     }
 
     pub(crate) fn deadline(&self) -> Option<Time> {
-        self.backlog_at.or(self.core.deadline())
+        self.backlog_at.or(self.alerts.deadline())
     }
 
     /// Whether the next turn would continue work that did not fit into one slice.
     pub(crate) fn is_slice_due(&self, now: Time) -> bool {
-        let next = self.backlog_at.or(self.core.next_slice());
+        let next = self.backlog_at.or(self.alerts.next_slice());
         next.is_some_and(|at| at <= now)
     }
 
@@ -218,18 +221,24 @@ impl Incidents {
         if let Some(at) = self.backlog_at {
             return at <= now;
         }
-        let has_changes = self.are_members_old || !self.touched.is_empty() || !self.gone.is_empty();
-        has_changes || self.holds.is_busy() || self.core.deadline().is_some_and(|due| due <= now)
+        let has_changes =
+            self.have_members_changed || !self.touched.is_empty() || !self.gone.is_empty();
+        has_changes || self.holds.is_busy() || self.alerts.deadline().is_some_and(|due| due <= now)
     }
 }
 
-/// Adds `node` to `nodes` if its store entry has values (`live`), and removes `node` if it has none.
-fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, live: &[Vec<u8>]) {
-    if live.is_empty() {
+/// Adds `node` to `nodes` if its store entry has `values`, and removes it if the entry was deleted.
+fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
+    if values.is_empty() {
         nodes.remove(node);
     } else {
         nodes.insert(Arc::clone(node));
     }
+}
+
+/// Whether a subject's id is the name of a target, and not that of a node, a zone or a node's fault.
+fn is_target_id(id: &str) -> bool {
+    alerts::node_of_fault(id).is_none() && !alerts::is_node(id)
 }
 
 impl Incidents {
@@ -237,56 +246,57 @@ impl Incidents {
     pub(crate) fn configure(&mut self, cx: &mut Context<'_>, verdicts: &Verdicts, plan: Arc<Plan>) {
         self.handle(cx, alerts::Input::Plan(plan));
 
-        let was_watching = self.is_watching;
-        self.is_watching = self.core.has_sinks();
-        if self.is_watching && !was_watching {
+        let had_sinks = self.has_sinks;
+        self.has_sinks = self.alerts.has_sinks();
+        if self.has_sinks && !had_sinks {
             self.begin_watching(cx, verdicts);
         }
 
+        // Once the store has synced with the peers, this node knows all incidents.
         if cx.members().is_ready() {
             self.handle(cx, alerts::Input::Complete);
         }
     }
 
-    /// Touches every target that may need an alert, because changes were not tracked until the
-    /// first sink was added.
+    /// Marks every target that may need an alert for examination, because changes were not tracked
+    /// until the first sink was added.
     fn begin_watching(&mut self, cx: &Context<'_>, verdicts: &Verdicts) {
         let wall = cx.wall();
         for (slot, row) in cx.targets.rows().iter() {
             let may_be_flapping =
                 || row.transition() > 1 && alerts::after(row.since(), alerts::FLAPS_FOR) > wall;
-            if row.state() != State::Up
-                || cx.owned(slot).is_fallback
-                || verdicts.yields().cause(slot).is_some()
-                || may_be_flapping()
-            {
+            let may_have_gap =
+                || cx.owned(slot).is_fallback || verdicts.yields().cause(slot).is_some();
+            if row.state() != State::Up || may_have_gap() || may_be_flapping() {
                 self.touched.push(slot);
             }
         }
 
         // Stored warnings and the state machine may also name targets that have been removed
         // meanwhile.
-        for id in self.warnings.keys().chain(self.core.ids()) {
+        for id in self.warnings.keys().chain(self.alerts.ids()) {
             if let Some(target) = cx.known(id) {
                 self.touched.push(target.slot);
-            } else if alerts::node_of_fault(id).is_none() && !alerts::is_node(id) {
+            } else if is_target_id(id) {
                 self.gone.push(Arc::clone(id));
             }
         }
     }
 
+    /// Passes an input to the alerts state machine. If it can change the senders, tells the cluster
+    /// which nodes those are.
     pub(crate) fn handle(&mut self, cx: &mut Context<'_>, input: alerts::Input) {
         let wall = cx.wall();
         let has_new_senders = matches!(input, alerts::Input::Plan(_) | alerts::Input::Members(_));
-        self.core.handle(cx.now, wall, input);
+        self.alerts.handle(cx.now, wall, input);
         if has_new_senders {
-            cx.cluster.outgoing.senders = self.core.senders().cloned().collect();
+            cx.cluster.outgoing.senders = self.alerts.senders().cloned().collect();
         }
     }
 
     /// Pauses notifications while the delivery records may be outdated.
     pub(crate) fn interrupted(&mut self, cx: &mut Context<'_>, interruption: Interruption) {
-        if self.is_watching {
+        if self.has_sinks {
             self.handle(cx, alerts::Input::StoodStill);
         }
         if interruption == Interruption::Sleep {
@@ -294,16 +304,19 @@ impl Incidents {
         }
     }
 
-    /// Passes the changed targets to the alerts state machine, and runs it. `fails` returns
+    /// Passes the changed targets to the alerts state machine, and runs it. `is_any_failing` returns
     /// whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
-        (verdicts, pauses): (&Verdicts, &Pauses),
-        fails: &dyn Fn(&Context<'_>) -> bool,
+        verdicts: &Verdicts,
+        pauses: &Pauses,
+        is_any_failing: &dyn Fn(&Context<'_>) -> bool,
     ) {
         self.update_subjects(cx, verdicts, pauses);
-        self.is_reviewing_all &= !self.touched.is_empty();
+        if self.touched.is_empty() {
+            self.is_reviewing_all = false;
+        }
 
         // Run the alerts state machine only once it has received every changed target. It would mistake a
         // missing target for a recovery.
@@ -314,20 +327,20 @@ impl Incidents {
         }
 
         let wall = cx.wall();
-        self.core.await_targets(cx.cluster.revision.is_pending);
-        self.core.needs_zones = cx.targets.has_zones();
-        self.core.turn(cx.now, wall, &|| fails(cx));
+        self.alerts.await_targets(cx.cluster.revision.is_pending);
+        self.alerts.needs_zones = cx.targets.has_zones();
+        self.alerts.turn(cx.now, wall, &|| is_any_failing(cx));
     }
 
     /// Whether [`Self::execute_outputs`] has work.
     pub(crate) fn has_outputs(&self) -> bool {
-        !self.core.outputs.is_empty()
+        !self.alerts.outputs.is_empty()
     }
 
     /// Executes the outputs of the alerts state machine. They must not wait for a backlog, because a node
     /// that exits meanwhile would lose its delivery records.
     pub(crate) fn execute_outputs(&mut self, cx: &mut Context<'_>) {
-        while let Some(output) = self.core.poll() {
+        while let Some(output) = self.alerts.poll() {
             match output {
                 alerts::Output::Write(write, key, value) => {
                     self.write_record(cx, write, &key, value)
@@ -344,17 +357,19 @@ impl Incidents {
         }
     }
 
-    /// Finds the alerts that must wait for a new result. `is_review` is set once a second.
+    /// Finds the alerts that must wait for a new result; see `holds.rs`. `is_review` is set once a
+    /// second, when the existing holds are examined too.
     pub(crate) fn update_holds(
         &mut self,
         cx: &Context<'_>,
-        (verdicts, jobs): (&Verdicts, &Heartbeats),
+        verdicts: &Verdicts,
+        jobs: &Heartbeats,
         is_review: bool,
     ) {
         let sources = Sources {
             verdicts,
             jobs,
-            alerts: &self.core,
+            alerts: &self.alerts,
         };
         self.holds.advance(cx, self.probes, &sources, self.slice);
         if is_review {
@@ -364,22 +379,23 @@ impl Incidents {
 
     /// Whether the members have changed since the last call.
     pub(crate) fn take_member_change(&mut self) -> bool {
-        std::mem::take(&mut self.are_members_old)
+        std::mem::take(&mut self.have_members_changed)
     }
 
     /// Passes the live members to the alerts state machine, which chooses the node that notifies each sink.
     pub(crate) fn update_senders(&mut self, cx: &mut Context<'_>) {
         let cluster = &*cx.cluster;
-        let is_here =
+        let is_live =
             |state| matches!(state, membership::State::Alive | membership::State::Suspect);
         let incarnations: BTreeMap<&str, u64> = cluster
             .members()
             .membership
             .members()
-            .filter(|member| is_here(member.state) && !self.passed_over.contains(&member.name))
+            .filter(|member| is_live(member.state) && !self.passed_over.contains(&member.name))
             .map(|member| (&*member.name, member.incarnation.0))
             .collect();
 
+        // A sender is a live member that has announced its sinks.
         let senders = cluster
             .ownership
             .members()
@@ -389,7 +405,7 @@ impl Incidents {
                 // Ignore a sink list that the member published before its restart. Those sinks may
                 // be gone.
                 sinks
-                    .is_of(incarnation)
+                    .is_from_process(incarnation)
                     .then(|| (member.clone(), sinks.clone()))
             })
             .collect();
@@ -415,8 +431,8 @@ impl Incidents {
         self.unconfirmed.insert(version, write);
     }
 
-    /// Merges into `value` the delivery records from peers that the alerts state machine has not
-    /// seen, because they are not on disk yet. If they were overwritten, the recovery messages for
+    /// Returns `value`, merged with the delivery records from peers that the alerts state machine
+    /// has not seen, because they are not on disk yet. If those were overwritten, the recoveries of
     /// their alerts would never be sent.
     fn with_unseen_deliveries(
         &mut self,
@@ -430,8 +446,9 @@ impl Incidents {
             .iter()
             .filter(|entry| Some(entry.version.origin) != store.origin());
 
-        // Until a write is on disk, the store still lists the entries that it replaces. Merging those into the
-        // next write would bring back the records that the first one has deleted.
+        // Remember which entries the state machine has seen, which are those on disk. The store still lists them
+        // until this write is on disk too, and merging them into a further write would bring back the records
+        // that this one deletes.
         if !self.pending_writes.contains(key) {
             let seen: Vec<Version> = of_peers
                 .clone()
@@ -466,25 +483,27 @@ impl Incidents {
     /// Handles a change of a store entry that concerns alerts.
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
-        let held = cx.cluster.store.entries(&bytes);
-        if !self.pending_writes.settle(&bytes, &held) {
+        let entries = cx.cluster.store.entries(&bytes);
+        // While a newer write of this node is on its way to the disk, the stored values are outdated.
+        if !self.pending_writes.settle(&bytes, &entries) {
             return;
         }
         self.replaced.remove(&bytes);
 
-        let live = held
+        let values = entries
             .iter()
             .filter_map(|entry| entry.value)
             .map(<[u8]>::to_vec)
             .collect();
-        self.apply_entry(cx, key, live);
+        self.apply_entry(cx, key, values);
     }
 
-    /// Applies a store entry to this component and to the alerts state machine. `live` has the
+    /// Applies a store entry to this component and to the alerts state machine. `values` has the
     /// entry's concurrent values, and is empty if the entry has been deleted.
-    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, live: Vec<Vec<u8>>) {
+    fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
+        // A delivery record means that some node has notified a sink of this subject, or is about to.
         let notified = match &key {
-            Key::Delivery(_, subject) if !live.is_empty() => Some(Arc::clone(subject)),
+            Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
             _ => None,
         };
         if let Some(subject) = &notified {
@@ -493,17 +512,18 @@ impl Incidents {
         }
 
         match &key {
-            Key::Warnings(target) => self.apply_warnings(cx, target, &live),
-            Key::Isolation(node) => mirror(&mut self.isolated, node, &live),
-            Key::Dropped(node) => mirror(&mut self.dropped, node, &live),
-            Key::Able(node) => self.apply_sinks(node, &live),
-            Key::Faults(node) => self.apply_faults(cx, node, &live),
-            Key::Gaps(node) => self.apply_gaps(cx, node, &live),
-            // A mass recovery deletes thousands of records at once, which concerns only `relocated`.
-            Key::Delivery(..) if live.is_empty() && self.relocated.is_empty() => {}
+            Key::Warnings(target) => self.apply_warnings(cx, target, &values),
+            Key::Isolation(node) => mirror(&mut self.isolated, node, &values),
+            Key::Dropped(node) => mirror(&mut self.dropped, node, &values),
+            Key::Able(node) => self.apply_sinks(node, &values),
+            Key::Faults(node) => self.apply_faults(cx, node, &values),
+            Key::Gaps(node) => self.apply_gaps(cx, node, &values),
+            // A deleted record matters here only to end a target's entry in `relocated`. Skip it otherwise,
+            // because a mass recovery deletes thousands at once.
+            Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
             // pass the target's current state to the alerts state machine.
-            Key::Delivery(_, subject) if !self.core.is_out(subject) => {
+            Key::Delivery(_, subject) if !self.alerts.has_outage_or_record(subject) => {
                 self.touch_named(cx, subject);
             }
             Key::Delivery(..)
@@ -513,18 +533,19 @@ impl Incidents {
             | Key::OpenGroup(..)
             | Key::Silence(_) => {}
         }
-        self.handle(cx, alerts::Input::Stored(key, live));
+        self.handle(cx, alerts::Input::Stored(key, values));
 
         // Only now does the state machine know whether the delivery record announces a recheck.
         if let Some(subject) = notified
-            && self.core.next_recheck(&subject, None).is_some()
+            && self.alerts.next_recheck(&subject, None).is_some()
         {
             self.holds.expect_recheck(subject);
         }
     }
 
-    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, live: &[Vec<u8>]) {
-        let merged = Warning::merge(live);
+    /// Applies the stored warnings of a target, and reports them to the rest of the node.
+    fn apply_warnings(&mut self, cx: &mut Context<'_>, target: &Arc<str>, values: &[Vec<u8>]) {
+        let merged = Warning::merge(values);
         match &merged {
             Some(warnings) => self
                 .warnings
@@ -539,8 +560,8 @@ impl Incidents {
     }
 
     /// Applies a node's announcement of the sinks that it can send to.
-    fn apply_sinks(&mut self, node: &Arc<str>, live: &[Vec<u8>]) {
-        let announced = live.last().and_then(|bytes| Able::decode(bytes).ok());
+    fn apply_sinks(&mut self, node: &Arc<str>, values: &[Vec<u8>]) {
+        let announced = values.last().and_then(|bytes| Able::decode(bytes).ok());
         match announced {
             Some(able) => self.able.insert(Arc::clone(node), able),
             None => self.able.remove(node),
@@ -548,10 +569,10 @@ impl Incidents {
         self.members_are_old();
     }
 
-    /// Applies the start times that a node has stored. This node's own entry restores its gaps at
-    /// boot. Later, a peer's entry may tell when this node's zone was lost.
-    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, live: &[Vec<u8>]) {
-        let value = live.last().map_or(&[][..], Vec::as_slice);
+    /// Applies the start times of gaps and absences that `node` has stored. This node's own entry
+    /// restores its gaps at boot. Later, a peer's entry may tell when this node's zone was lost.
+    fn apply_gaps(&mut self, cx: &Context<'_>, node: &Arc<str>, values: &[Vec<u8>]) {
+        let value = values.last().map_or(&[][..], Vec::as_slice);
         let is_own = *node == cx.members().name;
         if is_own && cx.is_booting {
             self.gaps.restore(cx.now, value);

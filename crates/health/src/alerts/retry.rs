@@ -13,7 +13,7 @@ use std::sync::Arc;
 use base::{Duration, Time, Wall};
 
 use super::delivery::{Alert, AlertKey, Batch, Priority};
-use super::record::Ring;
+use super::record::{NO_GROUP, Ring};
 use super::{Act, Answer, Kind, Sink};
 use crate::defect::Defect;
 use crate::timing::{RETRY_REJECTED, RETRY_TEMPORARY};
@@ -35,7 +35,7 @@ pub(super) struct Retry {
     /// Alerts with the same number are retried in one message.
     pub(super) batch: u64,
     /// The `DeliveryRecord::group` of the first attempt. Kept here because a failure may delete the record.
-    /// Zero if the alert was to join a group, because the sharing may end before the retry.
+    /// [`NO_GROUP`] if the alert was to join a group, because the sharing may end before the retry.
     pub(super) group: u64,
     pub(super) failures: u32,
     pub(super) not_before: Time,
@@ -48,8 +48,41 @@ pub(super) struct Retry {
 }
 
 impl Retry {
+    /// Whether the alert is unlikely to be delivered soon.
     const fn is_stuck(&self) -> bool {
         self.failures >= STUCK || self.rejections > 0
+    }
+
+    /// Gives a message that is at fault a delay of its own, which does not hold up the other retries.
+    fn postpone(&mut self, fault: MessageFault, now: Time) {
+        let wait = match fault {
+            MessageFault::Permanent => {
+                self.rejections += 1;
+                delay(RETRY_REJECTED, self.rejections)
+            }
+            MessageFault::Suspected => delay(RETRY_TEMPORARY, self.failures),
+        };
+        self.not_before = now + wait;
+    }
+}
+
+/// Why a failure points to the message rather than to the sink.
+#[derive(Clone, Copy, Debug)]
+enum MessageFault {
+    /// The sink has rejected the message, for all recipients or for some.
+    Permanent,
+    /// The request had no result, although the sink has accepted other messages since this one first failed.
+    Suspected,
+}
+
+impl MessageFault {
+    /// Returns `None` if nothing points to the message.
+    const fn of(answer: &Answer, retry: &Retry) -> Option<Self> {
+        match answer {
+            Answer::Rejected(_) | Answer::Partial(..) => Some(Self::Permanent),
+            Answer::Lost(_) if retry.is_suspect => Some(Self::Suspected),
+            _ => None,
+        }
     }
 }
 
@@ -69,12 +102,12 @@ pub(super) enum Diagnosis {
 pub(super) struct Retries {
     alerts: BTreeMap<AlertKey, Retry>,
     /// Consecutive failed messages.
-    pub(super) streak: u32,
+    pub(super) failures_in_a_row: u32,
     /// No failed message is retried before this time. First attempts may be sent earlier.
     pub(super) not_before: Time,
     /// An outage alert has failed, so one retry of lower priority may skip the back-off. This keeps failing
     /// outage alerts from starving the other retries.
-    has_extra_turn: bool,
+    may_skip_back_off: bool,
     last_batch: u64,
 }
 
@@ -86,7 +119,7 @@ impl Retries {
     /// Whether the alert about this incident has failed and is still due.
     pub(super) fn has_alert(&self, id: &Arc<str>, kind: Kind, began: Wall) -> bool {
         self.alerts
-            .contains_key(&(Arc::clone(id), Act::Begins, (kind, began, 0)))
+            .contains_key(&(Arc::clone(id), Act::Begins, (kind, began, NO_GROUP)))
     }
 
     /// Whether an alert is unlikely to be delivered soon.
@@ -109,48 +142,55 @@ impl Retries {
     }
 
     /// Whether any alert waits for a retry that is likely to succeed.
-    pub(super) fn expects_success(&self) -> bool {
+    pub(super) fn has_promising_retry(&self) -> bool {
         self.alerts.values().any(|retry| !retry.is_stuck())
     }
 
-    pub(super) fn blame_sink(&self) -> bool {
+    /// Whether the failure of any pending alert counts as a failure of the sink.
+    pub(super) fn is_sink_to_blame(&self) -> bool {
         self.alerts.values().any(|retry| retry.blames_sink)
     }
 
     /// Forgets the retry state of all alerts that are not in `pending`.
     pub(super) fn retain(&mut self, pending: &[Alert]) {
-        let known = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
-        self.alerts = pending.iter().filter_map(known).collect();
+        let keep = |alert: &Alert| Some((alert.key(), *self.get(alert)?));
+        self.alerts = pending.iter().filter_map(keep).collect();
     }
 
     /// Whether the back-off allows a message now.
-    pub(super) fn allow(&self, batch: &Batch, now: Time) -> bool {
-        let is_extra = self.has_extra_turn && batch.priority != Priority::Outage;
-        batch.failures.is_none() || now >= self.not_before || is_extra
+    pub(super) fn allows(&self, batch: &Batch, now: Time) -> bool {
+        let skips_back_off = self.may_skip_back_off && batch.priority != Priority::Outage;
+        !batch.is_retry() || now >= self.not_before || skips_back_off
     }
 
     /// Whether `batch` holds outage alerts that have failed so often that other messages should go first. A
     /// rate-limited sink allows one request per pause, and a failing batch must not use every such request.
-    pub(super) fn yields(&self, batch: &Batch) -> bool {
-        self.has_extra_turn && batch.priority == Priority::Outage && batch.failures >= Some(STUCK)
+    pub(super) fn should_go_last(&self, batch: &Batch) -> bool {
+        self.may_skip_back_off
+            && batch.priority == Priority::Outage
+            && batch.failures >= Some(STUCK)
     }
 
-    pub(super) fn started(&mut self, batch: &Batch) {
-        self.has_extra_turn &= batch.failures.is_none();
+    /// Records that `batch` is being sent. A retry uses up the permission to skip the back-off.
+    pub(super) fn record_start(&mut self, batch: &Batch) {
+        if batch.is_retry() {
+            self.may_skip_back_off = false;
+        }
     }
 
     /// Ends the back-off after the sink has accepted a message, and forgets the `delivered` alerts.
-    pub(super) fn succeeded(&mut self, delivered: &[Alert]) {
+    pub(super) fn record_success(&mut self, delivered: &[Alert]) {
         for alert in delivered {
             self.alerts.remove(&alert.key());
         }
         self.not_before = Time::ZERO;
-        if self.streak == 0 {
+        if self.failures_in_a_row == 0 {
             return;
         }
-        self.streak = 0;
+        self.failures_in_a_row = 0;
 
-        // The sink works again. Merge the alerts that were not suspect yet into one message, which is due at once.
+        // The sink works again. Merge the failed alerts that were not suspect yet into one message, which is
+        // due at once. They become suspect, so another failure is blamed on them and not on the sink.
         self.last_batch += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
@@ -164,58 +204,49 @@ impl Retries {
     }
 
     /// Schedules retries for the alerts of a failed message, and returns the likely cause of the failure.
-    pub(super) fn failed(
+    pub(super) fn record_failure(
         &mut self,
         batch: &Batch,
         answer: &Answer,
         defect: Option<Defect>,
         now: Time,
     ) -> Diagnosis {
-        let first = &batch.alerts[0];
-        let count = batch.alerts.len();
-        let is_partial = matches!(answer, Answer::Partial(..));
-        let is_permanent = is_partial || matches!(answer, Answer::Rejected(_));
-
         // The alerts of one message share their retry state, so the first stands for all.
-        let mut retry = self.get(first).copied().unwrap_or_default();
-        retry.is_suspect |= is_partial;
+        let mut retry = self.get(&batch.alerts[0]).copied().unwrap_or_default();
+        // A partial delivery shows that the sink works, so the message becomes suspect.
+        retry.is_suspect |= matches!(answer, Answer::Partial(..));
         retry.failures = retry.failures.saturating_add(1);
-        self.streak = self.streak.saturating_add(1);
+        self.failures_in_a_row = self.failures_in_a_row.saturating_add(1);
 
-        let is_message_at_fault =
-            is_permanent || (retry.is_suspect && matches!(answer, Answer::Lost(_)));
-        let may_split = count > 1 && !is_partial && !Defect::FailedBatchesStayWhole.is_in(defect);
+        let fault = MessageFault::of(answer, &retry);
         let splits =
-            may_split && (is_message_at_fault || retry.failures > tolerated_failures(answer));
+            should_split(batch, answer, &retry) && !Defect::FailedBatchesStayWhole.is_in(defect);
+
         // By default, blame the sink. This includes rejections, because the sink's URL may no longer exist.
         // Blame a rejected message instead if the sink has accepted other messages, or if the message is a
         // recovery. A sink usually rejects a recovery because someone has closed the incident by hand.
-        let blames_message = is_message_at_fault && (retry.is_suspect || first.act == Act::Ends);
+        let blames_message = fault.is_some() && (retry.is_suspect || batch.act() == Act::Ends);
         retry.blames_sink = !blames_message;
 
         // While parts of a split message are untried, return `Splitting`, so that this node remains the
         // sender. Another node would start again with the whole message.
         let is_splitting = splits || self.has_untried_part(retry.batch);
-        let diagnosis = if !is_message_at_fault {
-            Diagnosis::Sink
-        } else if is_splitting && self.streak <= BURST {
-            Diagnosis::Splitting
-        } else {
-            Diagnosis::Message
+        let diagnosis = match fault {
+            None => Diagnosis::Sink,
+            Some(_) if is_splitting && self.failures_in_a_row <= BURST => Diagnosis::Splitting,
+            Some(_) => Diagnosis::Message,
         };
         self.back_off(diagnosis, retry.failures, now);
-        self.has_extra_turn |= batch.priority == Priority::Outage;
+        self.may_skip_back_off |= batch.priority == Priority::Outage;
 
-        // A message that is at fault also has a delay of its own, unless its halves are tried next.
-        if is_message_at_fault && splits {
-            retry.failures = 0;
-        } else if is_permanent {
-            retry.rejections += 1;
-            retry.not_before = now + delay(RETRY_REJECTED, retry.rejections);
-        } else if is_message_at_fault {
-            retry.not_before = now + delay(RETRY_TEMPORARY, retry.failures);
+        match fault {
+            None => {}
+            // The halves are tried at once. Having no failures marks them as untried.
+            Some(_) if splits => retry.failures = 0,
+            Some(fault) => retry.postpone(fault, now),
         }
 
+        let count = batch.alerts.len();
         let part_size = if splits { count.div_ceil(2) } else { count };
         for part in batch.alerts.chunks(part_size) {
             self.retry_together(part, retry);
@@ -230,7 +261,8 @@ impl Retries {
             .any(|retry| retry.is_suspect && retry.failures == 0 && retry.batch != batch)
     }
 
-    /// Delays all retries to the sink, after a message has failed `failures` times.
+    /// Delays all retries to the sink, after a message has failed `failures` times. The pause is
+    /// long only if the sink itself may be unavailable.
     fn back_off(&mut self, diagnosis: Diagnosis, failures: u32, now: Time) {
         let (shortest, _) = RETRY_TEMPORARY;
         let pause = match diagnosis {
@@ -255,18 +287,27 @@ impl Retries {
         for alert in alerts {
             let group = match alert.record.ring {
                 Ring::Own(_) => alert.record.group,
-                Ring::Shared | Ring::Recheck(_) => 0,
+                Ring::Shared | Ring::Recheck(_) => NO_GROUP,
             };
             self.alerts.insert(alert.key(), Retry { group, ..retry });
         }
     }
 }
 
-/// A delay that doubles with each failure.
+/// A delay that starts at the first value of `range`, and doubles with each failure up to the second.
 fn delay(range: (Duration, Duration), failures: u32) -> Duration {
     let (first, longest) = range;
     let doublings = failures.saturating_sub(1).min(8);
     (first * (1 << doublings)).min(longest)
+}
+
+/// Whether to send the halves of a failed message next, in case one of its alerts causes the error. A partial
+/// delivery is not split, because it has failed for some recipients and not for some alerts.
+fn should_split(batch: &Batch, answer: &Answer, retry: &Retry) -> bool {
+    if batch.alerts.len() <= 1 || matches!(answer, Answer::Partial(..)) {
+        return false;
+    }
+    MessageFault::of(answer, retry).is_some() || retry.failures > tolerated_failures(answer)
 }
 
 /// How often a message may fail before it is split. Splitting adds requests, so more failures are tolerated if

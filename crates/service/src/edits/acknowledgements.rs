@@ -104,7 +104,7 @@ fn outage_in_view(handle: &NodeHandle, name: &str) -> Option<OpenAlert> {
     let alert_status = handle.alert_status();
     alert.is_acknowledged = alert_status.quiet.silences.values().any(|it| {
         matches!(it.kind, Quieting::Acknowledgement(_))
-            && it.covers(
+            && it.suppresses(
                 &alert.subject,
                 Kind::Outage,
                 now,

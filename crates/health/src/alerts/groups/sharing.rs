@@ -10,7 +10,7 @@ use std::sync::Arc;
 use base::Wall;
 use model::State;
 
-use super::ties::{Tie, ties};
+use super::correlation::{CorrelationKey, correlation_keys};
 use crate::alerts::record::{DeliveryRecord, Ring};
 use crate::alerts::{Kind, Subject, after};
 use crate::defect::Defect;
@@ -24,12 +24,14 @@ struct Moment {
 }
 
 impl Moment {
+    /// When the target of an outage or gap began to fail; `None` if that is not known.
     fn of(subject: &Subject) -> Option<Self> {
         let onset = subject.onset?;
         // An outage that follows a gap has the gap's start, unless the target may have passed elsewhere since.
-        let began = subject.incident(Kind::Outage).map(|outage| outage.began);
-        let began = began.filter(|at| *at >= onset.passed_at);
-        let failed_at = began.map_or(onset.failed_at, |at| at.min(onset.failed_at));
+        let failed_at = match subject.incident(Kind::Outage) {
+            Some(outage) if outage.began >= onset.passed_at => outage.began.min(onset.failed_at),
+            _ => onset.failed_at,
+        };
 
         Some(Self {
             passed_at: onset.passed_at,
@@ -66,6 +68,7 @@ impl Sharing {
         }
     }
 
+    /// Notes whether a target of the first message is still down, or when it recovered.
     fn add_cause(&mut self, record: &DeliveryRecord, subject: &Subject) {
         if subject.is_node || !record.is_about_latest_outage(subject) {
             return;
@@ -82,9 +85,11 @@ impl Sharing {
         self.lacks_recheck
     }
 
-    /// When the sharing ends, or has ended, according to what is known at `wall`.
+    /// When the sharing ends, or has ended, according to what is known at `wall`. It lasts while a
+    /// target of the first message is down, but at most [`SHARING_MAX`].
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
-        // A message that a wrong clock has dated could be shared for any length of time.
+        // End it now if no first message is known. Do the same if a wrong clock has dated that message,
+        // because it could otherwise be shared for any length of time.
         let latest_plausible = after(wall, CLOCK_TOLERANCE);
         let Some(rang_at) = self.rang_at.filter(|at| *at <= latest_plausible) else {
             return wall;
@@ -101,13 +106,15 @@ impl Sharing {
     pub(super) fn recheck_at(&self, wall: Wall) -> Option<Wall> {
         let ends_at = self.ends_at(wall);
         let computed = (ends_at <= wall).then(|| after(ends_at, BOOT_WAIT));
+
+        // A stored time takes precedence, but one from a wrong clock must not postpone the recheck.
         let latest = after(wall, BOOT_WAIT + CLOCK_TOLERANCE);
         let decided = self.recheck_at.map(|at| at.min(latest));
         decided.or(computed)
     }
 
     /// The ring of a target that joins now; `None` if it is too late to join.
-    pub(super) fn ring(&self, wall: Wall) -> Option<Ring> {
+    pub(super) fn ring_for_joiner(&self, wall: Wall) -> Option<Ring> {
         match self.recheck_at(wall) {
             None => Some(Ring::Shared),
             Some(at) => (wall < at).then_some(Ring::Recheck(at)),
@@ -120,9 +127,10 @@ impl Sharing {
     }
 }
 
-/// The outages that a later one is compared with, by their possible causes.
+/// The outages that a later one is compared with, by their possible causes. Each has the moment of its
+/// failure and the key of its group.
 #[derive(Debug, Default)]
-pub(super) struct Causes(BTreeMap<Tie, Vec<(Moment, u64)>>);
+pub(super) struct Causes(BTreeMap<CorrelationKey, Vec<(Moment, u64)>>);
 
 impl Causes {
     /// Adds a target of a first message, or one that waits for its recheck. The latter stands in for the
@@ -135,8 +143,8 @@ impl Causes {
             return;
         };
 
-        for tie in ties(subject) {
-            self.0.entry(tie).or_default().push((moment, record.group));
+        for key in correlation_keys(subject) {
+            self.0.entry(key).or_default().push((moment, record.group));
         }
     }
 
@@ -151,7 +159,9 @@ impl Causes {
         }
     }
 
-    /// The groups with a related target of which neither passed a check after the other's first failed one.
+    /// The keys of the groups that `subject` may join. Such a group has a target with a common
+    /// correlation key, and the two may have failed at the same moment: neither passed a check
+    /// after the other's first failed one.
     pub(super) fn find<'a>(
         &'a self,
         subject: &Subject,
@@ -159,19 +169,21 @@ impl Causes {
         defect: Option<Defect>,
     ) -> impl Iterator<Item = u64> + use<'a> {
         let own = Moment::of(subject);
-        ties(subject).into_iter().filter_map(move |tie| {
-            let own = own?;
-            let outages = self.0.get(&tie)?;
-            if !tie.may_be_cause(subjects) {
-                return None;
-            }
+        correlation_keys(subject)
+            .into_iter()
+            .filter_map(move |key| {
+                let own = own?;
+                let outages = self.0.get(&key)?;
+                if !key.may_be_cause(subjects) {
+                    return None;
+                }
 
-            // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
-            // latest, so no other can overlap if that one does not.
-            let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
-            let (other, group) = outages[..count].last()?;
-            let overlaps = own.passed_at <= other.failed_at;
-            (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
-        })
+                // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
+                // latest, so no other can overlap if that one does not.
+                let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
+                let (other, group) = outages[..count].last()?;
+                let overlaps = own.passed_at <= other.failed_at;
+                (overlaps || Defect::JoinsWithoutTest.is_in(defect)).then_some(*group)
+            })
     }
 }

@@ -24,8 +24,9 @@ pub(crate) struct Why {
 struct Absence {
     since: Wall,
     /// When the grace period ends and the absence may be notified.
-    due: Time,
+    report_at: Time,
     why: Why,
+    /// The absence is confirmed, and its grace period has ended.
     is_reported: bool,
 }
 
@@ -38,6 +39,8 @@ impl Absence {
         self.why == *why || (self.is_reported && why.text.is_some())
     }
 
+    /// Describes the absence to the alerts state machine. Its incident is pending until the grace
+    /// period ends.
     fn subject(&self, name: &Arc<str>) -> Subject {
         let lost_zone = self
             .why
@@ -101,9 +104,12 @@ impl Absences {
         let mut before = std::mem::take(&mut self.0);
         let mut changed = Vec::new();
         for (name, why) in absent {
-            let known = before.remove(&name);
-            let (since, due) = match &known {
-                Some(known) if known.continues_as(&why) => (known.since, known.due),
+            let previous = before.remove(&name);
+            let (since, report_at) = match &previous {
+                Some(previous) if previous.continues_as(&why) => {
+                    (previous.since, previous.report_at)
+                }
+                // A new absence starts now, unless it began before this node restarted.
                 _ => {
                     let since = inherited(&node_id(&name)).map_or(wall, |start| start.min(wall));
                     (since, now + grace_left(since, wall))
@@ -111,13 +117,13 @@ impl Absences {
             };
             let absence = Absence {
                 since,
-                due,
-                is_reported: why.text.is_some() && due <= now,
+                report_at,
+                is_reported: why.text.is_some() && report_at <= now,
                 why,
             };
 
-            let has_changed = known.is_none_or(|known| {
-                known.is_reported != absence.is_reported || known.why.zone != absence.why.zone
+            let has_changed = previous.is_none_or(|previous| {
+                previous.is_reported != absence.is_reported || previous.why.zone != absence.why.zone
             });
             if has_changed {
                 changed.push((node_id(&name), absence.subject(&name)));

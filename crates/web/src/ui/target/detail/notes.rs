@@ -27,7 +27,7 @@ pub(super) fn show(viewer: &Viewer, details: &TargetDetails) -> Markup {
 
     let silences = alert_status.quiet.silences.values();
     let silences = silences.filter(|it| {
-        it.covers(&subject, Kind::Outage, now, PATTERNS)
+        it.suppresses(&subject, Kind::Outage, now, PATTERNS)
             || scope_on(handle, it, row.name()).is_some()
     });
     let dependency =
@@ -62,7 +62,7 @@ pub(super) fn windows(handle: &NodeHandle, row: &OpenRow, now: Wall) -> Vec<Arc<
         .windows
         .iter()
         .filter(|it| it.from <= now);
-    let covering = begun.filter(|it| it.covers(&subject, Kind::Outage, it.from, PATTERNS));
+    let covering = begun.filter(|it| it.suppresses(&subject, Kind::Outage, it.from, PATTERNS));
     covering.cloned().collect()
 }
 
