@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, NodeId, Origin, Time, Way};
 
+use crate::batch::FreshEntry;
 use crate::exchange::{Direction, GcState};
-use crate::merge::FreshEntry;
 use crate::message::{Message, Sent};
 use crate::table::EntryId;
 use crate::{Seen, Slot, Store};

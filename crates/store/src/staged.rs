@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::merge::Staged;
+use crate::write::Staged;
 
 /// Local writes that are staged: submitted to the disk, but not yet confirmed by it.
 #[derive(Clone, Debug, Default)]

@@ -1,0 +1,216 @@
+//! Disk transactions: submits the changes of one input as a *batch*, and applies its effects once
+//! the disk has confirmed it.
+//!
+//! A node must not tell a peer that it has a write which a crash could still lose. Acks, pushes and
+//! the reports of changed keys therefore wait in the batch.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::NodeId;
+
+use crate::reset::{PAUSE, SLICE};
+use crate::{FlushId, Output, Record, Seen, Slot, Store, record};
+
+/// A disk transaction, and the changes that take effect once it is durable.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Batch {
+    /// The records to write, by key. `None` deletes the record.
+    pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Newly seen ranges of dots, as (origin index, first, last).
+    pub(crate) learned: Vec<(Slot, u64, u64)>,
+    /// The keys to report as [`Output::Changed`].
+    pub(crate) changed: BTreeSet<Vec<u8>>,
+    /// The origins whose disk records of seen dots must be updated.
+    pub(crate) touched: BTreeSet<Slot>,
+    /// The new entries to push to peers.
+    pub(crate) fresh: Vec<FreshEntry>,
+    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
+    pub(crate) closed: Vec<(Slot, Seen)>,
+    /// The acks to send once the transaction is durable, as (peer, origin index).
+    pub(crate) acks: BTreeSet<(NodeId, Slot)>,
+    /// Whether the entries in `fresh` came from a large sync, and so are too many to push to peers.
+    pub(crate) is_bulk: bool,
+}
+
+/// An entry that is new to this node, and that its peers may therefore lack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct FreshEntry {
+    pub(crate) slot: Slot,
+    pub(crate) seq: u64,
+    /// The peer that sent the entry, or `None` for a local write.
+    pub(crate) from: Option<NodeId>,
+}
+
+impl Batch {
+    /// Whether the batch has new dots or records for the disk.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.learned.is_empty() || !self.writes.is_empty()
+    }
+
+    pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
+        let writes = std::mem::take(&mut self.writes).into_iter();
+        writes.map(|(key, content)| Record { key, content })
+    }
+}
+
+impl Store {
+    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
+    pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
+        self.void_outdated_copies();
+
+        let mut touched = std::mem::take(&mut self.batch.touched);
+        touched.extend(self.batch.learned.iter().map(|(slot, ..)| *slot));
+        for slot in touched {
+            self.write_seen_dots(slot);
+        }
+        records.extend(self.batch.take_records());
+
+        // A batch without records is still submitted if it has effects, because those must wait for
+        // the earlier transactions.
+        let has_effects = !self.batch.learned.is_empty()
+            || !self.batch.acks.is_empty()
+            || !self.batch.changed.is_empty();
+        if records.is_empty() && !has_effects {
+            return;
+        }
+
+        self.flush += 1;
+        let flush = FlushId(self.flush);
+        let batch = std::mem::take(&mut self.batch);
+        self.pending_flushes.push_back((flush, batch));
+        self.outputs.push_back(Output::Persist(flush, records));
+    }
+
+    /// Updates the two records from which a restart learns which dots of an origin were seen, even
+    /// if their entries are gone: the prefix, and the `gone` dots beyond it.
+    fn write_seen_dots(&mut self, slot: Slot) {
+        let known = &mut self.known[usize::from(slot)];
+        if known.is_closed() {
+            // The record that closed the origin lists all its dots.
+            return;
+        }
+        let has_gone_dots = known.gone.last() > 0;
+
+        if known.seen.prefix() > known.written {
+            known.written = known.seen.prefix();
+            let (record_key, content) = record::prefix(known.origin, known.written);
+            self.batch.writes.insert(record_key, Some(content));
+
+            // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
+            if has_gone_dots {
+                known.gone.add(1, known.written);
+                known.gone_written = false;
+            }
+        }
+
+        if has_gone_dots && !known.gone_written {
+            known.gone_written = true;
+            let (record_key, content) = record::gone(known.origin, &known.gone);
+            if known.gone.last() > known.seen.prefix() {
+                self.batch.writes.insert(record_key, Some(content));
+            } else {
+                // The prefix now covers all these dots, so delete their record.
+                self.batch.writes.insert(record_key, None);
+                known.gone = Seen::default();
+            }
+        }
+    }
+
+    /// Whether a batch is on disk and has yet to be applied.
+    pub(crate) fn has_unapplied_batch(&self) -> bool {
+        let first = self.pending_flushes.front();
+        first.is_some_and(|(flush, _)| *flush <= self.on_disk)
+    }
+
+    /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
+    /// The changed keys of a large full resync are reported over several calls.
+    pub(crate) fn apply_persisted(&mut self) {
+        let mut acks = BTreeSet::new();
+        let applied = self.apply_durable_batches(&mut acks);
+
+        // Acks and markers tell a peer which dots this node has, so they had to wait for the disk.
+        for (peer, slot) in acks {
+            self.acknowledge(peer, slot);
+        }
+        self.send_deferred_markers(applied);
+
+        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= applied) {
+            self.apply_staged(staged);
+        }
+    }
+
+    /// Applies the batches that are on disk, oldest first, and adds their acks to `acks`. Returns
+    /// the transaction up to which all batches have been applied.
+    fn apply_durable_batches(&mut self, acks: &mut BTreeSet<(NodeId, Slot)>) -> FlushId {
+        let on_disk = self.on_disk;
+        while let Some((flush, mut batch)) = self
+            .pending_flushes
+            .pop_front_if(|(flush, _)| *flush <= on_disk)
+        {
+            // A full resync can change millions of keys, so report them a slice at a time. The rest
+            // of the batch, and all later batches, wait until the last slice.
+            let awaits_reset = self.reset_flush.is_some_and(|last| flush <= last);
+            if awaits_reset && batch.changed.len() > SLICE {
+                self.report_slice_of_changes(&mut batch);
+                self.pending_flushes.push_front((flush, batch));
+                return FlushId(flush.0 - 1);
+            }
+
+            if self.reset_flush == Some(flush) {
+                self.reset_flush = None;
+            }
+            acks.append(&mut batch.acks);
+            self.apply_batch(batch);
+        }
+
+        if self.pending_flushes.is_empty() {
+            // Release the memory that a bulk write left in the queue.
+            self.pending_flushes.shrink_to(16);
+        }
+        on_disk
+    }
+
+    /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.
+    fn report_slice_of_changes(&mut self, batch: &mut Batch) {
+        let keys = std::iter::from_fn(|| batch.changed.pop_first()).take(SLICE);
+        self.outputs.extend(keys.map(Output::Changed));
+        self.next_slice = self.now + PAUSE;
+    }
+
+    /// Applies a batch that is on disk: claims its dots, reports its changed keys, and queues its
+    /// new entries for pushing.
+    fn apply_batch(&mut self, batch: Batch) {
+        if !batch.learned.is_empty() || !batch.closed.is_empty() {
+            self.growths += 1;
+        }
+        for (slot, first, last) in batch.learned {
+            self.known[usize::from(slot)].durable.add(first, last);
+            self.claim_changed(slot);
+        }
+        for (slot, all) in batch.closed {
+            self.known[usize::from(slot)].closed = Some(all);
+            self.claim_changed(slot);
+        }
+
+        for key in batch.changed {
+            self.outputs.push_back(Output::Changed(key));
+        }
+
+        if batch.is_bulk {
+            self.announce_without_pushing(&batch.fresh);
+        } else {
+            self.enqueue_pushes(&batch.fresh);
+        }
+    }
+
+    /// Sends the final parts of outgoing syncs that waited for a transaction up to `applied`.
+    fn send_deferred_markers(&mut self, applied: FlushId) {
+        while let Some(marker) = self
+            .deferred_markers
+            .pop_front_if(|marker| marker.flush <= applied)
+        {
+            self.outputs
+                .push_back(Output::Send(marker.to, marker.way, marker.bytes));
+        }
+    }
+}
