@@ -10,26 +10,29 @@ const WORST: u8 = 8;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Awareness {
     score: u8,
-    off: bool,
+    is_disabled: bool,
 }
 
 impl Awareness {
-    /// Creates a health score of 0. If `off` is set, the score stays at 0.
-    pub(crate) const fn new(off: bool) -> Self {
-        Self { score: 0, off }
+    /// Creates a health score of 0. If `is_disabled` is set, the score stays at 0.
+    pub(crate) const fn new(is_disabled: bool) -> Self {
+        Self {
+            score: 0,
+            is_disabled,
+        }
     }
 
     /// Raises the score by `by` after a failure that this node may have caused itself.
-    pub(crate) fn worse(&mut self, by: usize) {
+    pub(crate) fn worsen(&mut self, by: usize) {
         let by = u8::try_from(by).unwrap_or(WORST);
         self.score = self.score.saturating_add(by).min(WORST);
-        if self.off {
+        if self.is_disabled {
             self.score = 0;
         }
     }
 
     /// Records a successful probe.
-    pub(crate) const fn better(&mut self) {
+    pub(crate) const fn improve(&mut self) {
         self.score = self.score.saturating_sub(1);
     }
 
@@ -38,7 +41,7 @@ impl Awareness {
     }
 
     /// The multiplier for probe intervals and timeouts.
-    pub(crate) fn scale(&self) -> u32 {
+    pub(crate) fn timeout_multiplier(&self) -> u32 {
         u32::from(self.score) + 1
     }
 }
@@ -50,12 +53,12 @@ mod tests {
     #[test]
     fn the_score_stays_between_0_and_8() {
         let mut health = Awareness::new(false);
-        health.better();
+        health.improve();
         assert_eq!(health.score(), 0);
-        health.worse(3);
-        health.worse(100);
-        assert_eq!((health.score(), health.scale()), (8, 9));
-        health.better();
+        health.worsen(3);
+        health.worsen(100);
+        assert_eq!((health.score(), health.timeout_multiplier()), (8, 9));
+        health.improve();
         assert_eq!(health.score(), 7);
     }
 }

@@ -24,26 +24,26 @@ const BULK_TRANSMISSIONS: u32 = 2;
 pub(crate) struct GossipState {
     pub(crate) queue: GossipQueue,
     /// Whether an update was queued since the last [`Membership::flush_gossip`].
-    fresh: bool,
+    has_new_update: bool,
     /// Whether a large table sync is being merged. Its updates are sent only [`BULK_TRANSMISSIONS`] times.
-    pub(crate) in_bulk: bool,
+    pub(crate) is_merging_large_sync: bool,
     /// The time of the last round, or zero before the first.
-    last: Time,
+    last_round_at: Time,
     /// The time of the next round, if one is scheduled.
-    due: Option<Time>,
+    next_round_at: Option<Time>,
 }
 
 impl GossipState {
     /// Queues an update about `id` for gossip.
     pub(crate) fn add(&mut self, id: NodeId, cluster_size: usize) {
         // An update from a large sync starts near its limit, so that only a few transmissions remain.
-        let already_sent = if self.in_bulk {
+        let already_sent = if self.is_merging_large_sync {
             gossip_queue::limit(cluster_size).saturating_sub(BULK_TRANSMISSIONS)
         } else {
             0
         };
         self.queue.add(id, already_sent);
-        self.fresh = true;
+        self.has_new_update = true;
     }
 }
 
@@ -55,38 +55,49 @@ impl Membership {
 
     /// Gossips new updates immediately, unless the last round was very recent.
     pub(crate) fn flush_gossip(&mut self, now: Time) {
-        if !self.gossip.fresh || self.phase.is_over() {
+        if !self.gossip.has_new_update || self.phase.is_over() {
             return;
         }
-        self.gossip.fresh = false;
+        self.gossip.has_new_update = false;
 
-        let is_first_round = self.gossip.last == Time::ZERO;
-        let soonest = self.gossip.last + self.gossip_interval() / 5;
+        let is_first_round = self.gossip.last_round_at == Time::ZERO;
+        let soonest = self.gossip.last_round_at + self.gossip_interval() / 5;
         if now >= soonest || is_first_round {
-            self.gossip(now);
-        } else if self.gossip.due.is_none_or(|due| due > soonest) {
+            self.run_gossip_round(now);
+        } else if self
+            .gossip
+            .next_round_at
+            .is_none_or(|next_round_at| next_round_at > soonest)
+        {
             self.schedule_gossip(soonest);
         }
     }
 
-    pub(crate) fn gossip_due(&mut self, now: Time) {
-        if self.gossip.due.is_some_and(|due| due <= now) {
-            self.gossip.due = None;
-            self.gossip(now);
+    pub(crate) fn on_gossip_timer(&mut self, now: Time) {
+        if self
+            .gossip
+            .next_round_at
+            .is_some_and(|next_round_at| next_round_at <= now)
+        {
+            self.gossip.next_round_at = None;
+            self.run_gossip_round(now);
         }
     }
 
     fn schedule_gossip(&mut self, at: Time) {
-        if let Some(old) = self.gossip.due.replace(at) {
+        if let Some(old) = self.gossip.next_round_at.replace(at) {
             self.timers.unset(old, Timer::Gossip);
         }
         self.timers.set(at, Timer::Gossip);
     }
 
     /// Runs one gossip round: sends the least transmitted updates to a few random members.
-    fn gossip(&mut self, now: Time) {
-        self.gossip.last = now;
-        for id in self.table.random(&mut self.rng, FAN_OUT, self.config.me.id) {
+    fn run_gossip_round(&mut self, now: Time) {
+        self.gossip.last_round_at = now;
+        for id in self
+            .table
+            .random_peers(&mut self.rng, FAN_OUT, self.config.me.id)
+        {
             if self.gossip.queue.is_empty() {
                 break;
             }
@@ -123,7 +134,7 @@ impl Membership {
 
     /// Fills the rest of `packet`, which already holds the `required` updates, from the gossip queue.
     fn piggyback(&mut self, now: Time, packet: &mut Builder, required: &[Claim]) {
-        let limit = gossip_queue::limit(self.table.size());
+        let limit = gossip_queue::limit(self.table.living_count());
         // The queue is moved out while it is read, because building a claim borrows `self`.
         let mut queue = std::mem::take(&mut self.gossip.queue);
         let mut expired = Vec::new();
@@ -135,7 +146,7 @@ impl Membership {
             if required.iter().any(|claim| claim.id() == id) {
                 return Offer::Sent;
             }
-            let Some(claim) = self.claim_on(now, id) else {
+            let Some(claim) = self.claim_about(now, id) else {
                 expired.push(id);
                 return Offer::Skipped;
             };
@@ -154,12 +165,12 @@ impl Membership {
     }
 
     /// The update that describes this node's current view of member `id`, if it knows the member.
-    pub(crate) fn claim_on(&self, now: Time, id: NodeId) -> Option<Claim> {
+    pub(crate) fn claim_about(&self, now: Time, id: NodeId) -> Option<Claim> {
         if let Some(record) = self.table.get(id) {
-            return Some(record.claim(self.age_s(now, record.forget_at)));
+            return Some(record.claim(self.age_s(now, record.expires_at)));
         }
         let tombstone = self.table.tombstone(id)?;
-        let age_s = self.age_s(now, Some(tombstone.forget_at));
+        let age_s = self.age_s(now, Some(tombstone.expires_at));
         Some(Claim::Forgotten {
             id,
             incarnation: tombstone.incarnation,
@@ -167,19 +178,21 @@ impl Membership {
         })
     }
 
-    /// How many seconds ago a member died or was removed, given that its entry expires at `end`. Rounded up.
-    pub(crate) fn age_s(&self, now: Time, end: Option<Time>) -> u64 {
-        let left = end.map_or(self.config.remember_dead, |end| end.since(now));
-        let age = self.config.remember_dead.saturating_sub(left);
+    /// How many seconds ago a member died or was removed, given that its entry expires at `expires_at`. Rounded up.
+    pub(crate) fn age_s(&self, now: Time, expires_at: Option<Time>) -> u64 {
+        let remaining = expires_at.map_or(self.config.remember_dead, |expires_at| {
+            expires_at.since(now)
+        });
+        let age = self.config.remember_dead.saturating_sub(remaining);
         u64::try_from(age.as_micros().div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }
 
     /// When an entry of age `age_s` expires; `None` if it already has.
     pub(crate) fn expiry_of(&self, now: Time, age_s: u64) -> Option<Time> {
-        let left = self
+        let remaining = self
             .config
             .remember_dead
             .checked_sub(Duration::from_secs(age_s))?;
-        (!left.is_zero()).then(|| now + left)
+        (!remaining.is_zero()).then(|| now + remaining)
     }
 }

@@ -9,7 +9,7 @@ use crate::message::{BUCKETS, Builder, Claim, Message, Rank};
 use crate::probe::Probe;
 use crate::table::bucket;
 use crate::timers::Timer;
-use crate::{Membership, Origin, Output};
+use crate::{Membership, Output, Sender};
 
 /// The maximum number of seed addresses, and how many are tried per attempt.
 const MAX_SEEDS: usize = 256;
@@ -29,22 +29,22 @@ const LENGTH_PREFIX_BYTES: usize = 2;
 pub(crate) struct Seeds {
     unanswered: Vec<SocketAddr>,
     /// The index in `unanswered` at which the next join attempt starts. `None` means a random index.
-    next: Option<usize>,
+    next_index: Option<usize>,
     attempts: u32,
-    one_answered: bool,
-    due: Option<Time>,
+    has_any_answered: bool,
+    next_attempt_at: Option<Time>,
 }
 
 impl Seeds {
     /// Records that a packet arrived from `address`.
-    pub(crate) fn answered(&mut self, address: SocketAddr) {
-        if let Some(at) = self
+    pub(crate) fn mark_answered(&mut self, address: SocketAddr) {
+        if let Some(index) = self
             .unanswered
             .iter()
             .position(|&unanswered| unanswered == address)
         {
-            self.unanswered.swap_remove(at);
-            self.one_answered = true;
+            self.unanswered.swap_remove(index);
+            self.has_any_answered = true;
         }
     }
 }
@@ -93,12 +93,16 @@ impl Membership {
         }
 
         self.seeds.attempts = 0;
-        self.seeds.one_answered = false;
+        self.seeds.has_any_answered = false;
         self.try_to_join(now);
     }
 
-    pub(crate) fn join_due(&mut self, now: Time) {
-        if self.seeds.due.is_some_and(|due| due <= now) {
+    pub(crate) fn on_join_timer(&mut self, now: Time) {
+        if self
+            .seeds
+            .next_attempt_at
+            .is_some_and(|next_attempt_at| next_attempt_at <= now)
+        {
             self.try_to_join(now);
         }
     }
@@ -106,7 +110,7 @@ impl Membership {
     /// Requests the member table from the next few seeds that have not responded, and schedules the next
     /// attempt.
     fn try_to_join(&mut self, now: Time) {
-        self.seeds.due = None;
+        self.seeds.next_attempt_at = None;
         if !self.phase.is_running() {
             return;
         }
@@ -124,9 +128,9 @@ impl Membership {
 
         let wait = self.join_backoff();
         self.seeds.attempts = self.seeds.attempts.saturating_add(1);
-        let due = now + wait + self.jitter(wait / 2);
-        self.seeds.due = Some(due);
-        self.timers.set(due, Timer::Join);
+        let next_attempt_at = now + wait + self.jitter(wait / 2);
+        self.seeds.next_attempt_at = Some(next_attempt_at);
+        self.timers.set(next_attempt_at, Timer::Join);
     }
 
     fn drop_seeds_of_known_members(&mut self) {
@@ -144,7 +148,7 @@ impl Membership {
     fn next_seeds(&mut self) -> Vec<SocketAddr> {
         let total = self.seeds.unanswered.len();
         let random_start = usize::try_from(self.rng.below(total as u64)).expect("below a length");
-        let first = self.seeds.next.unwrap_or(random_start);
+        let first = self.seeds.next_index.unwrap_or(random_start);
 
         // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
         let wanted = if self.seeds.attempts > 0 {
@@ -154,7 +158,7 @@ impl Membership {
         };
         let end = first + wanted.min(total);
 
-        self.seeds.next = Some(end % total);
+        self.seeds.next_index = Some(end % total);
         (first..end)
             .map(|index| self.seeds.unanswered[index % total])
             .collect()
@@ -165,7 +169,7 @@ impl Membership {
     /// may start at such an address later.
     fn join_backoff(&self) -> Duration {
         let probe_every = self.config.probe_every;
-        if self.seeds.one_answered {
+        if self.seeds.has_any_answered {
             return probe_every * 30;
         }
         let exponent = self.seeds.attempts.min(MAX_BACKOFF_EXPONENT);
@@ -177,7 +181,8 @@ impl Membership {
     /// the ping, because the sender may belong to another cluster.
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
-        let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
+        let is_alone =
+            self.table.living_count() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
         let is_joining = self.phase.is_running() && !self.seeds.unanswered.is_empty();
         if is_unknown && is_alone && is_joining {
             self.request_sync(now, from, ALL_BUCKETS);
@@ -206,25 +211,25 @@ impl Membership {
     pub(crate) fn on_sync(
         &mut self,
         now: Time,
-        origin: Origin,
+        sender: Sender,
         mask: u64,
         is_request: bool,
         claims: Vec<Claim>,
     ) {
         let is_join = mask == ALL_BUCKETS;
         if !is_request {
-            self.merge(now, origin.sender, claims, Source::Sync);
+            self.merge(now, sender.id, claims, Source::Sync);
             if is_join {
                 // This is the response to a join request. It would have revealed any other member with this
                 // node's name, so the name can now be marked as unique.
-                self.settle();
+                self.mark_name_verified();
             }
             return;
         }
 
         let theirs = PeerRanks::of(&claims);
         let source = if is_join { Source::Join } else { Source::Sync };
-        self.merge(now, origin.sender, claims, source);
+        self.merge(now, sender.id, claims, source);
 
         // The peer waits for the response to a join request, so that one is sent even if it is empty.
         let missing: Vec<Claim> = self
@@ -233,7 +238,7 @@ impl Membership {
             .collect();
         if is_join || !missing.is_empty() {
             let response = Message::Sync { mask, reply: false };
-            self.send_sync(origin.address, &response, &missing);
+            self.send_sync(sender.address, &response, &missing);
         }
     }
 
@@ -251,7 +256,7 @@ impl Membership {
         members
             .chain(removed)
             .filter(move |&id| mask & (1 << bucket(id)) != 0)
-            .filter_map(move |id| self.claim_on(now, id))
+            .filter_map(move |id| self.claim_about(now, id))
     }
 
     /// Sends a sync with all of `claims`, by datagram if they fit. A join request and its response always go

@@ -53,12 +53,12 @@ impl Membership {
             missing_acks: self.table.living().len().min(ACKS_NEEDED),
             attempt: 0,
         };
-        self.leave_due(now);
+        self.announce_leave(now);
     }
 
     /// Announces the leave to a few random members. Runs up to three times, half a probe interval
     /// apart.
-    pub(crate) fn leave_due(&mut self, now: Time) {
+    pub(crate) fn announce_leave(&mut self, now: Time) {
         let Phase::Leaving {
             missing_acks,
             attempt,
@@ -73,7 +73,7 @@ impl Membership {
 
         *attempt += 1;
         let me = self.config.me.id;
-        for id in self.table.random(&mut self.rng, FAN_OUT, me) {
+        for id in self.table.random_peers(&mut self.rng, FAN_OUT, me) {
             self.probe(now, id, Purpose::Leave);
         }
         self.timers

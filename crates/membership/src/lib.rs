@@ -58,8 +58,8 @@ use crate::timers::{StallFreeClock, Timer, Timers};
 
 /// Where a packet came from.
 #[derive(Clone, Copy, Debug)]
-struct Origin {
-    sender: NodeId,
+struct Sender {
+    id: NodeId,
     address: SocketAddr,
     way: Way,
 }
@@ -80,16 +80,16 @@ pub struct Membership {
     /// local health score again.
     next_health_gain_at: Time,
     /// The number of consecutive timely acks to pings that compare member tables ([`probe::Purpose::Pull`]).
-    pulls_answered: u8,
+    timely_pull_acks: u8,
     gossip: GossipState,
     probe_order: Ring,
     pull_order: Ring,
-    pull_at: Time,
+    next_pull_at: Time,
     /// The times of the last and the next periodic probe.
     last_probe_at: Time,
     next_probe_at: Time,
     /// The position in the list of dead members of the one that was pinged last.
-    next_dead: usize,
+    recontact_index: usize,
     next_seq: u32,
     probes: BTreeMap<u32, Probe>,
     indirect_probes: BTreeMap<u32, IndirectProbe>,
@@ -97,13 +97,13 @@ pub struct Membership {
     silent_helpers: BTreeMap<NodeId, Time>,
     seeds: Seeds,
     /// Whether this node has verified that its name is unique.
-    is_settled: bool,
+    is_name_verified: bool,
     /// When this node assumes that its name is unique, even if no seed has responded.
-    settle_by: Time,
+    assume_name_unique_at: Time,
     /// The times of recent deaths, oldest first.
-    losses: VecDeque<Time>,
+    recent_deaths: VecDeque<Time>,
     /// Whether [`Output::MassLoss`] has been emitted for the current episode of deaths.
-    is_mass_loss: bool,
+    has_reported_mass_loss: bool,
     outputs: VecDeque<Output>,
     counters: Counters,
 }
@@ -129,23 +129,23 @@ impl Membership {
             awareness: Awareness::new(Defect::NoNacks.is_in(defect)),
             rtt: Rtt::default(),
             next_health_gain_at: Time::ZERO,
-            pulls_answered: 0,
+            timely_pull_acks: 0,
             gossip: GossipState::default(),
             probe_order: Ring::default(),
             pull_order: Ring::default(),
-            pull_at: Time::ZERO,
+            next_pull_at: Time::ZERO,
             last_probe_at: Time::ZERO,
             next_probe_at: Time::ZERO,
-            next_dead: 0,
+            recontact_index: 0,
             next_seq,
             probes: BTreeMap::new(),
             indirect_probes: BTreeMap::new(),
             silent_helpers: BTreeMap::new(),
             seeds: Seeds::default(),
-            is_settled: false,
-            settle_by: Time::ZERO,
-            losses: VecDeque::new(),
-            is_mass_loss: false,
+            is_name_verified: false,
+            assume_name_unique_at: Time::ZERO,
+            recent_deaths: VecDeque::new(),
+            has_reported_mass_loss: false,
             outputs: VecDeque::new(),
             counters: Counters::default(),
             config,
@@ -224,7 +224,7 @@ impl Membership {
     /// The number of alive or suspect members, this node included. O(1).
     #[must_use]
     pub fn living(&self) -> usize {
-        self.table.size()
+        self.table.living_count()
     }
 
     /// The other alive or suspect members, in arbitrary order. O(1).
@@ -236,7 +236,7 @@ impl Membership {
     /// The number of known members in any state, this node included. O(1).
     #[must_use]
     pub fn known(&self) -> usize {
-        self.table.known()
+        self.table.record_count()
     }
 
     /// A hash of the member table; equal on nodes with the same view.
@@ -261,12 +261,12 @@ impl Membership {
     fn start(&mut self, now: Time) {
         let probe_every = self.config.probe_every;
         self.phase = Phase::Running;
-        self.settle_by = now + probe_every * 3;
+        self.assume_name_unique_at = now + probe_every * 3;
 
         self.next_probe_at = now + self.jitter(probe_every);
         self.timers.set(self.next_probe_at, Timer::Probe);
-        self.pull_at = now + self.jitter(probe_every);
-        self.timers.set(self.pull_at, Timer::Pull);
+        self.next_pull_at = now + self.jitter(probe_every);
+        self.timers.set(self.next_pull_at, Timer::Pull);
         let recontact_at = now + self.jitter(probe_every);
         self.timers.set(recontact_at, Timer::Recontact);
 
@@ -285,12 +285,12 @@ impl Membership {
             Timer::AckTimeout(seq) => self.on_ack_timeout(now, seq),
             Timer::IndirectProbe(seq) => self.indirect_probe_failed(now, seq),
             Timer::SuspicionTimeout(id) => self.suspicion_timed_out(now, id),
-            Timer::Gossip => self.gossip_due(now),
-            Timer::Probe => self.next_probe(now),
-            Timer::Pull => self.next_pull(now),
+            Timer::Gossip => self.on_gossip_timer(now),
+            Timer::Probe => self.on_probe_timer(now),
+            Timer::Pull => self.on_pull_timer(now),
             Timer::Recontact => self.recontact(now),
-            Timer::Join => self.join_due(now),
-            Timer::Leave => self.leave_due(now),
+            Timer::Join => self.on_join_timer(now),
+            Timer::Leave => self.announce_leave(now),
             Timer::Expiry => self.expire_dead(now),
         }
     }
@@ -316,7 +316,7 @@ impl Membership {
             return;
         }
 
-        self.seeds.answered(from);
+        self.seeds.mark_answered(from);
         self.dispatch(now, from, way, packet);
     }
 
@@ -328,21 +328,21 @@ impl Membership {
             message,
             claims,
         } = packet;
-        let origin = Origin {
-            sender,
+        let sender = Sender {
+            id: sender,
             address: from,
             way,
         };
 
         match message {
-            Message::Ping { seq, to, .. } => self.on_ping(now, origin, seq, to, claims),
+            Message::Ping { seq, to, .. } => self.on_ping(now, sender, seq, to, claims),
             Message::Ack {
                 seq,
                 digest,
                 settled,
             } => {
-                self.merge_gossip(now, sender, claims);
-                self.on_ack(now, origin, seq, digest, settled);
+                self.merge_gossip(now, sender.id, claims);
+                self.on_ack(now, sender, seq, digest, settled);
             }
             Message::Ask {
                 seq,
@@ -350,21 +350,21 @@ impl Membership {
                 address,
                 patience_ms: timeout_ms,
             } => {
-                self.merge_gossip(now, sender, claims);
+                self.merge_gossip(now, sender.id, claims);
                 let timeout = Duration::from_millis(timeout_ms.into());
                 self.on_ping_req(now, from, seq, target, address, timeout);
             }
             Message::Nack { seq } => {
-                self.merge_gossip(now, sender, claims);
-                self.on_nack(sender, seq);
+                self.merge_gossip(now, sender.id, claims);
+                self.on_nack(sender.id, seq);
             }
-            Message::Gossip => self.merge_gossip(now, sender, claims),
+            Message::Gossip => self.merge_gossip(now, sender.id, claims),
             Message::Compare { buckets } => {
-                self.merge_gossip(now, sender, claims);
+                self.merge_gossip(now, sender.id, claims);
                 self.on_compare(now, from, &buckets);
             }
             Message::Sync { mask, reply } => {
-                self.on_sync(now, origin, mask, reply, claims);
+                self.on_sync(now, sender, mask, reply, claims);
             }
         }
     }

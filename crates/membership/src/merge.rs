@@ -17,7 +17,7 @@ use crate::timers::Timer;
 use crate::{Defect, Incarnation, Member, Membership, Output, State};
 
 /// If a table sync has more updates than this, they are gossiped fewer times, as most members have them.
-const BULK: usize = 16;
+const LARGE_SYNC_CLAIMS: usize = 16;
 
 /// The kind of message in which a [`Claim`] arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,7 +50,8 @@ impl Membership {
             Reverse(state)
         });
 
-        self.gossip.in_bulk = source == Source::Sync && claims.len() > BULK;
+        self.gossip.is_merging_large_sync =
+            source == Source::Sync && claims.len() > LARGE_SYNC_CLAIMS;
         for claim in claims {
             if claim.id() == self.config.me.id {
                 self.refute(&claim);
@@ -58,7 +59,7 @@ impl Membership {
                 self.merge_claim(now, sender, claim, source);
             }
         }
-        self.gossip.in_bulk = false;
+        self.gossip.is_merging_large_sync = false;
     }
 
     /// A removed member may return only with a higher incarnation than its tombstone.
@@ -101,14 +102,14 @@ impl Membership {
         source: Source,
     ) {
         let id = record.member.id;
-        let known = self.table.get(id);
-        if known.is_some_and(|known| known.rank() >= record.rank()) {
+        let stored = self.table.get(id);
+        if stored.is_some_and(|stored| stored.rank() >= record.rank()) {
             self.merge_duplicate(now, &record, accusers, age_s);
             return;
         }
 
-        let is_new = known.is_none();
-        let was_live = known.is_some_and(Record::is_living);
+        let is_new = stored.is_none();
+        let was_live = stored.is_some_and(Record::is_living);
         let is_late_leave = !is_new && !was_live && record.member.state == State::Left;
         if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
             return;
@@ -128,7 +129,7 @@ impl Membership {
         if record.is_living() && !self.admit_name(now, &record, is_joining) {
             return;
         }
-        if is_new && self.table.size() > self.config.max_members {
+        if is_new && self.table.living_count() > self.config.max_members {
             self.counters.over_bounds += 1;
             return;
         }
@@ -153,9 +154,9 @@ impl Membership {
             State::Suspect => self.accuse(now, id, accusers),
             State::Dead | State::Left => {
                 // All nodes must drop the member at the same age, or one would reintroduce it to the others.
-                let forget_at = self.expiry_of(now, age_s).unwrap_or(now);
-                self.table.forget_sooner(id, forget_at);
-                self.arm_expiry();
+                let expires_at = self.expiry_of(now, age_s).unwrap_or(now);
+                self.table.expire_sooner(id, expires_at);
+                self.schedule_expiry();
             }
         }
     }
@@ -189,7 +190,7 @@ impl Membership {
         self.outputs
             .push_back(Output::Changed(record.member.clone()));
         self.table.put(record);
-        self.gossip.add(id, self.table.size());
+        self.gossip.add(id, self.table.living_count());
         self.update_confirmers();
     }
 
@@ -197,16 +198,16 @@ impl Membership {
     fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
         // The size of the table includes this node, which is not a peer.
-        let unsuspected_peers = self.table.size() - suspects.len() - 1;
+        let unsuspected_peers = self.table.living_count() - suspects.len() - 1;
 
         for id in suspects {
-            let suspicion = self.table.suspicion(id).expect("it is a suspect");
-            let old_end = suspicion.ends();
+            let suspicion = self.table.suspicion_mut(id).expect("it is a suspect");
+            let old_deadline = suspicion.deadline();
             suspicion.set_confirmers(unsuspected_peers);
-            let new_end = suspicion.ends();
-            if new_end != old_end {
+            let new_deadline = suspicion.deadline();
+            if new_deadline != old_deadline {
                 self.timers
-                    .reschedule(old_end, new_end, Timer::SuspicionTimeout(id));
+                    .reschedule(old_deadline, new_deadline, Timer::SuspicionTimeout(id));
             }
         }
     }
@@ -220,31 +221,31 @@ impl Membership {
 
         // Accusers shorten the timeout, so add them before the timer is set.
         self.accuse(now, id, accusers);
-        if let Some(suspicion) = self.table.suspicion(id) {
-            let ends = suspicion.ends();
+        if let Some(suspicion) = self.table.suspicion_mut(id) {
+            let ends = suspicion.deadline();
             self.timers.set(ends, Timer::SuspicionTimeout(id));
         }
 
         // If this node is an accuser, its own probe has already failed.
         if !accusers.contains(&self.config.me.id) {
-            self.confirm(now, id);
+            self.maybe_confirm_suspicion(now, id);
         }
     }
 
     /// Creates a suspicion of `id`, without accusers.
     fn new_suspicion(&self, now: Time, id: NodeId) -> Suspicion {
         // The suspect counts toward the size of the cluster, even if it is not stored as live yet.
-        let cluster_size = self.table.size() + usize::from(!self.table.is_living(id));
+        let cluster_size = self.table.living_count() + usize::from(!self.table.is_living(id));
 
         // A distant suspect may have to reconnect before it can refute, so its timeout starts later.
         let probe_every = self.config.probe_every;
         let rtt = self
             .table
             .get(id)
-            .map(|known| known.rtt)
+            .map(|stored| stored.rtt)
             .filter(Rtt::is_measured)
             .unwrap_or(self.rtt);
-        let start = now + rtt.reconnection(probe_every);
+        let start = now + rtt.reconnection_time(probe_every);
 
         let is_fixed = Defect::FixedSuspicion.is_in(self.config.defect);
         Suspicion::new(start, cluster_size, probe_every, is_fixed)
@@ -252,27 +253,27 @@ impl Membership {
 
     /// Records that `accusers` suspect the live member `id`. The first accusation makes the member a suspect.
     pub(crate) fn accuse(&mut self, now: Time, id: NodeId, accusers: &[NodeId]) {
-        let Some(known) = self.table.get(id) else {
+        let Some(stored) = self.table.get(id) else {
             return;
         };
 
-        if known.member.state == State::Alive {
+        if stored.member.state == State::Alive {
             // The incarnation stays the same, because only the member itself may raise it.
-            let record = known.with_state(State::Suspect);
+            let record = stored.with_state(State::Suspect);
             self.mark_suspect(now, record, accusers);
         } else {
-            let incarnation = known.member.incarnation;
+            let incarnation = stored.member.incarnation;
             self.add_accusers(id, incarnation, accusers);
         }
     }
 
     /// Adds `accusers` to the suspicion of `id`, if there is one. New accusers may shorten its timeout.
     fn add_accusers(&mut self, id: NodeId, incarnation: Incarnation, accusers: &[NodeId]) {
-        let Some(suspicion) = self.table.suspicion(id) else {
+        let Some(suspicion) = self.table.suspicion_mut(id) else {
             return;
         };
 
-        let old_end = suspicion.ends();
+        let old_deadline = suspicion.deadline();
         let mut new_accusers = Vec::new();
         for &accuser in accusers {
             if accuser != id && suspicion.accuse(accuser) {
@@ -283,14 +284,14 @@ impl Membership {
             return;
         }
 
-        let new_end = suspicion.ends();
-        if new_end < old_end {
+        let new_deadline = suspicion.deadline();
+        if new_deadline < old_deadline {
             self.timers
-                .reschedule(old_end, new_end, Timer::SuspicionTimeout(id));
+                .reschedule(old_deadline, new_deadline, Timer::SuspicionTimeout(id));
         }
 
         // Gossip the suspicion again, so that the other members shorten their timeouts too.
-        self.gossip.add(id, self.table.size());
+        self.gossip.add(id, self.table.living_count());
         for by in new_accusers {
             self.outputs.push_back(Output::Accused {
                 member: id,
@@ -309,7 +310,7 @@ impl Membership {
         let Some(suspicion) = &record.suspicion else {
             return;
         };
-        if !self.phase.is_running() || suspicion.ends() > now {
+        if !self.phase.is_running() || suspicion.deadline() > now {
             return;
         }
 
@@ -321,7 +322,7 @@ impl Membership {
     /// Stores the record of a member that died or left `age_s` seconds ago, unless it has already expired.
     fn mark_gone(&mut self, now: Time, mut record: Record, age_s: u64) {
         let id = record.member.id;
-        let Some(forget_at) = self.expiry_of(now, age_s) else {
+        let Some(expires_at) = self.expiry_of(now, age_s) else {
             return;
         };
 
@@ -333,14 +334,14 @@ impl Membership {
 
         let has_just_died = record.member.state == State::Dead && self.table.is_living(id);
         if has_just_died {
-            self.count_loss(now);
+            self.count_death(now);
         }
 
-        record.forget_at = Some(forget_at);
+        record.expires_at = Some(expires_at);
         self.table.remove_tombstone(id);
         self.store_and_gossip(record);
         self.enforce_max_dead();
-        self.arm_expiry();
+        self.schedule_expiry();
     }
 
     /// Replaces `id` with a tombstone for `incarnation`, so that stale gossip cannot restore it.
@@ -351,14 +352,14 @@ impl Membership {
         incarnation: Incarnation,
         age_s: u64,
     ) {
-        let Some(forget_at) = self.expiry_of(now, age_s) else {
+        let Some(expires_at) = self.expiry_of(now, age_s) else {
             return;
         };
 
         let has_returned = self
             .table
             .get(id)
-            .is_some_and(|known| known.member.incarnation > incarnation);
+            .is_some_and(|stored| stored.member.incarnation > incarnation);
         if has_returned {
             return;
         }
@@ -368,27 +369,27 @@ impl Membership {
             .tombstone(id)
             .is_some_and(|tombstone| tombstone.incarnation >= incarnation);
         if is_already_removed {
-            self.table.forget_sooner(id, forget_at);
-            self.arm_expiry();
+            self.table.expire_sooner(id, expires_at);
+            self.schedule_expiry();
             return;
         }
 
-        if self.table.take(id).is_some() {
+        if self.table.remove(id).is_some() {
             self.outputs.push_back(Output::Forgotten(id));
         }
         let tombstone = Tombstone {
             incarnation,
-            forget_at,
+            expires_at,
         };
         self.table.put_tombstone(id, tombstone);
-        self.gossip.add(id, self.table.size());
+        self.gossip.add(id, self.table.living_count());
 
         self.enforce_max_dead();
-        self.arm_expiry();
+        self.schedule_expiry();
     }
 
     fn enforce_max_dead(&mut self) {
-        while self.table.remembered() > self.config.max_dead {
+        while self.table.expiring_count() > self.config.max_dead {
             self.counters.over_bounds += 1;
             self.evict_oldest();
         }
@@ -398,7 +399,7 @@ impl Membership {
     fn evict_oldest(&mut self) {
         if let Some((_, id)) = self.table.first_expiry() {
             self.table.remove_tombstone(id);
-            if self.table.take(id).is_some() {
+            if self.table.remove(id).is_some() {
                 self.outputs.push_back(Output::Forgotten(id));
             }
         }
@@ -406,45 +407,54 @@ impl Membership {
 
     /// Drops the dead members, departed members and tombstones that have expired.
     pub(crate) fn expire_dead(&mut self, now: Time) {
-        while self.table.first_expiry().is_some_and(|(end, _)| end <= now) {
+        while self
+            .table
+            .first_expiry()
+            .is_some_and(|(expires_at, _)| expires_at <= now)
+        {
             self.evict_oldest();
         }
-        self.arm_expiry();
+        self.schedule_expiry();
     }
 
     /// Sets a timer for the record or tombstone that expires first.
-    fn arm_expiry(&mut self) {
-        if let Some((end, _)) = self.table.first_expiry() {
-            self.timers.set(end, Timer::Expiry);
+    fn schedule_expiry(&mut self) {
+        if let Some((expires_at, _)) = self.table.first_expiry() {
+            self.timers.set(expires_at, Timer::Expiry);
         }
     }
 
     /// Counts a death. Emits one `MassLoss` if over a third of the members die within a suspicion timeout.
-    fn count_loss(&mut self, now: Time) {
+    fn count_death(&mut self, now: Time) {
         // Keep the deaths within the timeout of a suspicion that no member confirms.
         let is_fixed = false;
-        let unconfirmed = Suspicion::new(now, self.table.size(), self.config.probe_every, is_fixed);
-        let window = unconfirmed.ends().since(now);
-        self.losses.push_back(now);
+        let unconfirmed = Suspicion::new(
+            now,
+            self.table.living_count(),
+            self.config.probe_every,
+            is_fixed,
+        );
+        let window = unconfirmed.deadline().since(now);
+        self.recent_deaths.push_back(now);
         while self
-            .losses
+            .recent_deaths
             .front()
             .is_some_and(|&died_at| now.since(died_at) > window)
         {
-            self.losses.pop_front();
+            self.recent_deaths.pop_front();
         }
 
         // A death with no other in the window starts a new episode.
-        let lost = self.losses.len();
+        let lost = self.recent_deaths.len();
         if lost == 1 {
-            self.is_mass_loss = false;
+            self.has_reported_mass_loss = false;
         }
 
         // The member that just died is counted both in `lost` and in the table's live members, so subtract one.
-        let size_before = self.table.size() + lost - 1;
+        let size_before = self.table.living_count() + lost - 1;
         let is_over_a_third = lost >= 2 && lost * 3 > size_before;
-        if is_over_a_third && !self.is_mass_loss {
-            self.is_mass_loss = true;
+        if is_over_a_third && !self.has_reported_mass_loss {
+            self.has_reported_mass_loss = true;
             self.counters.mass_losses += 1;
             self.outputs.push_back(Output::MassLoss {
                 lost,
@@ -456,8 +466,8 @@ impl Membership {
     /// Forgets a dead or departed member at an operator's request.
     pub(crate) fn forget(&mut self, now: Time, id: NodeId) {
         match self.table.get(id) {
-            Some(known) if !known.is_living() => {
-                let incarnation = known.member.incarnation;
+            Some(stored) if !stored.is_living() => {
+                let incarnation = stored.member.incarnation;
                 self.tombstone_member(now, id, incarnation, 0);
             }
             _ => self.counters.wishes_refused += 1,
@@ -471,7 +481,7 @@ impl Membership {
             .into_iter()
             .filter(|&id| id != except)
             .filter_map(|id| self.table.get(id))
-            .find(|known| known.is_living())
+            .find(|stored| stored.is_living())
     }
 
     /// Other members with the same name that are dead or have left.
@@ -481,8 +491,8 @@ impl Membership {
             .into_iter()
             .filter(|&id| id != member.id)
             .filter_map(|id| self.table.get(id))
-            .filter(|known| !known.is_living())
-            .map(|known| (known.member.id, known.member.incarnation))
+            .filter(|stored| !stored.is_living())
+            .map(|stored| (stored.member.id, stored.member.incarnation))
             .collect()
     }
 }

@@ -161,7 +161,7 @@ impl Claim {
     /// Encodes the claim, without a length prefix.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut w = Writer::new();
+        let mut writer = Writer::new();
         match self {
             Self::About {
                 member,
@@ -169,23 +169,23 @@ impl Claim {
                 accusers,
                 age_s,
             } => {
-                w.number(member.state as u64);
-                w.number(member.id.0);
-                w.number(member.incarnation.0);
+                writer.number(member.state as u64);
+                writer.number(member.id.0);
+                writer.number(member.incarnation.0);
                 // `born` is written as a difference, which is usually small and therefore short.
-                w.number(member.incarnation.0.saturating_sub(born.0));
-                w.bytes(member.name.as_bytes());
-                write_address(&mut w, member.address);
-                write_meta(&mut w, &member.meta);
+                writer.number(member.incarnation.0.saturating_sub(born.0));
+                writer.bytes(member.name.as_bytes());
+                write_address(&mut writer, member.address);
+                write_meta(&mut writer, &member.meta);
 
                 if member.state == State::Suspect {
-                    w.number(accusers.len() as u64);
+                    writer.number(accusers.len() as u64);
                     for accuser in accusers {
-                        w.number(accuser.0);
+                        writer.number(accuser.0);
                     }
                 }
                 if matches!(member.state, State::Dead | State::Left) {
-                    w.number(*age_s);
+                    writer.number(*age_s);
                 }
             }
             Self::Forgotten {
@@ -193,13 +193,13 @@ impl Claim {
                 incarnation,
                 age_s,
             } => {
-                w.number(FORGOTTEN.into());
-                w.number(id.0);
-                w.number(incarnation.0);
-                w.number(*age_s);
+                writer.number(FORGOTTEN.into());
+                writer.number(id.0);
+                writer.number(incarnation.0);
+                writer.number(*age_s);
             }
         }
-        w.finish()
+        writer.finish()
     }
 }
 
@@ -218,22 +218,22 @@ impl Builder {
     /// Starts a packet with `message`. Membership updates ([`Claim`]s) can then be added, up to
     /// `limit` bytes in total.
     pub(crate) fn new(sender: NodeId, message: &Message, limit: usize) -> Self {
-        let mut w = Writer::new();
-        w.number(kind(message));
-        w.number(sender.0);
-        w.bytes(&head(message));
+        let mut writer = Writer::new();
+        writer.number(kind(message));
+        writer.number(sender.0);
+        writer.bytes(&encode_fields(message));
 
         // The zeros leave room for the checksum, which `finish` fills in.
         let mut bytes = vec![WIRE_VERSION, 0, 0, 0, 0];
-        bytes.extend(w.finish());
+        bytes.extend(writer.finish());
         Self { bytes, limit }
     }
 
     /// Appends an encoded [`Claim`] if it fits, and returns whether it did.
     pub(crate) fn add(&mut self, claim: &[u8]) -> bool {
-        let mut w = Writer::new();
-        w.bytes(claim);
-        let more = w.finish();
+        let mut writer = Writer::new();
+        writer.bytes(claim);
+        let more = writer.finish();
         let fits = self.bytes.len() + more.len() <= self.limit;
         if fits {
             self.bytes.extend(more);
@@ -273,14 +273,14 @@ pub fn encode(packet: &Packet) -> Vec<u8> {
 ///
 /// When the bytes are not a packet of this version.
 pub fn decode(bytes: &[u8]) -> Result<Packet, PacketError> {
-    let mut r = Reader::new(verified_body(bytes)?);
-    let kind = r.number()?;
-    let sender = NodeId(r.number()?);
-    let message = read_message(kind, Reader::new(r.bytes()?))?;
+    let mut reader = Reader::new(verified_body(bytes)?);
+    let kind = reader.number()?;
+    let sender = NodeId(reader.number()?);
+    let message = read_message(kind, Reader::new(reader.bytes()?))?;
 
     let mut claims = Vec::new();
-    while !r.is_empty() {
-        if let Some(claim) = read_claim(Reader::new(r.bytes()?))? {
+    while !reader.is_empty() {
+        if let Some(claim) = read_claim(Reader::new(reader.bytes()?))? {
             claims.push(claim);
         }
     }
@@ -334,22 +334,22 @@ const fn kind(message: &Message) -> u64 {
 }
 
 /// Encodes the fields of `message`.
-fn head(message: &Message) -> Vec<u8> {
-    let mut w = Writer::new();
+fn encode_fields(message: &Message) -> Vec<u8> {
+    let mut writer = Writer::new();
     match message {
         Message::Ping { seq, to, digest } => {
-            w.number((*seq).into());
-            w.number(to.0);
-            w.number(*digest);
+            writer.number((*seq).into());
+            writer.number(to.0);
+            writer.number(*digest);
         }
         Message::Ack {
             seq,
             digest,
             settled,
         } => {
-            w.number((*seq).into());
-            w.number(*digest);
-            w.number(u64::from(*settled));
+            writer.number((*seq).into());
+            writer.number(*digest);
+            writer.number(u64::from(*settled));
         }
         Message::Ask {
             seq,
@@ -357,59 +357,59 @@ fn head(message: &Message) -> Vec<u8> {
             address,
             patience_ms,
         } => {
-            w.number((*seq).into());
-            w.number(target.0);
-            write_address(&mut w, *address);
-            w.number((*patience_ms).into());
+            writer.number((*seq).into());
+            writer.number(target.0);
+            write_address(&mut writer, *address);
+            writer.number((*patience_ms).into());
         }
-        Message::Nack { seq } => w.number((*seq).into()),
+        Message::Nack { seq } => writer.number((*seq).into()),
         Message::Gossip => {}
         Message::Compare { buckets } => {
             for &hash in buckets.iter() {
-                w.number(hash.into());
+                writer.number(hash.into());
             }
         }
         Message::Sync { mask, reply } => {
-            w.number(*mask);
-            w.number(u64::from(*reply));
+            writer.number(*mask);
+            writer.number(u64::from(*reply));
         }
     }
-    w.finish()
+    writer.finish()
 }
 
 /// Decodes the fields of a message. `kind` is the number that the function [`kind`] gives it.
-fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
+fn read_message(kind: u64, mut reader: Reader<'_>) -> Result<Message, DecodeError> {
     Ok(match kind {
         1 => Message::Ping {
-            seq: r.small("seq")?,
-            to: NodeId(r.number()?),
-            digest: r.number()?,
+            seq: reader.small("seq")?,
+            to: NodeId(reader.number()?),
+            digest: reader.number()?,
         },
         2 => Message::Ack {
-            seq: r.small("seq")?,
-            digest: r.number()?,
-            settled: r.number()? != 0,
+            seq: reader.small("seq")?,
+            digest: reader.number()?,
+            settled: reader.number()? != 0,
         },
         3 => Message::Ask {
-            seq: r.small("seq")?,
-            target: NodeId(r.number()?),
-            address: read_address(&mut r)?,
-            patience_ms: r.small("timeout")?,
+            seq: reader.small("seq")?,
+            target: NodeId(reader.number()?),
+            address: read_address(&mut reader)?,
+            patience_ms: reader.small("timeout")?,
         },
         4 => Message::Nack {
-            seq: r.small("seq")?,
+            seq: reader.small("seq")?,
         },
         5 => Message::Gossip,
         6 => {
             let mut buckets = Box::new([0; BUCKETS]);
             for hash in buckets.iter_mut() {
-                *hash = r.small("hash")?;
+                *hash = reader.small("hash")?;
             }
             Message::Compare { buckets }
         }
         7 => Message::Sync {
-            mask: r.number()?,
-            reply: r.number()? != 0,
+            mask: reader.number()?,
+            reply: reader.number()? != 0,
         },
         value => {
             return Err(DecodeError::Unknown {
@@ -421,16 +421,16 @@ fn read_message(kind: u64, mut r: Reader<'_>) -> Result<Message, DecodeError> {
 }
 
 /// Decodes a claim. Returns `None` if the claim has an unknown member state, which a newer node may send.
-fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
-    let claim = match r.number()? {
-        0 => read_member_claim(&mut r, State::Alive)?,
-        1 => read_member_claim(&mut r, State::Suspect)?,
-        2 => read_member_claim(&mut r, State::Dead)?,
-        3 => read_member_claim(&mut r, State::Left)?,
+fn read_claim(mut reader: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
+    let claim = match reader.number()? {
+        0 => read_member_claim(&mut reader, State::Alive)?,
+        1 => read_member_claim(&mut reader, State::Suspect)?,
+        2 => read_member_claim(&mut reader, State::Dead)?,
+        3 => read_member_claim(&mut reader, State::Left)?,
         4 => Claim::Forgotten {
-            id: NodeId(r.number()?),
-            incarnation: read_incarnation(&mut r)?,
-            age_s: r.number()?,
+            id: NodeId(reader.number()?),
+            incarnation: read_incarnation(&mut reader)?,
+            age_s: reader.number()?,
         },
         _ => return Ok(None),
     };
@@ -438,21 +438,21 @@ fn read_claim(mut r: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
 }
 
 /// Decodes the rest of a [`Claim::About`], whose `state` has already been read.
-fn read_member_claim(r: &mut Reader<'_>, state: State) -> Result<Claim, DecodeError> {
-    let id = NodeId(r.number()?);
-    let incarnation = read_incarnation(r)?;
-    let raised_since_birth = r.number()?;
+fn read_member_claim(reader: &mut Reader<'_>, state: State) -> Result<Claim, DecodeError> {
+    let id = NodeId(reader.number()?);
+    let incarnation = read_incarnation(reader)?;
+    let raised_since_birth = reader.number()?;
     let born = Incarnation(incarnation.0.saturating_sub(raised_since_birth));
-    let name = read_name(r)?;
-    let address = read_address(r)?;
-    let meta = read_meta(r)?;
+    let name = read_name(reader)?;
+    let address = read_address(reader)?;
+    let meta = read_meta(reader)?;
 
     let mut accusers = Vec::new();
     let mut age_s = 0;
     match state {
         State::Alive => {}
-        State::Suspect => accusers = read_accusers(r)?,
-        State::Dead | State::Left => age_s = r.number()?,
+        State::Suspect => accusers = read_accusers(reader)?,
+        State::Dead | State::Left => age_s = reader.number()?,
     }
 
     let member = Member {
@@ -471,8 +471,8 @@ fn read_member_claim(r: &mut Reader<'_>, state: State) -> Result<Claim, DecodeEr
     })
 }
 
-fn read_name(r: &mut Reader<'_>) -> Result<Arc<str>, DecodeError> {
-    let name = r.text()?;
+fn read_name(reader: &mut Reader<'_>) -> Result<Arc<str>, DecodeError> {
+    let name = reader.text()?;
     if !(1..=MAX_NAME).contains(&name.len()) {
         return Err(DecodeError::Unknown {
             what: "name length",
@@ -482,19 +482,19 @@ fn read_name(r: &mut Reader<'_>) -> Result<Arc<str>, DecodeError> {
     Ok(name.into())
 }
 
-fn read_accusers(r: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
-    let count = r.number()?;
+fn read_accusers(reader: &mut Reader<'_>) -> Result<Vec<NodeId>, DecodeError> {
+    let count = reader.number()?;
     if count > MAX_ACCUSERS as u64 {
         return Err(DecodeError::Unknown {
             what: "accuser count",
             value: count,
         });
     }
-    (0..count).map(|_| r.number().map(NodeId)).collect()
+    (0..count).map(|_| reader.number().map(NodeId)).collect()
 }
 
-fn read_incarnation(r: &mut Reader<'_>) -> Result<Incarnation, DecodeError> {
-    let value = r.number()?;
+fn read_incarnation(reader: &mut Reader<'_>) -> Result<Incarnation, DecodeError> {
+    let value = reader.number()?;
     if value > MAX_INCARNATION {
         return Err(DecodeError::Unknown {
             what: "incarnation",
@@ -504,16 +504,16 @@ fn read_incarnation(r: &mut Reader<'_>) -> Result<Incarnation, DecodeError> {
     Ok(Incarnation(value))
 }
 
-fn write_address(w: &mut Writer, address: SocketAddr) {
+fn write_address(writer: &mut Writer, address: SocketAddr) {
     match address.ip() {
-        IpAddr::V4(ip) => w.bytes(&ip.octets()),
-        IpAddr::V6(ip) => w.bytes(&ip.octets()),
+        IpAddr::V4(ip) => writer.bytes(&ip.octets()),
+        IpAddr::V6(ip) => writer.bytes(&ip.octets()),
     }
-    w.number(address.port().into());
+    writer.number(address.port().into());
 }
 
-fn read_address(r: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
-    let octets = r.bytes()?;
+fn read_address(reader: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
+    let octets = reader.bytes()?;
     let ip = if let Ok(four) = <[u8; 4]>::try_from(octets) {
         IpAddr::V4(Ipv4Addr::from(four))
     } else if let Ok(sixteen) = <[u8; 16]>::try_from(octets) {
@@ -525,20 +525,20 @@ fn read_address(r: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
             value,
         });
     };
-    Ok(SocketAddr::new(ip, r.small("port")?))
+    Ok(SocketAddr::new(ip, reader.small("port")?))
 }
 
-fn write_meta(w: &mut Writer, meta: &Meta) {
-    w.bytes(meta.zone.as_bytes());
-    w.number(meta.weight.into());
+fn write_meta(writer: &mut Writer, meta: &Meta) {
+    writer.bytes(meta.zone.as_bytes());
+    writer.number(meta.weight.into());
     let (oldest_version, newest_version) = meta.wire;
-    w.number(oldest_version.into());
-    w.number(newest_version.into());
-    w.number(u64::from(meta.standing == Standing::Draining));
+    writer.number(oldest_version.into());
+    writer.number(newest_version.into());
+    writer.number(u64::from(meta.standing == Standing::Draining));
 }
 
-fn read_meta(r: &mut Reader<'_>) -> Result<Meta, DecodeError> {
-    let zone = r.text()?;
+fn read_meta(reader: &mut Reader<'_>) -> Result<Meta, DecodeError> {
+    let zone = reader.text()?;
     if zone.len() > MAX_ZONE {
         return Err(DecodeError::Unknown {
             what: "zone length",
@@ -548,9 +548,9 @@ fn read_meta(r: &mut Reader<'_>) -> Result<Meta, DecodeError> {
 
     Ok(Meta {
         zone: zone.into(),
-        weight: r.small::<u16>("weight")?.clamp(1, 1_000),
-        wire: (r.small("wire version")?, r.small("wire version")?),
-        standing: if r.number()? == 0 {
+        weight: reader.small::<u16>("weight")?.clamp(1, 1_000),
+        wire: (reader.small("wire version")?, reader.small("wire version")?),
+        standing: if reader.number()? == 0 {
             Standing::Usable
         } else {
             Standing::Draining

@@ -50,11 +50,11 @@ impl Membership {
         let member = &other.member;
         if member.address == self.config.me.address {
             // The other member's address now belongs to this node, so that member cannot be running.
-            self.name_is_free(now, member.id, member.incarnation);
+            self.take_over_name(now, member.id, member.incarnation);
             return;
         }
 
-        let may_lose_name = is_senior || !self.is_settled;
+        let may_lose_name = is_senior || !self.is_name_verified;
         if may_lose_name {
             self.probe_name_holder(now, other);
             return;
@@ -62,7 +62,7 @@ impl Membership {
 
         // Send this node's record to the other one, so that it notices the conflict and probes this node.
         self.counters.names_refused += 1;
-        let own_claim = self.claim_on(now, self.config.me.id);
+        let own_claim = self.claim_about(now, self.config.me.id);
         self.send(
             now,
             member.address,
@@ -80,13 +80,13 @@ impl Membership {
         &mut self,
         now: Time,
         probe: &Probe,
-        is_other_settled: bool,
+        is_other_verified: bool,
     ) {
         let me = &self.config.me;
-        let keeps_name = if self.is_settled == is_other_settled {
+        let keeps_name = if self.is_name_verified == is_other_verified {
             (self.born(), me.id) < (probe.born, probe.target)
         } else {
-            self.is_settled
+            self.is_name_verified
         };
         if keeps_name || !self.phase.is_running() {
             return;
@@ -106,16 +106,17 @@ impl Membership {
     }
 
     /// Takes over the name after its other holder failed to respond.
-    pub(crate) fn name_is_free(&mut self, now: Time, id: NodeId, incarnation: Incarnation) {
-        self.is_settled = true;
+    pub(crate) fn take_over_name(&mut self, now: Time, id: NodeId, incarnation: Incarnation) {
+        self.is_name_verified = true;
         self.tombstone_member(now, id, incarnation, 0);
-        self.gossip.add(self.config.me.id, self.table.size());
+        self.gossip
+            .add(self.config.me.id, self.table.living_count());
     }
 
     /// Records that this node's name is unique, unless another node with that name is still being probed.
-    pub(crate) fn settle(&mut self) {
+    pub(crate) fn mark_name_verified(&mut self) {
         if !self.is_resolving_name_conflict() {
-            self.is_settled = true;
+            self.is_name_verified = true;
         }
     }
 }

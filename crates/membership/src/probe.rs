@@ -12,7 +12,7 @@ use base::{Duration, NodeId, Time, Way};
 use crate::message::{Claim, Message};
 use crate::table::Record;
 use crate::timers::Timer;
-use crate::{Defect, Incarnation, Membership, Origin, State};
+use crate::{Defect, Incarnation, Membership, Sender, State};
 
 /// The number of helpers: members asked to ping a target that missed a direct ping (SWIM's k).
 const HELPERS: usize = 3;
@@ -54,26 +54,26 @@ pub(crate) struct Probe {
     incarnation: Incarnation,
     /// The target's incarnation when its process started, which breaks ties in name conflicts.
     pub(crate) born: Incarnation,
-    sent: Time,
+    sent_at: Time,
     timeout: Duration,
     /// The number of members asked to probe indirectly, once the direct ping has failed. `silent`
     /// lists those that have not responded.
-    helpers: Option<usize>,
-    silent: [Option<NodeId>; HELPERS],
+    helper_count: Option<usize>,
+    silent_helpers: [Option<NodeId>; HELPERS],
 }
 
 impl Probe {
-    const fn new(record: &Record, purpose: Purpose, sent: Time, timeout: Duration) -> Self {
+    const fn new(record: &Record, purpose: Purpose, sent_at: Time, timeout: Duration) -> Self {
         Self {
             target: record.member.id,
             address: record.member.address,
             purpose,
             incarnation: record.member.incarnation,
             born: record.born,
-            sent,
+            sent_at,
             timeout,
-            helpers: None,
-            silent: [None; HELPERS],
+            helper_count: None,
+            silent_helpers: [None; HELPERS],
         }
     }
 
@@ -93,14 +93,14 @@ pub(crate) struct IndirectProbe {
 
 impl Membership {
     /// Starts SWIM's periodic probe of the next member, and schedules the one after it.
-    pub(crate) fn next_probe(&mut self, now: Time) {
+    pub(crate) fn on_probe_timer(&mut self, now: Time) {
         if now < self.next_probe_at {
             return;
         }
 
         // A node that may be slow itself uses longer timeouts. Lengthen the probe interval by the same
         // factor, so that probes never overlap.
-        let interval = self.config.probe_every * self.awareness.scale();
+        let interval = self.config.probe_every * self.awareness.timeout_multiplier();
         self.last_probe_at = now;
         self.next_probe_at = now + interval;
         self.timers.set(self.next_probe_at, Timer::Probe);
@@ -113,17 +113,17 @@ impl Membership {
     }
 
     /// Pings the next member to compare member tables with it, and schedules the next comparison.
-    pub(crate) fn next_pull(&mut self, now: Time) {
-        if now < self.pull_at {
+    pub(crate) fn on_pull_timer(&mut self, now: Time) {
+        if now < self.next_pull_at {
             return;
         }
 
-        self.pull_at = now + self.config.probe_every;
-        self.timers.set(self.pull_at, Timer::Pull);
+        self.next_pull_at = now + self.config.probe_every;
+        self.timers.set(self.next_pull_at, Timer::Pull);
 
         // A node that no seed responds to, such as the first of a cluster, must settle its name too.
-        if now >= self.settle_by {
-            self.settle();
+        if now >= self.assume_name_unique_at {
+            self.mark_name_verified();
         }
 
         if self.phase.is_running()
@@ -137,10 +137,10 @@ impl Membership {
     /// shorter interval.
     fn improve_health(&mut self, now: Time, by: usize) {
         for _ in 0..by {
-            self.awareness.better();
+            self.awareness.improve();
         }
 
-        let every = self.config.probe_every * self.awareness.scale();
+        let every = self.config.probe_every * self.awareness.timeout_multiplier();
         let due = (self.last_probe_at + every).max(now);
         if due < self.next_probe_at {
             self.timers
@@ -158,9 +158,9 @@ impl Membership {
     /// Schedules the next comparison of member tables within a quarter of the probe interval.
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
-        if soon < self.pull_at {
-            self.timers.reschedule(self.pull_at, soon, Timer::Pull);
-            self.pull_at = soon;
+        if soon < self.next_pull_at {
+            self.timers.reschedule(self.next_pull_at, soon, Timer::Pull);
+            self.next_pull_at = soon;
         }
     }
 
@@ -174,13 +174,13 @@ impl Membership {
         if dead_count == 0 || !self.phase.is_running() {
             return;
         }
-        let is_chosen = self.rng.below(self.table.size() as u64) < dead_count as u64;
+        let is_chosen = self.rng.below(self.table.living_count() as u64) < dead_count as u64;
         if !is_chosen {
             return;
         }
 
-        self.next_dead = (self.next_dead + 1) % dead_count;
-        let id = self.table.dead()[self.next_dead];
+        self.recontact_index = (self.recontact_index + 1) % dead_count;
+        let id = self.table.dead()[self.recontact_index];
         self.probe(now, id, Purpose::Recontact);
     }
 
@@ -192,34 +192,34 @@ impl Membership {
         let scale = match purpose {
             // Use the normal timeout, because a timely ack to this ping must show that this node is healthy.
             Purpose::Pull => 1,
-            _ => self.awareness.scale(),
+            _ => self.awareness.timeout_multiplier(),
         };
         let timeout = record.rtt.timeout(self.config.probe_every) * scale;
-        self.begin(Probe::new(record, purpose, now, timeout));
+        self.begin_probe(Probe::new(record, purpose, now, timeout));
     }
 
     /// Improves the local health score after timely acks to the pings that compare member tables
     /// ([`Purpose::Pull`]). Regular probes improve the score too, but a bad score slows them down. With those
     /// probes alone, the score would need 44 s to recover after a partition.
-    fn pull_answered(&mut self, now: Time) {
+    fn on_pull_acked(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
         }
         self.next_health_gain_at = now + self.config.probe_every;
-        self.pulls_answered = self.pulls_answered.saturating_add(1);
-        if self.pulls_answered >= PULLS_IN_A_ROW {
+        self.timely_pull_acks = self.timely_pull_acks.saturating_add(1);
+        if self.timely_pull_acks >= PULLS_IN_A_ROW {
             self.improve_health(now, 1);
         }
     }
 
     /// Probes another node with this node's name, which need not be in the table.
     pub(crate) fn probe_name_holder(&mut self, now: Time, other: &Record) {
-        let timeout = self.config.probe_every / 4 * self.awareness.scale();
-        self.begin(Probe::new(other, Purpose::Name, now, timeout));
+        let timeout = self.config.probe_every / 4 * self.awareness.timeout_multiplier();
+        self.begin_probe(Probe::new(other, Purpose::Name, now, timeout));
     }
 
     /// Sends the direct ping of `probe`, unless the same probe or too many others are in flight.
-    fn begin(&mut self, probe: Probe) {
+    fn begin_probe(&mut self, probe: Probe) {
         let is_running = self
             .probes
             .values()
@@ -230,14 +230,20 @@ impl Membership {
         }
 
         self.counters.probes += 1;
-        let seq = self.seq();
+        let seq = self.new_seq();
         self.probes.insert(seq, probe);
         self.timers
-            .set(probe.sent + probe.timeout, Timer::AckTimeout(seq));
-        self.ping(probe.sent, seq, probe.target, probe.address, Way::Datagram);
+            .set(probe.sent_at + probe.timeout, Timer::AckTimeout(seq));
+        self.ping(
+            probe.sent_at,
+            seq,
+            probe.target,
+            probe.address,
+            Way::Datagram,
+        );
     }
 
-    fn seq(&mut self) -> u32 {
+    fn new_seq(&mut self) -> u32 {
         self.next_seq = self.next_seq.wrapping_add(1);
         self.next_seq
     }
@@ -249,7 +255,7 @@ impl Membership {
         required.extend(self.claim_to_refute(now, to));
         // A leaving node announces its leave in its pings, so that an ack confirms the announcement.
         if !self.phase.is_running() {
-            required.extend(self.claim_on(now, self.config.me.id));
+            required.extend(self.claim_about(now, self.config.me.id));
         }
 
         let message = Message::Ping {
@@ -266,14 +272,14 @@ impl Membership {
         if is_alive || Defect::NoBuddy.is_in(self.config.defect) {
             return None;
         }
-        self.claim_on(now, id)
+        self.claim_about(now, id)
     }
 
     /// Merges the claims of a ping for the member `to`, and acknowledges it if that member is this node.
     pub(crate) fn on_ping(
         &mut self,
         now: Time,
-        origin: Origin,
+        sender: Sender,
         seq: u32,
         to: NodeId,
         claims: Vec<Claim>,
@@ -281,41 +287,41 @@ impl Membership {
         let me = self.config.me.id;
         if to != me {
             // The ping is for a node that used to have this address. An ack would make that node seem alive.
-            self.on_misdirected_ping(now, origin.address, origin.sender);
+            self.on_misdirected_ping(now, sender.address, sender.id);
             return;
         }
 
         // Merging refutes any wrong claim about this node, so it must happen before the ack is built.
         let has_claim_about_me = claims.iter().any(|claim| claim.id() == me);
-        self.merge_gossip(now, origin.sender, claims);
+        self.merge_gossip(now, sender.id, claims);
 
         // The sender may not know that it is considered suspect or dead, so the ack tells it.
         let mut required = Vec::new();
-        required.extend(self.claim_to_refute(now, origin.sender));
+        required.extend(self.claim_to_refute(now, sender.id));
         // If the ping carries an update about this node, the ack must carry the refutation.
         if has_claim_about_me {
-            required.extend(self.claim_on(now, me));
+            required.extend(self.claim_about(now, me));
         }
 
         let ack = Message::Ack {
             seq,
             digest: self.table.digest(),
-            settled: self.is_settled,
+            settled: self.is_name_verified,
         };
-        self.send(now, origin.address, origin.way, &ack, &required);
+        self.send(now, sender.address, sender.way, &ack, &required);
     }
 
     /// Ends the probe `seq` successfully, or forwards the ack if the ping was sent for another node.
     pub(crate) fn on_ack(
         &mut self,
         now: Time,
-        origin: Origin,
+        sender: Sender,
         seq: u32,
         digest: u64,
         settled: bool,
     ) {
         if let Some(indirect) = self.indirect_probes.remove(&seq) {
-            if origin.sender == indirect.target {
+            if sender.id == indirect.target {
                 let ack = Message::Ack {
                     seq: indirect.seq,
                     digest,
@@ -330,17 +336,17 @@ impl Membership {
         };
 
         // An ack that does not come from the target was forwarded by a helper.
-        let is_direct = origin.sender == probe.target;
-        if is_direct && origin.way == Way::Datagram {
+        let is_direct = sender.id == probe.target;
+        if is_direct && sender.way == Way::Datagram {
             self.measure_round_trip(now, &probe);
         }
-        if !is_direct || probe.helpers.is_some() {
+        if !is_direct || probe.helper_count.is_some() {
             self.counters.probes_rescued += 1;
         }
 
         match probe.purpose {
-            Purpose::Periodic | Purpose::Confirm => self.awareness.better(),
-            Purpose::Pull if is_direct => self.pull_answered(now),
+            Purpose::Periodic | Purpose::Confirm => self.awareness.improve(),
+            Purpose::Pull if is_direct => self.on_pull_acked(now),
             Purpose::Name => self.resolve_name_conflict(now, &probe, settled),
             Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
@@ -348,18 +354,18 @@ impl Membership {
 
         let tables_differ = digest != self.table.digest();
         if is_direct && tables_differ && self.phase.is_running() {
-            self.start_comparison(now, origin.address);
+            self.start_comparison(now, sender.address);
         }
     }
 
     /// Measures the round trip of a direct UDP ping whose ack has just arrived.
     fn measure_round_trip(&mut self, now: Time, probe: &Probe) {
-        let Some(rtt) = self.table.rtt(probe.target) else {
+        let Some(rtt) = self.table.rtt_mut(probe.target) else {
             return;
         };
         // Include late acks, because a distant peer's acks may all be late. Cap the sample at the timeout,
         // because the peer may have stalled.
-        let sample = now.since(probe.sent).min(probe.timeout);
+        let sample = now.since(probe.sent_at).min(probe.timeout);
         rtt.add_sample(sample);
         self.rtt.add_sample(sample);
     }
@@ -380,9 +386,9 @@ impl Membership {
         let Some(mut probe) = self.probes.remove(&seq) else {
             return;
         };
-        let has_tried_indirectly = probe.helpers.is_some();
+        let has_tried_indirectly = probe.helper_count.is_some();
         if has_tried_indirectly {
-            self.failed(now, probe);
+            self.on_probe_failed(now, probe);
             return;
         }
 
@@ -391,7 +397,7 @@ impl Membership {
             Purpose::Recontact | Purpose::Leave => return,
             // This node was recently slow or cut off and may have caused the timeout, so suspect no one.
             Purpose::Pull if self.awareness.score() > 0 => {
-                self.pulls_answered = 0;
+                self.timely_pull_acks = 0;
                 return;
             }
             Purpose::Pull => probe.purpose = Purpose::Periodic,
@@ -401,24 +407,24 @@ impl Membership {
     }
 
     /// Handles a probe that got no ack by any route, and accuses its target.
-    fn failed(&mut self, now: Time, probe: Probe) {
+    fn on_probe_failed(&mut self, now: Time, probe: Probe) {
         self.counters.probes_failed += 1;
         if probe.purpose == Purpose::Name {
-            self.name_is_free(now, probe.target, probe.incarnation);
+            self.take_over_name(now, probe.target, probe.incarnation);
             return;
         }
 
         // A member that was asked to ping the target (a helper) responds with a nack even if the target is
         // dead. Silence suggests that this node is at fault, so each silent helper worsens its health score.
         // Without helpers, nothing shows whose fault it is, so the failure itself counts once.
-        let had_helpers = probe.helpers.is_some_and(|count| count > 0);
-        let silent_count = probe.silent.iter().flatten().count();
+        let had_helpers = probe.helper_count.is_some_and(|count| count > 0);
+        let silent_count = probe.silent_helpers.iter().flatten().count();
         let penalty = if had_helpers { silent_count } else { 1 };
-        self.awareness.worse(penalty);
+        self.awareness.worsen(penalty);
 
         // The helpers that did not respond may be dead too. Probe them now, because this node's worse health
         // score has just delayed its regular probes.
-        for helper in probe.silent.into_iter().flatten() {
+        for helper in probe.silent_helpers.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
 
@@ -434,8 +440,8 @@ impl Membership {
 
     /// Probes a new suspect, with a probability such that about ten members of the cluster do so. The
     /// suspicion is then confirmed or refuted within a second.
-    pub(crate) fn confirm(&mut self, now: Time, id: NodeId) {
-        if self.rng.below(self.table.size() as u64) < CONFIRMERS {
+    pub(crate) fn maybe_confirm_suspicion(&mut self, now: Time, id: NodeId) {
+        if self.rng.below(self.table.living_count() as u64) < CONFIRMERS {
             self.probe(now, id, Purpose::Confirm);
         }
     }
@@ -454,13 +460,16 @@ impl Membership {
         }
 
         // A long stall shows that this node is slow. It must earn its health score back with timely acks.
-        self.awareness.worse(1);
+        self.awareness.worsen(1);
         self.next_health_gain_at = now + self.config.probe_every;
-        self.pulls_answered = 0;
+        self.timely_pull_acks = 0;
 
         // Peers may have suspected this node meanwhile. Their acks say so, and it can refute at once.
         let me = self.config.me.id;
-        for id in self.table.random(&mut self.rng, PULLS_AFTER_STALL, me) {
+        for id in self
+            .table
+            .random_peers(&mut self.rng, PULLS_AFTER_STALL, me)
+        {
             self.probe(now, id, Purpose::Pull);
         }
     }

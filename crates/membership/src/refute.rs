@@ -39,7 +39,7 @@ impl Membership {
             // The current incarnation already outranks the claim. An outdated accusation shows that the
             // sender has missed this node's refutation, so gossip this node's state again.
             if is_accusation {
-                self.gossip.add(me.id, self.table.size());
+                self.gossip.add(me.id, self.table.living_count());
             }
             return;
         }
@@ -53,7 +53,7 @@ impl Membership {
         if is_accusation {
             self.counters.refutations += 1;
             // Being suspected suggests that this node is slow, so worsen its health score, as in Lifeguard.
-            self.awareness.worse(1);
+            self.awareness.worsen(1);
         }
         // A claim that this node is alive, but with other details such as its address, is overridden too.
         self.announce(Incarnation(claimed_incarnation + 1));
@@ -73,9 +73,9 @@ impl Membership {
         let record = Record::new(me.clone(), self.born());
 
         // Gossip a refutation the full number of times, even while a large table sync is being merged.
-        let in_bulk = std::mem::take(&mut self.gossip.in_bulk);
+        let is_merging_large_sync = std::mem::take(&mut self.gossip.is_merging_large_sync);
         self.store_and_gossip(record);
-        self.gossip.in_bulk = in_bulk;
+        self.gossip.is_merging_large_sync = is_merging_large_sync;
     }
 
     /// Raises this node's incarnation by 1, so that its changed state outranks what its peers have stored,

@@ -11,7 +11,7 @@ use crate::message::{Message, Packet, decode, encode};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Responder {
     me: NodeId,
-    is_settled: bool,
+    is_name_verified: bool,
 }
 
 impl Responder {
@@ -30,7 +30,7 @@ impl Responder {
         let message = Message::Ack {
             seq,
             digest,
-            settled: self.is_settled,
+            settled: self.is_name_verified,
         };
         let ack = Packet {
             sender: self.me,
@@ -47,7 +47,7 @@ impl Membership {
     pub fn responder(&self) -> Option<Responder> {
         self.phase.is_running().then_some(Responder {
             me: self.config.me.id,
-            is_settled: self.is_settled,
+            is_name_verified: self.is_name_verified,
         })
     }
 }

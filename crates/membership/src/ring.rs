@@ -71,7 +71,7 @@ mod tests {
                 .collect();
             assert_eq!(round.len(), 30);
         }
-        table.take(NodeId(7));
+        table.remove(NodeId(7));
         let round: Vec<_> = (0..29)
             .filter_map(|_| ring.next(&table, &mut rng))
             .collect();

@@ -44,7 +44,7 @@ impl Rtt {
 
     /// The extra time that a distant suspect gets to refute the suspicion, because it may have to reconnect
     /// first. The time is zero for a nearby peer, and at most twice `probe_every`.
-    pub(crate) fn reconnection(&self, probe_every: Duration) -> Duration {
+    pub(crate) fn reconnection_time(&self, probe_every: Duration) -> Duration {
         let far = Duration::from_micros(self.mean_us).saturating_sub(probe_every / 20);
         (far * 8).min(probe_every * 2)
     }

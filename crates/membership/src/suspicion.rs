@@ -1,7 +1,7 @@
 //! The suspicion timeout: long with one accuser, short with several.
 //!
 //! Lifeguard's dynamic suspicion timeout: it starts at the maximum and falls with
-//! `log(confirmations + 1) / log(wanted + 1)` to the minimum. Uses integer arithmetic only. Does
+//! `log(confirmations + 1) / log(confirmations_needed + 1)` to the minimum. Uses integer arithmetic only. Does
 //! not know how accusations are transmitted.
 
 use base::{Duration, NodeId, Time};
@@ -9,7 +9,7 @@ use base::{Duration, NodeId, Time};
 use crate::message::MAX_ACCUSERS;
 
 /// The number of confirmations by other members that reduces the timeout to its minimum.
-const WANTED: usize = MAX_ACCUSERS - 1;
+const CONFIRMATIONS_NEEDED: usize = MAX_ACCUSERS - 1;
 /// The maximum timeout as a multiple of the minimum; the LAN default of the memberlist library.
 const MAX_MULTIPLIER: u32 = 6;
 
@@ -18,24 +18,29 @@ const MAX_MULTIPLIER: u32 = 6;
 pub(crate) struct Suspicion {
     started: Time,
     accusers: Vec<NodeId>,
-    wanted: usize,
+    confirmations_needed: usize,
     /// How many members could confirm the suspicion. Members that are suspects themselves do not count.
-    confirmers: usize,
+    possible_confirmers: usize,
     min: Duration,
     max: Duration,
 }
 
 impl Suspicion {
-    /// Starts a suspicion in a cluster of `n` nodes, without accusers. If `is_fixed` is set, the timeout is
+    /// Starts a suspicion in a cluster of `cluster_size` nodes, without accusers. If `is_fixed` is set, the timeout is
     /// always its minimum.
-    pub(crate) fn new(now: Time, n: usize, probe_every: Duration, is_fixed: bool) -> Self {
-        let min = min_timeout(n, probe_every);
+    pub(crate) fn new(
+        now: Time,
+        cluster_size: usize,
+        probe_every: Duration,
+        is_fixed: bool,
+    ) -> Self {
+        let min = min_timeout(cluster_size, probe_every);
         Self {
             started: now,
             accusers: Vec::new(),
             // Neither the suspect nor the first accuser can confirm.
-            wanted: WANTED.min(n.saturating_sub(2)),
-            confirmers: n,
+            confirmations_needed: CONFIRMATIONS_NEEDED.min(cluster_size.saturating_sub(2)),
+            possible_confirmers: cluster_size,
             min,
             max: if is_fixed { min } else { min * MAX_MULTIPLIER },
         }
@@ -52,8 +57,8 @@ impl Suspicion {
 
     /// Sets how many members could confirm the suspicion. The count is at least 1, because a node that
     /// suspects all its peers may be the faulty one, and must not shorten its timeout.
-    pub(crate) fn set_confirmers(&mut self, confirmers: usize) {
-        self.confirmers = confirmers.max(1);
+    pub(crate) fn set_confirmers(&mut self, possible_confirmers: usize) {
+        self.possible_confirmers = possible_confirmers.max(1);
     }
 
     pub(crate) fn accusers(&self) -> &[NodeId] {
@@ -61,37 +66,42 @@ impl Suspicion {
     }
 
     /// When the suspect will be declared dead, given the confirmations so far.
-    pub(crate) fn ends(&self) -> Time {
-        let wanted = self.wanted.min(self.confirmers);
+    pub(crate) fn deadline(&self) -> Time {
+        let confirmations_needed = self.confirmations_needed.min(self.possible_confirmers);
         // The first accuser raised the suspicion, and only the others confirm it.
-        let confirmed = self.accusers.len().saturating_sub(1).min(wanted);
+        let confirmed = self
+            .accusers
+            .len()
+            .saturating_sub(1)
+            .min(confirmations_needed);
 
-        let shortened_by = (self.max - self.min) * reduction(confirmed, wanted) / 1_024;
+        let shortened_by =
+            (self.max - self.min) * reduction(confirmed, confirmations_needed) / 1_024;
         self.started + (self.max - shortened_by)
     }
 }
 
 /// Returns how far the timeout has fallen from its maximum towards its minimum, in 1,024ths. The fraction is
-/// `log(confirmed + 1) / log(wanted + 1)`, or 1 if no other member can confirm.
-const fn reduction(confirmed: usize, wanted: usize) -> u32 {
-    match (confirmed, wanted) {
+/// `log(confirmed + 1) / log(confirmations_needed + 1)`, or 1 if no other member can confirm.
+const fn reduction(confirmed: usize, confirmations_needed: usize) -> u32 {
+    match (confirmed, confirmations_needed) {
         (1, 2) => 646,
         (1, 3) => 512,
         (2, 3) => 812,
-        (confirmed, wanted) if confirmed >= wanted => 1_024,
+        (confirmed, confirmations_needed) if confirmed >= confirmations_needed => 1_024,
         _ => 0,
     }
 }
 
-/// The minimum suspicion timeout in a cluster of `n`. Up to 20 nodes, it is 2 probe intervals. Above that, it
+/// The minimum suspicion timeout in a cluster of `cluster_size`. Up to 20 nodes, it is 2 probe intervals. Above that, it
 /// is 0.45 × log2(n + 1) intervals (2.2 s at 30 nodes, 3 s at 100, 4.5 s at 1,000).
 ///
 /// Within this time, the accusation must reach the suspect, and the refutation must reach all members. Gossip
 /// takes about log2(n) hops. A node that gossip misses catches up within a second by comparing tables. For
 /// comparison, HashiCorp's Serf needs 6 s at 30 nodes and 12 s at 1,000, because its confirmations wait for
 /// regular probes and its full sync runs every half minute.
-fn min_timeout(n: usize, probe_every: Duration) -> Duration {
-    let by_size = probe_every * log2_sixteenths(n + 1) * 45 / 1_600;
+fn min_timeout(cluster_size: usize, probe_every: Duration) -> Duration {
+    let by_size = probe_every * log2_sixteenths(cluster_size + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)
 }
 
@@ -114,7 +124,7 @@ mod tests {
         for id in 0..=confirmations {
             suspicion.accuse(NodeId(id));
         }
-        suspicion.ends().0 / 1_000
+        suspicion.deadline().0 / 1_000
     }
 
     #[test]
@@ -128,9 +138,9 @@ mod tests {
     fn a_repeated_accusation_by_the_same_member_does_not_shorten_the_timeout() {
         let mut suspicion = Suspicion::new(Time::ZERO, 30, SECOND, false);
         assert!(suspicion.accuse(NodeId(1)));
-        let alone = suspicion.ends();
+        let alone = suspicion.deadline();
         assert!(!suspicion.accuse(NodeId(1)));
-        assert_eq!(suspicion.ends(), alone);
+        assert_eq!(suspicion.deadline(), alone);
     }
 
     #[test]
@@ -144,18 +154,18 @@ mod tests {
         let mut suspicion = Suspicion::new(Time::ZERO, 7, SECOND, false);
         suspicion.accuse(NodeId(1));
         suspicion.set_confirmers(1);
-        assert_eq!(suspicion.ends(), Time(12_000_000));
+        assert_eq!(suspicion.deadline(), Time(12_000_000));
         suspicion.accuse(NodeId(2));
-        assert_eq!(suspicion.ends(), Time(2_000_000));
+        assert_eq!(suspicion.deadline(), Time(2_000_000));
         suspicion.set_confirmers(4);
         assert_eq!(
-            suspicion.ends(),
+            suspicion.deadline(),
             Time(7_000_000),
             "the other suspects have refuted"
         );
         suspicion.set_confirmers(0);
         assert_eq!(
-            suspicion.ends(),
+            suspicion.deadline(),
             Time(2_000_000),
             "another member has confirmed"
         );

@@ -22,7 +22,7 @@ pub(crate) struct Record {
     pub(crate) rtt: Rtt,
     pub(crate) suspicion: Option<Suspicion>,
     /// When the record of a dead or departed member expires.
-    pub(crate) forget_at: Option<Time>,
+    pub(crate) expires_at: Option<Time>,
     /// The member's index in [`Table::living`] or [`Table::dead`].
     index: usize,
 }
@@ -34,7 +34,7 @@ impl Record {
             born,
             rtt: Rtt::default(),
             suspicion: None,
-            forget_at: None,
+            expires_at: None,
             index: 0,
         }
     }
@@ -73,7 +73,7 @@ impl Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
     pub(crate) incarnation: Incarnation,
-    pub(crate) forget_at: Time,
+    pub(crate) expires_at: Time,
 }
 
 /// All member records and tombstones, with indexes and digests.
@@ -154,74 +154,74 @@ impl Table {
     }
 
     /// The number of live members, this node included.
-    pub(crate) fn size(&self) -> usize {
+    pub(crate) fn living_count(&self) -> usize {
         self.living.len() + 1
     }
 
     /// The number of records, this node included.
-    pub(crate) fn known(&self) -> usize {
+    pub(crate) fn record_count(&self) -> usize {
         self.records.len()
     }
 
     /// Inserts or replaces the record of a member, and updates the indexes and digests.
     pub(crate) fn put(&mut self, mut record: Record) {
         let id = record.member.id;
-        if let Some(old) = self.take(id) {
+        if let Some(old) = self.remove(id) {
             // Keep the round-trip estimate, which is measured locally and is not part of any update.
             record.rtt = old.rtt;
         }
 
         self.names.insert((Arc::clone(&record.member.name), id));
         self.add_to_digests(id, record.rank());
-        if let Some(list) = self.list(id, record.member.state) {
+        if let Some(list) = self.list_for(id, record.member.state) {
             record.index = list.len();
             list.push(id);
         }
-        if let Some(forget_at) = record.forget_at {
-            self.expiries.insert((forget_at, id));
+        if let Some(expires_at) = record.expires_at {
+            self.expiries.insert((expires_at, id));
         }
 
         self.records.insert(id, record);
     }
 
-    pub(crate) fn rtt(&mut self, id: NodeId) -> Option<&mut Rtt> {
+    pub(crate) fn rtt_mut(&mut self, id: NodeId) -> Option<&mut Rtt> {
         self.records.get_mut(&id).map(|record| &mut record.rtt)
     }
 
-    pub(crate) fn suspicion(&mut self, id: NodeId) -> Option<&mut Suspicion> {
+    pub(crate) fn suspicion_mut(&mut self, id: NodeId) -> Option<&mut Suspicion> {
         self.records.get_mut(&id)?.suspicion.as_mut()
     }
 
-    /// Moves the expiry of the record or tombstone of `id` to `end`, unless it already expires earlier.
-    pub(crate) fn forget_sooner(&mut self, id: NodeId, end: Time) {
-        let forget_at = match self.records.get_mut(&id) {
-            Some(record) => record.forget_at.as_mut(),
+    /// Moves the expiry of the record or tombstone of `id` to `latest`, unless it already expires earlier.
+    pub(crate) fn expire_sooner(&mut self, id: NodeId, latest: Time) {
+        let expires_at = match self.records.get_mut(&id) {
+            Some(record) => record.expires_at.as_mut(),
             None => self
                 .tombstones
                 .get_mut(&id)
-                .map(|tombstone| &mut tombstone.forget_at),
+                .map(|tombstone| &mut tombstone.expires_at),
         };
 
-        if let Some(forget_at) = forget_at
-            && end < *forget_at
+        if let Some(expires_at) = expires_at
+            && latest < *expires_at
         {
-            self.expiries.remove(&(*forget_at, id));
-            *forget_at = end;
-            self.expiries.insert((end, id));
+            self.expiries.remove(&(*expires_at, id));
+            *expires_at = latest;
+            self.expiries.insert((latest, id));
         }
     }
 
     /// Removes a member without leaving a tombstone.
-    pub(crate) fn take(&mut self, id: NodeId) -> Option<Record> {
+    pub(crate) fn remove(&mut self, id: NodeId) -> Option<Record> {
         let record = self.records.remove(&id)?;
 
         self.remove_from_digests(id, record.rank());
         self.names.remove(&(Arc::clone(&record.member.name), id));
-        if let Some(forget_at) = record.forget_at {
-            self.expiries.remove(&(forget_at, id));
+        if let Some(expires_at) = record.expires_at {
+            self.expiries.remove(&(expires_at, id));
         }
 
-        if let Some(list) = self.list(id, record.member.state) {
+        if let Some(list) = self.list_for(id, record.member.state) {
             // The last member of the list fills the gap, so its record needs the new index.
             list.swap_remove(record.index);
             if let Some(&moved_id) = list.get(record.index) {
@@ -238,14 +238,14 @@ impl Table {
     pub(crate) fn put_tombstone(&mut self, id: NodeId, tombstone: Tombstone) {
         self.remove_tombstone(id);
         self.add_to_digests(id, (tombstone.incarnation, FORGOTTEN));
-        self.expiries.insert((tombstone.forget_at, id));
+        self.expiries.insert((tombstone.expires_at, id));
         self.tombstones.insert(id, tombstone);
     }
 
     pub(crate) fn remove_tombstone(&mut self, id: NodeId) {
         if let Some(tombstone) = self.tombstones.remove(&id) {
             self.remove_from_digests(id, (tombstone.incarnation, FORGOTTEN));
-            self.expiries.remove(&(tombstone.forget_at, id));
+            self.expiries.remove(&(tombstone.expires_at, id));
         }
     }
 
@@ -255,7 +255,7 @@ impl Table {
     }
 
     /// The number of dead, departed and removed members whose entries have not expired yet.
-    pub(crate) fn remembered(&self) -> usize {
+    pub(crate) fn expiring_count(&self) -> usize {
         self.expiries.len()
     }
 
@@ -264,13 +264,13 @@ impl Table {
         let from = (Arc::clone(name), NodeId(0));
         self.names
             .range(from..)
-            .take_while(|(held, _)| held == name)
+            .take_while(|(other_name, _)| other_name == name)
             .map(|&(_, id)| id)
             .collect()
     }
 
     /// Picks up to `count` distinct live peers other than `except`, preferring those not suspected.
-    pub(crate) fn random(&self, rng: &mut Rng, count: usize, except: NodeId) -> Vec<NodeId> {
+    pub(crate) fn random_peers(&self, rng: &mut Rng, count: usize, except: NodeId) -> Vec<NodeId> {
         let mut chosen: Vec<NodeId> = Vec::with_capacity(count);
         let total = self.living.len();
         if total <= count {
@@ -317,7 +317,7 @@ impl Table {
     }
 
     /// The list that holds a peer in `state`. This node and the members that left are in no list.
-    fn list(&mut self, id: NodeId, state: State) -> Option<&mut Vec<NodeId>> {
+    fn list_for(&mut self, id: NodeId, state: State) -> Option<&mut Vec<NodeId>> {
         match state {
             _ if id == self.me => None,
             State::Alive | State::Suspect => Some(&mut self.living),
@@ -383,9 +383,9 @@ mod tests {
         }
         assert_eq!((a.digest(), a.buckets()), (b.digest(), b.buckets()));
         for id in 2..200 {
-            a.take(NodeId(id));
+            a.remove(NodeId(id));
         }
-        assert_eq!((a.digest(), a.size()), (empty, 1));
+        assert_eq!((a.digest(), a.living_count()), (empty, 1));
     }
 
     #[test]
@@ -406,11 +406,11 @@ mod tests {
         }
         let mut rng = Rng::new(1);
         for _ in 0..100 {
-            let chosen = table.random(&mut rng, 3, NodeId(5));
+            let chosen = table.random_peers(&mut rng, 3, NodeId(5));
             let set: BTreeSet<NodeId> = chosen.iter().copied().collect();
             assert_eq!((set.len(), set.contains(&NodeId(5))), (3, false));
         }
-        assert_eq!(table.random(&mut rng, 20, NodeId(5)).len(), 9);
+        assert_eq!(table.random_peers(&mut rng, 20, NodeId(5)).len(), 9);
     }
 
     #[test]
@@ -421,7 +421,7 @@ mod tests {
         for _ in 0..5_000 {
             let id = 2 + rng.below(20);
             if rng.chance(20) {
-                table.take(NodeId(id));
+                table.remove(NodeId(id));
             } else {
                 let state = usize::try_from(rng.below(4)).expect("below four");
                 table.put(record(id, states[state]));

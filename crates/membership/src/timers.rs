@@ -72,14 +72,14 @@ const GRACE: Duration = Duration::from_secs(1);
 /// time must not count toward its timeouts.
 #[derive(Debug, Default)]
 pub(crate) struct StallFreeClock {
-    behind: Duration,
+    time_stalled: Duration,
     ignores_stalls: bool,
 }
 
 impl StallFreeClock {
     pub(crate) const fn new(ignores_stalls: bool) -> Self {
         Self {
-            behind: Duration::ZERO,
+            time_stalled: Duration::ZERO,
             ignores_stalls,
         }
     }
@@ -87,19 +87,19 @@ impl StallFreeClock {
     /// Converts the caller's `now` to this clock's time. `due` is the time of the earliest timer. If that
     /// timer is at least `STALL` late, the process has stalled, and the stall's length is returned.
     pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
-        let own = now - self.behind;
-        let late = due.map_or(Duration::ZERO, |due| own.since(due));
-        if late < STALL || self.ignores_stalls {
-            return (own, None);
+        let own_time = now - self.time_stalled;
+        let lateness = due.map_or(Duration::ZERO, |due| own_time.since(due));
+        if lateness < STALL || self.ignores_stalls {
+            return (own_time, None);
         }
 
-        self.behind += late + late.min(GRACE);
-        (now - self.behind, Some(late))
+        self.time_stalled += lateness + lateness.min(GRACE);
+        (now - self.time_stalled, Some(lateness))
     }
 
     /// Converts a stall-free time to the caller's clock.
-    pub(crate) fn to_external(&self, own: Time) -> Time {
-        own + self.behind
+    pub(crate) fn to_external(&self, own_time: Time) -> Time {
+        own_time + self.time_stalled
     }
 }
 

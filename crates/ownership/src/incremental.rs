@@ -18,7 +18,7 @@ use ranking::{Pass, Score};
 pub const TOP: usize = 3;
 /// The maximum number of members; further joins are rejected and counted.
 pub const MEMBERS_MAX: usize = u16::MAX as usize;
-/// The member index that marks an empty place in a [`TopThree`].
+/// The member index that marks an empty place in a [`Owners`].
 const NO_MEMBER: u16 = u16::MAX;
 
 /// An event for [`Ownership::handle`].
@@ -66,12 +66,12 @@ pub struct Change {
 }
 
 /// The indexes of a target's owner and standbys, best first.
-type TopThree = [u16; TOP];
+type Owners = [u16; TOP];
 
 /// The result of ranking the members for one target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Assignment {
-    three: TopThree,
+    owners: Owners,
     /// See [`Change::is_fallback`].
     is_fallback: bool,
 }
@@ -80,9 +80,9 @@ impl Assignment {
     const NOBODY: Self = Self::regular([NO_MEMBER; TOP]);
 
     /// An assignment to members that can probe the target.
-    const fn regular(three: TopThree) -> Self {
+    const fn regular(owners: Owners) -> Self {
         Self {
-            three,
+            owners,
             is_fallback: false,
         }
     }
@@ -92,7 +92,7 @@ impl Assignment {
 #[derive(Clone, Copy, Debug)]
 struct PendingChange {
     slot: Slot,
-    before: TopThree,
+    before: Owners,
     after: Assignment,
 }
 
@@ -105,7 +105,7 @@ struct Contender {
 }
 
 #[derive(Clone, Debug)]
-struct Entry {
+struct MemberState {
     member: Member,
     /// The number of targets whose first owner is this member.
     owned: u32,
@@ -117,16 +117,16 @@ struct Entry {
 #[derive(Clone, Copy, Debug)]
 struct Target {
     key: KeyHash,
-    three: TopThree,
+    owners: Owners,
     /// Whether the slot holds a target.
-    is_live: bool,
+    is_defined: bool,
     is_fallback: bool,
 }
 
 impl Target {
     const fn assignment(&self) -> Assignment {
         Assignment {
-            three: self.three,
+            owners: self.owners,
             is_fallback: self.is_fallback,
         }
     }
@@ -136,7 +136,7 @@ impl Target {
 #[derive(Clone, Debug, Default)]
 pub struct Ownership {
     /// All members. Other fields refer to them by index.
-    members: Vec<Entry>,
+    members: Vec<MemberState>,
     /// A compact copy of the scoring inputs, indexed like `members`.
     contenders: Vec<Contender>,
     by_name: BTreeMap<Arc<str>, u16>,
@@ -149,15 +149,15 @@ pub struct Ownership {
     unable: BTreeSet<(Slot, u16)>,
     restricted: BTreeMap<Slot, Zones>,
     /// The changes of owners that have not been polled yet, except those caused by a join or leave.
-    changed: VecDeque<PendingChange>,
+    unpolled_changes: VecDeque<PendingChange>,
     /// The targets whose owners changed because of a join or leave, and whose change has not been polled yet.
     /// The value is the assignment that was last reported.
-    moved: BTreeMap<Slot, Assignment>,
+    unpolled_moves: BTreeMap<Slot, Assignment>,
     pass: Pass,
-    /// Set while targets are re-ranked after a change of members, so that their changes go to `moved`.
-    is_moving: bool,
+    /// Set while targets are re-ranked after a change of members, so that their changes go to `unpolled_moves`.
+    is_in_pass: bool,
     /// The number of members in each zone.
-    zones: BTreeMap<Arc<str>, usize>,
+    zone_sizes: BTreeMap<Arc<str>, usize>,
     /// A scoring buffer, kept to reuse its allocation.
     scratch: Vec<Score>,
 }
@@ -195,14 +195,14 @@ impl Ownership {
 
     /// Returns the next change caused by a join or leave. If none is waiting, re-ranks more targets first.
     fn poll_moves(&mut self) -> Option<Output> {
-        if self.moved.is_empty() {
+        if self.unpolled_moves.is_empty() {
             self.rank_slice();
         }
 
-        let (slot, reported) = self.moved.pop_first()?;
+        let (slot, reported) = self.unpolled_moves.pop_first()?;
         let change = PendingChange {
             slot,
-            before: reported.three,
+            before: reported.owners,
             after: self.targets[slot.index()].assignment(),
         };
         Some(self.output_of(change))
@@ -210,9 +210,9 @@ impl Ownership {
 
     /// Like [`Self::poll`], but skips the changes caused by membership, which may be many.
     pub fn poll_targets(&mut self) -> Option<Output> {
-        let Some(change) = self.changed.pop_front() else {
+        let Some(change) = self.unpolled_changes.pop_front() else {
             // Release the memory that a bulk load left in the queue.
-            self.changed.shrink_to(64);
+            self.unpolled_changes.shrink_to(64);
             return None;
         };
         Some(self.output_of(change))
@@ -222,20 +222,20 @@ impl Ownership {
     /// may still list its previous owners. Members that have left are never listed.
     #[must_use]
     pub fn has_moves(&self) -> bool {
-        !self.moved.is_empty() || self.pass.is_running()
+        !self.unpolled_moves.is_empty() || self.pass.is_running()
     }
 
     /// Whether the next [`Self::poll`] re-ranks a batch of targets, which takes a few milliseconds.
     #[must_use]
     pub fn is_ranking_next(&self) -> bool {
-        self.moved.is_empty() && self.pass.is_running()
+        self.unpolled_moves.is_empty() && self.pass.is_running()
     }
 
     fn output_of(&self, change: PendingChange) -> Output {
         Output::Changed(Change {
             slot: change.slot,
             before: self.names(change.before),
-            after: self.names(change.after.three),
+            after: self.names(change.after.owners),
             is_fallback: change.after.is_fallback,
         })
     }
@@ -248,10 +248,10 @@ impl Ownership {
 
     /// The top three owners of a target, best first.
     pub fn owners(&self, slot: Slot) -> impl Iterator<Item = &Member> {
-        self.live_target(slot)
-            .map_or([NO_MEMBER; TOP], |target| target.three)
+        self.defined_target(slot)
+            .map_or([NO_MEMBER; TOP], |target| target.owners)
             .into_iter()
-            .filter_map(|at| Some(&self.entry(at)?.member))
+            .filter_map(|member_index| Some(&self.present_member(member_index)?.member))
     }
 
     /// The zones that a target is restricted to.
@@ -281,16 +281,16 @@ impl Ownership {
     /// How many targets a member owns.
     #[must_use]
     pub fn owned(&self, name: &str) -> u32 {
-        self.entry_named(name).map_or(0, |entry| entry.owned)
+        self.member_named(name).map_or(0, |entry| entry.owned)
     }
 
     /// Which targets a member owns, in the order of their slots. O(n) in all targets.
     pub fn owned_by(&self, name: &str) -> impl Iterator<Item = Slot> {
-        let at = self.by_name.get(name).copied();
+        let member_index = self.by_name.get(name).copied();
         (0..)
             .map(Slot)
             .zip(&self.targets)
-            .filter(move |(_, target)| target.is_live && Some(target.three[0]) == at)
+            .filter(move |(_, target)| target.is_defined && Some(target.owners[0]) == member_index)
             .map(|(slot, _)| slot)
     }
 
@@ -298,7 +298,7 @@ impl Ownership {
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.by_name
             .values()
-            .filter_map(|&at| Some(&self.entry(at)?.member))
+            .filter_map(|&member_index| Some(&self.present_member(member_index)?.member))
     }
 
     /// The number of joins rejected because there were already [`MEMBERS_MAX`] members.
@@ -307,33 +307,33 @@ impl Ownership {
         self.refused
     }
 
-    /// The member with the index `at`, unless it has left.
-    fn entry(&self, at: u16) -> Option<&Entry> {
+    /// The member with the index `member_index`, unless it has left.
+    fn present_member(&self, member_index: u16) -> Option<&MemberState> {
         self.members
-            .get(usize::from(at))
+            .get(usize::from(member_index))
             .filter(|entry| entry.is_present)
     }
 
-    fn entry_named(&self, name: &str) -> Option<&Entry> {
-        self.entry(*self.by_name.get(name)?)
+    fn member_named(&self, name: &str) -> Option<&MemberState> {
+        self.present_member(*self.by_name.get(name)?)
     }
 
-    fn live_target(&self, slot: Slot) -> Option<&Target> {
+    fn defined_target(&self, slot: Slot) -> Option<&Target> {
         self.targets
             .get(slot.index())
-            .filter(|target| target.is_live)
+            .filter(|target| target.is_defined)
     }
 
-    /// The name of the member with the index `at`, even if it has left.
-    fn name(&self, at: u16) -> Option<&Arc<str>> {
-        let entry = self.members.get(usize::from(at))?;
+    /// The name of the member with the index `member_index`, even if it has left.
+    fn name(&self, member_index: u16) -> Option<&Arc<str>> {
+        let entry = self.members.get(usize::from(member_index))?;
         Some(&entry.member.name)
     }
 
-    fn names(&self, three: TopThree) -> Vec<Arc<str>> {
-        three
+    fn names(&self, owners: Owners) -> Vec<Arc<str>> {
+        owners
             .iter()
-            .filter_map(|&at| self.name(at))
+            .filter_map(|&member_index| self.name(member_index))
             .cloned()
             .collect()
     }
@@ -347,12 +347,12 @@ impl Ownership {
         let target = &mut self.targets[slot.index()];
         let is_another_target = target.key != key;
         target.key = key;
-        target.is_live = true;
+        target.is_defined = true;
         if is_another_target {
             self.forget_unable(slot);
         }
 
-        self.score(slot.index());
+        self.rank_from_scratch(slot.index());
     }
 
     /// Appends vacant slots up to and including `slot`.
@@ -366,19 +366,19 @@ impl Ownership {
 
         let vacant = Target {
             key,
-            three: [NO_MEMBER; TOP],
-            is_live: false,
+            owners: [NO_MEMBER; TOP],
+            is_defined: false,
             is_fallback: false,
         };
         self.targets.resize(new_len, vacant);
     }
 
     fn undefine(&mut self, slot: Slot) {
-        if self.live_target(slot).is_none() {
+        if self.defined_target(slot).is_none() {
             return;
         }
 
-        self.targets[slot.index()].is_live = false;
+        self.targets[slot.index()].is_defined = false;
         self.assign(slot.index(), Assignment::NOBODY);
         self.forget_unable(slot);
         self.restricted.remove(&slot);
@@ -389,8 +389,8 @@ impl Ownership {
             Some(zones) => self.restricted.insert(slot, zones),
             None => self.restricted.remove(&slot),
         };
-        if self.live_target(slot).is_some() {
-            self.score(slot.index());
+        if self.defined_target(slot).is_some() {
+            self.rank_from_scratch(slot.index());
         }
     }
 
@@ -407,19 +407,19 @@ impl Ownership {
     }
 
     fn set_unable(&mut self, slot: Slot, name: &str, is_unable: bool) {
-        let Some(&at) = self.by_name.get(name) else {
+        let Some(&member_index) = self.by_name.get(name) else {
             return;
         };
-        if self.live_target(slot).is_none() {
+        if self.defined_target(slot).is_none() {
             return;
         }
 
         if is_unable {
-            self.unable.insert((slot, at));
+            self.unable.insert((slot, member_index));
         } else {
-            self.unable.remove(&(slot, at));
+            self.unable.remove(&(slot, member_index));
         }
-        self.score(slot.index());
+        self.rank_from_scratch(slot.index());
     }
 
     /// Stores the owners of the target at `index`, and queues the change for [`Self::poll`].
@@ -429,13 +429,13 @@ impl Ownership {
         if before == after {
             return;
         }
-        target.three = after.three;
+        target.owners = after.owners;
         target.is_fallback = after.is_fallback;
 
-        if let Some(old_owner) = self.members.get_mut(usize::from(before.three[0])) {
+        if let Some(old_owner) = self.members.get_mut(usize::from(before.owners[0])) {
             old_owner.owned = old_owner.owned.saturating_sub(1);
         }
-        if let Some(new_owner) = self.members.get_mut(usize::from(after.three[0])) {
+        if let Some(new_owner) = self.members.get_mut(usize::from(after.owners[0])) {
             new_owner.owned = new_owner.owned.saturating_add(1);
         }
 
@@ -444,23 +444,23 @@ impl Ownership {
 
     /// Queues a change of owners, merged with any move of the same target that has not been polled yet.
     fn queue_change(&mut self, slot: Slot, before: Assignment, after: Assignment) {
-        let reported = self.moved.remove(&slot).unwrap_or(before);
+        let reported = self.unpolled_moves.remove(&slot).unwrap_or(before);
 
         // If the new owners equal the last reported owners, there is no change to report. Compare names
         // instead of indexes, because a member that left and rejoined has a different index.
-        let names_of = |three: TopThree| three.map(|at| self.name(at));
+        let names_of = |owners: Owners| owners.map(|member_index| self.name(member_index));
         let is_undone = reported.is_fallback == after.is_fallback
-            && names_of(reported.three) == names_of(after.three);
+            && names_of(reported.owners) == names_of(after.owners);
         if is_undone {
             return;
         }
 
-        if self.is_moving {
-            self.moved.insert(slot, reported);
+        if self.is_in_pass {
+            self.unpolled_moves.insert(slot, reported);
         } else {
-            self.changed.push_back(PendingChange {
+            self.unpolled_changes.push_back(PendingChange {
                 slot,
-                before: reported.three,
+                before: reported.owners,
                 after,
             });
         }

@@ -15,26 +15,26 @@ use crate::{FlushId, Output, Record, Seen, Slot, Store, record};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     /// The records to write, by key. `None` deletes the record.
-    pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    pub(crate) records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Newly seen ranges of dots, as (origin index, first, last).
-    pub(crate) learned: Vec<(Slot, u64, u64)>,
+    pub(crate) new_dots: Vec<(Slot, u64, u64)>,
     /// The keys to report as [`Output::Changed`].
-    pub(crate) changed: BTreeSet<Vec<u8>>,
+    pub(crate) changed_keys: BTreeSet<Vec<u8>>,
     /// The origins whose disk records of seen dots must be updated.
-    pub(crate) touched: BTreeSet<Slot>,
+    pub(crate) origins_to_save: BTreeSet<Slot>,
     /// The new entries to push to peers.
-    pub(crate) fresh: Vec<FreshEntry>,
+    pub(crate) new_entries: Vec<NewEntry>,
     /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// The acks to send once the transaction is durable, as (peer, origin index).
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
-    /// Whether the entries in `fresh` came from a large sync, and so are too many to push to peers.
+    /// Whether the entries in `new_entries` came from a large sync, and so are too many to push to peers.
     pub(crate) is_bulk: bool,
 }
 
 /// An entry that is new to this node, and that its peers may therefore lack.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FreshEntry {
+pub(crate) struct NewEntry {
     pub(crate) slot: Slot,
     pub(crate) seq: u64,
     /// The peer that sent the entry, or `None` for a local write.
@@ -44,38 +44,38 @@ pub(crate) struct FreshEntry {
 impl Batch {
     /// Whether the batch has new dots or records for the disk.
     pub(crate) fn has_changes(&self) -> bool {
-        !self.learned.is_empty() || !self.writes.is_empty()
+        !self.new_dots.is_empty() || !self.records.is_empty()
     }
 
     pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
-        let writes = std::mem::take(&mut self.writes).into_iter();
-        writes.map(|(key, content)| Record { key, content })
+        let records = std::mem::take(&mut self.records).into_iter();
+        records.map(|(key, content)| Record { key, content })
     }
 }
 
 impl Store {
     /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
     pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
-        self.void_outdated_copies();
+        self.cancel_outdated_copies();
 
-        let mut touched = std::mem::take(&mut self.batch.touched);
-        touched.extend(self.batch.learned.iter().map(|(slot, ..)| *slot));
-        for slot in touched {
-            self.write_seen_dots(slot);
+        let mut origins_to_save = std::mem::take(&mut self.batch.origins_to_save);
+        origins_to_save.extend(self.batch.new_dots.iter().map(|(slot, ..)| *slot));
+        for slot in origins_to_save {
+            self.save_seen_dots(slot);
         }
         records.extend(self.batch.take_records());
 
         // A batch without records is still submitted if it has effects, because those must wait for
         // the earlier transactions.
-        let has_effects = !self.batch.learned.is_empty()
+        let has_effects = !self.batch.new_dots.is_empty()
             || !self.batch.acks.is_empty()
-            || !self.batch.changed.is_empty();
+            || !self.batch.changed_keys.is_empty();
         if records.is_empty() && !has_effects {
             return;
         }
 
-        self.flush += 1;
-        let flush = FlushId(self.flush);
+        self.last_flush += 1;
+        let flush = FlushId(self.last_flush);
         let batch = std::mem::take(&mut self.batch);
         self.pending_flushes.push_back((flush, batch));
         self.outputs.push_back(Output::Persist(flush, records));
@@ -83,35 +83,35 @@ impl Store {
 
     /// Updates the two records from which a restart learns which dots of an origin were seen, even
     /// if their entries are gone: the prefix, and the `gone` dots beyond it.
-    fn write_seen_dots(&mut self, slot: Slot) {
-        let known = &mut self.known[usize::from(slot)];
-        if known.is_closed() {
+    fn save_seen_dots(&mut self, slot: Slot) {
+        let state = &mut self.origins[usize::from(slot)];
+        if state.is_closed() {
             // The record that closed the origin lists all its dots.
             return;
         }
-        let has_gone_dots = known.gone.last() > 0;
+        let has_gone_dots = state.entryless.last() > 0;
 
-        if known.seen.prefix() > known.written {
-            known.written = known.seen.prefix();
-            let (record_key, content) = record::prefix(known.origin, known.written);
-            self.batch.writes.insert(record_key, Some(content));
+        if state.seen.prefix() > state.saved_prefix {
+            state.saved_prefix = state.seen.prefix();
+            let (record_key, content) = record::prefix(state.origin, state.saved_prefix);
+            self.batch.records.insert(record_key, Some(content));
 
             // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
             if has_gone_dots {
-                known.gone.add(1, known.written);
-                known.gone_written = false;
+                state.entryless.add(1, state.saved_prefix);
+                state.is_entryless_saved = false;
             }
         }
 
-        if has_gone_dots && !known.gone_written {
-            known.gone_written = true;
-            let (record_key, content) = record::gone(known.origin, &known.gone);
-            if known.gone.last() > known.seen.prefix() {
-                self.batch.writes.insert(record_key, Some(content));
+        if has_gone_dots && !state.is_entryless_saved {
+            state.is_entryless_saved = true;
+            let (record_key, content) = record::gone(state.origin, &state.entryless);
+            if state.entryless.last() > state.seen.prefix() {
+                self.batch.records.insert(record_key, Some(content));
             } else {
                 // The prefix now covers all these dots, so delete their record.
-                self.batch.writes.insert(record_key, None);
-                known.gone = Seen::default();
+                self.batch.records.insert(record_key, None);
+                state.entryless = Seen::default();
             }
         }
     }
@@ -119,7 +119,7 @@ impl Store {
     /// Whether a batch is on disk and has yet to be applied.
     pub(crate) fn has_unapplied_batch(&self) -> bool {
         let first = self.pending_flushes.front();
-        first.is_some_and(|(flush, _)| *flush <= self.on_disk)
+        first.is_some_and(|(flush, _)| *flush <= self.last_persisted)
     }
 
     /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
@@ -142,7 +142,7 @@ impl Store {
     /// Applies the batches that are on disk, oldest first, and adds their acks to `acks`. Returns
     /// the transaction up to which all batches have been applied.
     fn apply_durable_batches(&mut self, acks: &mut BTreeSet<(NodeId, Slot)>) -> FlushId {
-        let on_disk = self.on_disk;
+        let on_disk = self.last_persisted;
         while let Some((flush, mut batch)) = self
             .pending_flushes
             .pop_front_if(|(flush, _)| *flush <= on_disk)
@@ -150,7 +150,7 @@ impl Store {
             // A full resync can change millions of keys, so report them a slice at a time. The rest
             // of the batch, and all later batches, wait until the last slice.
             let awaits_reset = self.reset_flush.is_some_and(|last| flush <= last);
-            if awaits_reset && batch.changed.len() > SLICE {
+            if awaits_reset && batch.changed_keys.len() > SLICE {
                 self.report_slice_of_changes(&mut batch);
                 self.pending_flushes.push_front((flush, batch));
                 return FlushId(flush.0 - 1);
@@ -172,34 +172,34 @@ impl Store {
 
     /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.
     fn report_slice_of_changes(&mut self, batch: &mut Batch) {
-        let keys = std::iter::from_fn(|| batch.changed.pop_first()).take(SLICE);
+        let keys = std::iter::from_fn(|| batch.changed_keys.pop_first()).take(SLICE);
         self.outputs.extend(keys.map(Output::Changed));
-        self.next_slice = self.now + PAUSE;
+        self.next_slice_at = self.now + PAUSE;
     }
 
     /// Applies a batch that is on disk: claims its dots, reports its changed keys, and queues its
     /// new entries for pushing.
     fn apply_batch(&mut self, batch: Batch) {
-        if !batch.learned.is_empty() || !batch.closed.is_empty() {
+        if !batch.new_dots.is_empty() || !batch.closed.is_empty() {
             self.growths += 1;
         }
-        for (slot, first, last) in batch.learned {
-            self.known[usize::from(slot)].durable.add(first, last);
-            self.claim_changed(slot);
+        for (slot, first, last) in batch.new_dots {
+            self.origins[usize::from(slot)].durable.add(first, last);
+            self.invalidate_hash(slot);
         }
         for (slot, all) in batch.closed {
-            self.known[usize::from(slot)].closed = Some(all);
-            self.claim_changed(slot);
+            self.origins[usize::from(slot)].durable_final_dots = Some(all);
+            self.invalidate_hash(slot);
         }
 
-        for key in batch.changed {
+        for key in batch.changed_keys {
             self.outputs.push_back(Output::Changed(key));
         }
 
         if batch.is_bulk {
-            self.announce_without_pushing(&batch.fresh);
+            self.announce_without_pushing(&batch.new_entries);
         } else {
-            self.enqueue_pushes(&batch.fresh);
+            self.enqueue_pushes(&batch.new_entries);
         }
     }
 

@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use crate::{Seen, Slot};
 
-/// A byte in `EncodedVector::below` that means that the peer has reported no writes of the origin.
+/// A byte in `EncodedVector::distances` that means that the peer has reported no writes of the origin.
 const NO_CLAIM: u8 = u8::MAX - 1;
-/// A byte in `EncodedVector::below` that means that the origin's dots are stored in `outliers`. This is
+/// A byte in `EncodedVector::distances` that means that the origin's dots are stored in `outliers`. This is
 /// needed if the dots have gaps, or are too far from the [`Baseline`].
 const OUTLIER: u8 = u8::MAX;
 /// A new [`Baseline`] is set this far above the current sequence numbers, to leave room for later writes.
@@ -25,7 +25,7 @@ pub(crate) struct Baseline(Arc<[u64]>);
 
 impl Baseline {
     fn above(seen: &BTreeMap<Slot, Seen>) -> Self {
-        let mut above = vec![0; end_of(seen)];
+        let mut above = vec![0; slot_count(seen)];
         for (&slot, seen) in seen {
             above[usize::from(slot)] = seen.prefix() + HEADROOM;
         }
@@ -55,7 +55,7 @@ pub(crate) struct Claims {
 struct EncodedVector {
     baseline: Baseline,
     /// For each origin, how far the peer is below `baseline`, or [`NO_CLAIM`] or [`OUTLIER`].
-    below: Box<[u8]>,
+    distances: Box<[u8]>,
     outliers: BTreeMap<Slot, Seen>,
 }
 
@@ -104,7 +104,7 @@ impl Claims {
             && self
                 .vector
                 .as_ref()
-                .is_none_or(|vector| vector.below.is_empty())
+                .is_none_or(|vector| vector.distances.is_empty())
     }
 
     /// Tests equality cheaply, by checking for a shared allocation. May return false for equal contents.
@@ -118,12 +118,15 @@ impl Claims {
 
     /// One past the highest origin index that the peer has reported on.
     pub(crate) fn end(&self) -> usize {
-        let vector = self.vector.as_ref().map_or(0, |vector| vector.below.len());
-        vector.max(end_of(&self.updates))
+        let vector = self
+            .vector
+            .as_ref()
+            .map_or(0, |vector| vector.distances.len());
+        vector.max(slot_count(&self.updates))
     }
 }
 
-fn end_of(seen: &BTreeMap<Slot, Seen>) -> usize {
+fn slot_count(seen: &BTreeMap<Slot, Seen>) -> usize {
     let last = seen.last_key_value();
     last.map_or(0, |(&slot, _)| usize::from(slot) + 1)
 }
@@ -132,15 +135,15 @@ impl EncodedVector {
     fn of(seen: &BTreeMap<Slot, Seen>, baseline: &Baseline) -> Self {
         let mut vector = Self {
             baseline: baseline.clone(),
-            below: vec![NO_CLAIM; end_of(seen)].into(),
+            distances: vec![NO_CLAIM; slot_count(seen)].into(),
             outliers: BTreeMap::new(),
         };
 
         for (&slot, dots) in seen {
             if let Some(distance) = baseline.distance_to(slot, dots) {
-                vector.below[usize::from(slot)] = distance;
+                vector.distances[usize::from(slot)] = distance;
             } else {
-                vector.below[usize::from(slot)] = OUTLIER;
+                vector.distances[usize::from(slot)] = OUTLIER;
                 vector.outliers.insert(slot, dots.clone());
             }
         }
@@ -148,20 +151,20 @@ impl EncodedVector {
     }
 
     fn prefix(&self, slot: Slot) -> u64 {
-        match self.below.get(usize::from(slot)) {
+        match self.distances.get(usize::from(slot)) {
             None | Some(&NO_CLAIM) => 0,
             Some(&OUTLIER) => self.outliers.get(&slot).map_or(0, Seen::prefix),
-            Some(&below) => self.baseline.0[usize::from(slot)] - u64::from(below),
+            Some(&distances) => self.baseline.0[usize::from(slot)] - u64::from(distances),
         }
     }
 
     fn get(&self, slot: Slot) -> Option<Seen> {
-        match *self.below.get(usize::from(slot))? {
+        match *self.distances.get(usize::from(slot))? {
             NO_CLAIM => None,
             OUTLIER => self.outliers.get(&slot).cloned(),
-            below => {
+            distances => {
                 let above = self.baseline.0[usize::from(slot)];
-                Some(Seen::up_to(above - u64::from(below)))
+                Some(Seen::up_to(above - u64::from(distances)))
             }
         }
     }
@@ -251,7 +254,7 @@ mod tests {
             let claims = Claims::of(&vector, &mut baseline);
             let vector = claims.vector.expect("a vector was stored");
             assert_eq!(vector.outliers.len(), 0, "step {step}");
-            assert_eq!(vector.below.len(), 1_000);
+            assert_eq!(vector.distances.len(), 1_000);
         }
     }
 }

@@ -31,9 +31,9 @@ const CONFIRM_EVERY: u32 = 4;
 /// The lowest part number that marks a probe. A part is one message of a sync, and a probe is an empty part.
 /// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones. Older
 /// releases neither send nor echo probes.
-const PROBE: u32 = 1 << 31;
+const FIRST_PROBE: u32 = 1 << 31;
 /// A part (message) with this number tells the receiver that the sender cannot continue the sync.
-const UNKNOWN: u32 = u32::MAX;
+const ABORT: u32 = u32::MAX;
 /// The maximum size of one sync message, in bytes. Tests use a smaller limit, so that they reach it quickly.
 pub(crate) const PART_MAX: usize = if cfg!(test) {
     140_000
@@ -87,7 +87,7 @@ pub(crate) struct PeerVector {
 
 impl PeerVector {
     /// The sequence number up to which the peer has missed no write of the origin with the index `slot`.
-    fn reach(&self, slot: Slot) -> u64 {
+    fn complete_up_to(&self, slot: Slot) -> u64 {
         let is_closed = self.closed.contains(&slot);
         let seen = self.seen.get(&slot);
         seen.map_or(0, |seen| {
@@ -121,21 +121,21 @@ impl Store {
             .collect();
 
         self.live = live.into_iter().filter(|id| *id != me).collect();
-        self.alive = self.live.iter().copied().collect();
-        self.frontier = frontier.into_iter().filter(|id| *id != me).collect();
-        self.maybe_without_claims = self.frontier.first().copied();
+        self.live_set = self.live.iter().copied().collect();
+        self.gc_peers = frontier.into_iter().filter(|id| *id != me).collect();
+        self.maybe_without_claims = self.gc_peers.first().copied();
 
         // Forget the peers that are in neither list. A peer that is no longer live may make writes
         // that do not arrive here, so it stops counting as synced.
         self.peers
-            .retain(|id, _| self.alive.contains(id) || self.frontier.contains(id));
+            .retain(|id, _| self.live_set.contains(id) || self.gc_peers.contains(id));
         for (id, peer) in &mut self.peers {
-            peer.is_synced &= self.alive.contains(id);
+            peer.is_synced &= self.live_set.contains(id);
         }
 
         // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer
         // was live before, sync with up to three.
-        let hash = self.hash();
+        let hash = self.hash_of_claims();
         let pulls = if was_alone { 3 } else { 1 };
         for id in newly_live.into_iter().take(pulls) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
@@ -153,7 +153,7 @@ impl Store {
     /// syncs with the same peer is bounded.
     pub(crate) fn pull_one(&mut self) {
         let peer = self.next_peer_to_pull();
-        let hash = self.hash();
+        let hash = self.hash_of_claims();
         self.send(peer, Way::Datagram, &Message::Pull(hash));
     }
 
@@ -179,8 +179,8 @@ impl Store {
         for (id, peer) in &mut self.peers {
             peer.transfer
                 .take_if(|transfer| transfer.is_expired(self.now));
-            if let Some(stall_report) = peer.requests.check(self.now)
-                && self.alive.contains(id)
+            if let Some(stall_report) = peer.requests.check_progress(self.now)
+                && self.live_set.contains(id)
             {
                 let send = Output::Send(*id, Way::Stream, stall_report.encode());
                 self.outputs.push_back(send);
@@ -195,42 +195,42 @@ impl Store {
 
     /// Returns a hash of all dots on this node's disk, which peers compare to detect differences. Only the
     /// origins that have changed since the last call are hashed again.
-    pub(crate) fn hash(&mut self) -> u64 {
+    pub(crate) fn hash_of_claims(&mut self) -> u64 {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            for slot in 0..self.known.len() {
-                self.claim_changed(Slot::try_from(slot).expect("a slot is an index"));
+            for slot in 0..self.origins.len() {
+                self.invalidate_hash(Slot::try_from(slot).expect("a slot is an index"));
             }
         }
 
         // The result is the sum of one hash per origin, so an outdated term can be replaced alone.
-        while let Some(slot) = self.unhashed.pop() {
-            let known = &self.known[usize::from(slot)];
-            let hash = self.hash_of(known);
-            let known = &mut self.known[usize::from(slot)];
-            known.is_unhashed = false;
-            let before = std::mem::replace(&mut known.hash, hash);
-            self.hashed = self.hashed.wrapping_sub(before).wrapping_add(hash);
+        while let Some(slot) = self.stale_hashes.pop() {
+            let state = &self.origins[usize::from(slot)];
+            let hash = self.hash_of_origin(state);
+            let state = &mut self.origins[usize::from(slot)];
+            state.is_hash_stale = false;
+            let before = std::mem::replace(&mut state.hash, hash);
+            self.hash_sum = self.hash_sum.wrapping_sub(before).wrapping_add(hash);
         }
-        self.hashed
+        self.hash_sum
     }
 
     /// Marks an origin's hash as outdated, so that [`Self::hash`] recomputes it. Call this when an origin is
     /// added, or when more of its dots reach the disk.
-    pub(crate) fn claim_changed(&mut self, slot: Slot) {
-        let known = &mut self.known[usize::from(slot)];
-        if !known.is_unhashed {
-            known.is_unhashed = true;
-            self.unhashed.push(slot);
+    pub(crate) fn invalidate_hash(&mut self, slot: Slot) {
+        let state = &mut self.origins[usize::from(slot)];
+        if !state.is_hash_stale {
+            state.is_hash_stale = true;
+            self.stale_hashes.push(slot);
         }
     }
 
     /// Hashes the dots of one origin that are on disk. An open origin without dots hashes to 0, so
     /// that it makes no difference whether a node has heard of it.
-    pub(crate) fn hash_of(&self, known: &OriginState) -> u64 {
-        let claim = self.claim(known);
+    pub(crate) fn hash_of_origin(&self, state: &OriginState) -> u64 {
+        let claim = self.claimed_dots(state);
         let mut writer = Writer::new();
-        writer.raw(&known.origin.0.to_le_bytes());
-        match &known.closed {
+        writer.raw(&state.origin.0.to_le_bytes());
+        match &state.durable_final_dots {
             Some(all) if all.covers(claim) => {
                 // The extra byte distinguishes a closed origin from an open one with the same dots.
                 writer.raw(&[u8::MAX]);
@@ -249,7 +249,7 @@ impl Store {
         }
         let gc_state = Arc::new(GcState {
             closings: self.closings(),
-            floors: self.floors_of(|known| !known.is_closed()),
+            floors: self.floors_of(|state| !state.is_closed()),
         });
         self.gc_state = Some(Arc::clone(&gc_state));
         gc_state
@@ -258,12 +258,12 @@ impl Store {
     /// A hash of the closed origins and their dots, or 0 if there are none.
     pub(crate) fn closings(&self) -> u64 {
         let mut sum = 0_u64;
-        for known in &self.known {
-            if let Some(all) = &known.retired
-                && known.is_closed()
+        for state in &self.origins {
+            if let Some(all) = &state.final_dots
+                && state.is_closed()
             {
                 let mut writer = Writer::new();
-                writer.raw(&known.origin.0.to_le_bytes());
+                writer.raw(&state.origin.0.to_le_bytes());
                 put_seen(&mut writer, all);
                 sum = sum.wrapping_add(hash64(&writer.finish()));
             }
@@ -295,7 +295,7 @@ impl Store {
 
         self.peers.entry(from).or_default();
         self.dispatch(from, message);
-        if !self.is_live(from) && !self.frontier.contains(&from) {
+        if !self.is_live(from) && !self.gc_peers.contains(&from) {
             // The sender is not a known peer, so drop the state that was created to handle its message.
             self.peers.remove(&from);
         }
@@ -309,7 +309,7 @@ impl Store {
                 exchange,
                 answer,
                 vector,
-            } => self.compare(from, exchange, answer, &vector),
+            } => self.on_vector(from, exchange, answer, &vector),
             Message::Part {
                 exchange,
                 number,
@@ -340,7 +340,7 @@ impl Store {
     /// Compares a peer's hash with the local one. A hash does not show who lacks what, so a
     /// mismatch starts a sync in both directions.
     fn on_pull(&mut self, from: NodeId, hash: u64) {
-        if hash == self.hash() {
+        if hash == self.hash_of_claims() {
             self.on_same(from, hash);
             self.send(from, Way::Datagram, &Message::Same(hash));
         } else {
@@ -351,11 +351,11 @@ impl Store {
     /// Handles a peer whose `hash` matched this node's, which means that both have the same dots on disk.
     fn on_same(&mut self, from: NodeId, hash: u64) {
         // The match is out of date if more writes have reached this node's disk since it sent the hash.
-        if hash != self.hash() {
+        if hash != self.hash_of_claims() {
             return;
         }
-        let claims = self.claims_now(hash);
-        self.peer_claims(from, claims);
+        let claims = self.own_claims(hash);
+        self.set_peer_claims(from, claims);
         self.on_caught_up(from);
     }
 
@@ -376,9 +376,9 @@ impl Store {
             peer.is_synced = true;
             // Changes that have not been submitted yet will be in the next transaction.
             peer.synced_in = if self.batch.has_changes() {
-                FlushId(self.flush + 1)
+                FlushId(self.last_flush + 1)
             } else {
-                FlushId(self.flush)
+                FlushId(self.last_flush)
             };
         }
     }
@@ -410,7 +410,7 @@ impl Store {
 
     /// Returns the dots on this node's disk as [`Claims`]. The result is cached, so all peers that report the
     /// same `hash` share one copy.
-    fn claims_now(&mut self, hash: u64) -> Claims {
+    fn own_claims(&mut self, hash: u64) -> Claims {
         // Adding an origin without dots does not change `hash`, so also key the cache by the origin count.
         let key = (hash, self.slots.len());
         if let Some((cached_key, claims)) = &self.cached_claims
@@ -419,7 +419,7 @@ impl Store {
             return claims.clone();
         }
 
-        let claim_of = |slot: Slot| self.claim(&self.known[usize::from(slot)]).clone();
+        let claim_of = |slot: Slot| self.claimed_dots(&self.origins[usize::from(slot)]).clone();
         let on_disk = self
             .slots
             .values()
@@ -430,7 +430,7 @@ impl Store {
         claims
     }
 
-    const fn way(&self, len: usize) -> Way {
+    const fn way_for_size(&self, len: usize) -> Way {
         if len <= self.config.packet_size {
             Way::Datagram
         } else {
@@ -439,18 +439,18 @@ impl Store {
     }
 
     /// Compares a peer's version vector with the local one, then sends or requests the missing entries.
-    fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
-        let has = self.by_slot(vector);
-        let difference = self.difference_from(&has);
+    fn on_vector(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
+        let peer_vector = self.peer_vector_of(vector);
+        let difference = self.difference_from(&peer_vector);
 
-        let claims = Claims::of(&has.seen, &mut self.baseline);
-        self.peer_claims(from, claims);
+        let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
+        self.set_peer_claims(from, claims);
 
         if !difference.is_peer_ahead {
             self.on_caught_up(from);
         }
         if difference.is_peer_behind {
-            self.start_transfer(from, exchange, has);
+            self.start_transfer(from, exchange, peer_vector);
         }
         if answer && difference.is_peer_ahead {
             // If every version vector asked for one in return, the swap would not end.
@@ -464,15 +464,15 @@ impl Store {
 
         // Both lists are sorted by slot, so one pass pairs them up.
         let mut peer_origins = peer.seen.iter().peekable();
-        for (slot, known) in (0..).zip(&self.known) {
+        for (slot, state) in (0..).zip(&self.origins) {
             let listed = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot);
             let peer_seen = listed.map_or(&no_dots, |(_, seen)| seen);
-            let has_all_here = known.seen.covers(peer_seen);
-            let has_all_there = peer_seen.covers(&known.seen);
+            let has_all_here = state.seen.covers(peer_seen);
+            let has_all_there = peer_seen.covers(&state.seen);
 
             // Even with equal dots, one node may have closed the origin (marked it as finished) while
             // the other has not. Count that as a difference, so that a sync informs the other node.
-            let is_closed_here = known.is_closed();
+            let is_closed_here = state.is_closed();
             let is_closed_there = peer.closed.contains(&slot);
             let is_closed_only_here = is_closed_here && !is_closed_there;
             let is_closed_only_there = is_closed_there && !is_closed_here;
@@ -485,7 +485,7 @@ impl Store {
 
     /// Replaces the origins in a peer's version vector by their local indexes, and allocates
     /// indexes for the origins that are new.
-    pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
+    pub(crate) fn peer_vector_of(&mut self, vector: &Vector) -> PeerVector {
         // Look up each origin's local index. `slots` and `vector.seen` are sorted, so one pass suffices.
         let mut slots = self.slots.iter().peekable();
         let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
@@ -503,16 +503,16 @@ impl Store {
             seen.push((self.slot(*origin), dots.clone()));
         }
 
-        let mut has = PeerVector {
+        let mut peer_vector = PeerVector {
             seen: seen.into_iter().collect(),
             closed: BTreeSet::new(),
         };
         for (origin, all) in &vector.retired {
             let slot = self.slot(*origin);
-            has.seen.insert(slot, all.clone());
-            has.closed.insert(slot);
+            peer_vector.seen.insert(slot, all.clone());
+            peer_vector.closed.insert(slot);
         }
-        has
+        peer_vector
     }
 
     /// The floors above 0 of the origins that `is_included` selects.
@@ -520,16 +520,16 @@ impl Store {
         &self,
         is_included: impl Fn(&OriginState) -> bool,
     ) -> Vec<(Origin, u64)> {
-        self.known
+        self.origins
             .iter()
-            .filter(|known| known.floor > 0 && is_included(known))
-            .map(|known| (known.origin, known.floor))
+            .filter(|state| state.gc_floor > 0 && is_included(state))
+            .map(|state| (state.origin, state.gc_floor))
             .collect()
     }
 
     /// Records which dots a peer has on disk, and confirms this node's own writes among those dots.
-    pub(crate) fn peer_claims(&mut self, from: NodeId, claims: Claims) {
-        if let Some(seen) = self.mine.and_then(|mine| claims.get(mine)) {
+    pub(crate) fn set_peer_claims(&mut self, from: NodeId, claims: Claims) {
+        if let Some(seen) = self.own_slot.and_then(|own_slot| claims.get(own_slot)) {
             self.confirm_seen(&seen);
         }
         if let Some(peer) = self.peers.get_mut(&from) {

@@ -106,46 +106,46 @@ struct OriginState {
     /// The part of `seen` that is on disk.
     durable: Seen,
     /// The value of `seen.prefix()` that was last submitted to the disk.
-    written: u64,
+    saved_prefix: u64,
     /// The dots that were seen after a gap in the sequence, but have no entry on disk. They get their own
     /// disk record, so that a restart does not forget them.
-    gone: Seen,
-    /// Whether the current `gone` has been submitted to the disk.
-    gone_written: bool,
+    entryless: Seen,
+    /// Whether the current `entryless` has been submitted to the disk.
+    is_entryless_saved: bool,
     /// The highest sequence number whose causal context or tombstone has been garbage-collected.
-    floor: u64,
+    gc_floor: u64,
     /// The sequence number up to which all peers that garbage collection waits for have this origin's writes
     /// on disk. It is computed on demand, and may be out of date.
-    stable: u64,
-    /// The node that was furthest behind on this origin's writes when `stable` was computed.
+    stable_prefix: u64,
+    /// The node that was furthest behind on this origin's writes when `stable_prefix` was computed.
     laggard: NodeId,
-    /// The hash of this origin's dots on disk, as added to `Store::hashed`. It is outdated if `is_unhashed`.
+    /// The hash of this origin's dots on disk, as added to `Store::hash_sum`. It is outdated if `is_hash_stale`.
     hash: u64,
-    is_unhashed: bool,
+    is_hash_stale: bool,
     /// All dots of the origin at the time it was [closed](Store::is_closed), that is, marked as finished. If
     /// a write outside this set arrives, the origin counts as open again.
-    retired: Option<Seen>,
-    /// The value of `retired` that is on disk.
-    closed: Option<Seen>,
+    final_dots: Option<Seen>,
+    /// The value of `final_dots` that is on disk.
+    durable_final_dots: Option<Seen>,
     /// Whether to close the origin (mark it as finished) once it has no entries.
-    retiring: bool,
+    should_close: bool,
     /// Whether to rewrite the origin's entries under a live origin. If false, they stay until overwritten.
-    moves: bool,
+    should_move_entries: bool,
     /// Whether this node wrote under this origin before a restart.
     was_mine: bool,
 }
 
 impl OriginState {
-    /// Whether the origin was marked as finished (`retired`), and no further write of it has been seen since.
+    /// Whether the origin was marked as finished (`final_dots`), and no further write of it has been seen since.
     fn is_closed(&self) -> bool {
-        let all = self.retired.as_ref();
+        let all = self.final_dots.as_ref();
         all.is_some_and(|all| all.covers(&self.seen))
     }
 
     /// The sequence number up to which this node has missed no write of the origin. If the origin was marked
-    /// as finished (`retired`), gaps in its final set of dots do not count as missed writes.
-    fn reach(&self) -> u64 {
-        let closed = self.retired.as_ref().map_or(0, Seen::last);
+    /// as finished (`final_dots`), gaps in its final set of dots do not count as missed writes.
+    fn complete_up_to(&self) -> u64 {
+        let closed = self.final_dots.as_ref().map_or(0, Seen::last);
         self.seen.prefix().max(closed)
     }
 }
@@ -160,30 +160,30 @@ pub struct Store {
     contexts: BTreeMap<EntryId, Context>,
     /// The entries that await garbage collection (tombstones, and entries with a causal context), by dot. The
     /// time is when the entry began to wait.
-    waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
+    uncollected: BTreeMap<(Slot, u64), (EntryId, Time)>,
     /// The entries to garbage-collect next, and the peers' writes that this node must receive first.
     barrier: Option<Barrier>,
     /// The state of each origin, indexed by [`Slot`].
-    known: Vec<OriginState>,
+    origins: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
     /// This process's origin; `None` before its first write.
-    mine: Option<Slot>,
+    own_slot: Option<Slot>,
     last_seq: u64,
     staged: StagedWrites,
     /// The changes that will go into the next disk transaction.
     batch: Batch,
     /// The number of the last transaction that was submitted. `batch` will get the next number.
-    flush: u64,
+    last_flush: u64,
     /// The batches that wait for the disk.
     pending_flushes: VecDeque<(FlushId, Batch)>,
     /// The last flush that the disk has confirmed.
-    on_disk: FlushId,
+    last_persisted: FlushId,
     /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
     /// The disk transaction of a full resync with several slices. It is set until the changes are reported.
     reset_flush: Option<FlushId>,
     /// When the next slice of a full resync is due to be applied, or to be reported as changed keys.
-    next_slice: Time,
+    next_slice_at: Time,
     /// The final messages of outgoing syncs, each waiting for a disk transaction. At most two per peer.
     deferred_markers: VecDeque<DeferredMarker>,
     /// The sequence numbers of local writes that are on disk here, but not yet known to be on a peer's.
@@ -193,20 +193,20 @@ pub struct Store {
     cached_claims: Option<CachedClaims>,
     /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
-    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `unhashed`.
-    hashed: u64,
-    unhashed: Vec<Slot>,
+    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `stale_hashes`.
+    hash_sum: u64,
+    stale_hashes: Vec<Slot>,
     gc_state: Option<Arc<GcState>>,
     live: Vec<NodeId>,
     /// `live` as a set.
-    alive: BTreeSet<NodeId>,
+    live_set: BTreeSet<NodeId>,
     /// The peers that garbage collection waits for: the live ones and those that died recently.
-    frontier: BTreeSet<NodeId>,
-    /// The peer at which `has_peer_without_claims` resumes its search of `frontier`. All earlier peers have
+    gc_peers: BTreeSet<NodeId>,
+    /// The peer at which `has_peer_without_claims` resumes its search of `gc_peers`. All earlier peers have
     /// already sent claims, that is, reported which dots they have on disk.
     maybe_without_claims: Option<NodeId>,
-    /// Whether each origin's [`OriginState::stable`] has been computed in this round of garbage collection.
-    is_settled: bool,
+    /// Whether each origin's [`OriginState::stable_prefix`] has been computed in this round of garbage collection.
+    has_stable_prefixes: bool,
     /// The peers left in this round of anti-entropy, taken from the end.
     pull_order: Vec<NodeId>,
     push_queue: PushQueue,
@@ -231,33 +231,33 @@ impl Store {
             now: Time::ZERO,
             table: Table::new(),
             contexts: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            uncollected: BTreeMap::new(),
             barrier: None,
-            known: Vec::new(),
+            origins: Vec::new(),
             slots: BTreeMap::new(),
-            mine: None,
+            own_slot: None,
             last_seq: 0,
             staged: StagedWrites::default(),
             batch: Batch::default(),
-            flush: 0,
+            last_flush: 0,
             pending_flushes: VecDeque::new(),
-            on_disk: FlushId(0),
+            last_persisted: FlushId(0),
             reset: None,
             reset_flush: None,
-            next_slice: Time::ZERO,
+            next_slice_at: Time::ZERO,
             deferred_markers: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
             peers: BTreeMap::new(),
             cached_claims: None,
             baseline: Baseline::default(),
-            hashed: 0,
-            unhashed: Vec::new(),
+            hash_sum: 0,
+            stale_hashes: Vec::new(),
             gc_state: None,
             live: Vec::new(),
-            alive: BTreeSet::new(),
-            frontier: BTreeSet::new(),
+            live_set: BTreeSet::new(),
+            gc_peers: BTreeSet::new(),
             maybe_without_claims: None,
-            is_settled: false,
+            has_stable_prefixes: false,
             pull_order: Vec::new(),
             push_queue: PushQueue::default(),
             next_pull: Time::ZERO,
@@ -274,7 +274,7 @@ impl Store {
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
-            Input::Tick => self.next_slice(),
+            Input::Tick => self.continue_full_resync(),
             // Messages are dropped during a full resync. That is safe, because peers repeat their
             // requests and anti-entropy repairs lost pushes.
             Input::Received(..) if self.reset.is_some() => {}
@@ -283,7 +283,7 @@ impl Store {
             Input::Delete(key) => self.write(key, None),
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
             Input::Persisted(flush) => {
-                self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
+                self.last_persisted = self.last_persisted.max(flush).min(FlushId(self.last_flush));
                 // During a full resync (`reset`), do not apply the persisted writes yet. A write might move
                 // an old entry to this node's origin, and the resync might show that the entry is superseded.
                 if self.reset.is_none() {
@@ -301,7 +301,7 @@ impl Store {
     }
 
     /// Continues a full resync: applies its next slice, or reports more of its changed keys.
-    fn next_slice(&mut self) {
+    fn continue_full_resync(&mut self) {
         if let Some(reset) = self.reset.take() {
             self.continue_reset(reset);
         } else if self.has_unapplied_batch() {
@@ -323,17 +323,17 @@ impl Store {
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
         if self.reset.is_some() || self.has_unapplied_batch() {
-            return Some(self.next_slice);
+            return Some(self.next_slice_at);
         }
 
-        let mut due = self.next_sweep;
+        let mut deadline = self.next_sweep;
         if !self.live.is_empty() {
-            due = due.min(self.next_pull);
-            if let Some(round) = self.push_queue.due() {
-                due = due.min(round);
+            deadline = deadline.min(self.next_pull);
+            if let Some(round) = self.push_queue.deadline() {
+                deadline = deadline.min(round);
             }
         }
-        Some(due)
+        Some(deadline)
     }
 
     /// Runs the periodic work that is due.
@@ -369,15 +369,15 @@ impl Store {
     /// Converts a dot from the origin's local index to its cluster-wide id.
     fn global_dot(&self, dot: (Slot, u64)) -> (Origin, u64) {
         let (slot, seq) = dot;
-        (self.known[usize::from(slot)].origin, seq)
+        (self.origins[usize::from(slot)].origin, seq)
     }
 
     /// The dots of an origin that this node may report to peers: those on disk.
-    fn claim<'a>(&self, known: &'a OriginState) -> &'a Seen {
+    fn claimed_dots<'a>(&self, state: &'a OriginState) -> &'a Seen {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            &known.seen
+            &state.seen
         } else {
-            &known.durable
+            &state.durable
         }
     }
 
@@ -388,27 +388,27 @@ impl Store {
         }
 
         // Peers cannot add origins beyond the limit, so only this node's own restarts can use up the rest.
-        let slot = Slot::try_from(self.known.len()).expect(
+        let slot = Slot::try_from(self.origins.len()).expect(
             "the store has 65,536 origins and no room for that of this process; back up the data \
              directory, and restore it with `roundsman restore --reset-origins`",
         );
-        self.known.push(OriginState {
+        self.origins.push(OriginState {
             origin,
             ..OriginState::default()
         });
         self.slots.insert(origin, slot);
-        self.claim_changed(slot);
+        self.invalidate_hash(slot);
         slot
     }
 
     fn is_live(&self, id: NodeId) -> bool {
-        self.alive.contains(&id)
+        self.live_set.contains(&id)
     }
 
     /// A new dot can reopen an origin that was closed (marked as finished). `gc_state` includes a hash of the
     /// closed origins, so this clears that cache if the origin was ever closed.
-    fn on_dots_seen(&mut self, slot: Slot) {
-        if self.known[usize::from(slot)].retired.is_some() {
+    fn invalidate_gc_state_if_closed(&mut self, slot: Slot) {
+        if self.origins[usize::from(slot)].final_dots.is_some() {
             self.gc_state = None;
         }
     }

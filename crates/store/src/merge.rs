@@ -10,7 +10,7 @@
 
 use base::{NodeId, Origin};
 
-use crate::batch::FreshEntry;
+use crate::batch::NewEntry;
 use crate::message::{self, CopyOf, Sent};
 use crate::table::EntryId;
 use crate::{Defect, Slot, Store, record};
@@ -19,8 +19,8 @@ use crate::{Defect, Slot, Store, record};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
     /// The replaced writes, one dot per origin. A dot also covers its origin's earlier writes to the key.
-    pub(crate) over: Vec<(Slot, u64)>,
-    /// The original write, if the entry was moved from another origin. Garbage collection clears only `over`.
+    pub(crate) replaced: Vec<(Slot, u64)>,
+    /// The original write, if the entry was moved from another origin. Garbage collection clears only `replaced`.
     pub(crate) copy_of: Option<Copied>,
 }
 
@@ -43,69 +43,70 @@ impl Store {
     pub(crate) fn merge(&mut self, origin: Origin, sent: &Sent, from: NodeId) -> bool {
         let slot = self.slot(origin);
         let seq = sent.seq;
-        let known = &mut self.known[usize::from(slot)];
+        let state = &mut self.origins[usize::from(slot)];
 
         // A dot stays in `seen` after its entry is gone, so a superseded or deleted entry that
         // arrives again is ignored here. Sequence numbers start at 1.
         let is_closed_early =
-            Defect::RetireEarly.is_in(self.config.defect) && known.retired.is_some();
-        if seq == 0 || known.seen.has(seq) || is_closed_early {
+            Defect::RetireEarly.is_in(self.config.defect) && state.final_dots.is_some();
+        if seq == 0 || state.seen.has(seq) || is_closed_early {
             self.counters.known += 1;
             return false;
         }
 
-        known.seen.add(seq, seq);
-        self.on_dots_seen(slot);
+        state.seen.add(seq, seq);
+        self.invalidate_gc_state_if_closed(slot);
         self.counters.new += 1;
-        self.batch.learned.push((slot, seq, seq));
+        self.batch.new_dots.push((slot, seq, seq));
 
         // A write that is new to this node may nevertheless be superseded already.
         let context = self.context_of(sent);
         let value = sent.value.as_deref();
-        let is_inserted = !self.is_outdated(&sent.key, &context)
+        let is_inserted = !self.is_outdated_copy(&sent.key, &context)
             && self.insert_entry(slot, seq, &sent.key, value, context);
         if is_inserted {
-            self.batch.fresh.push(FreshEntry {
+            self.batch.new_entries.push(NewEntry {
                 slot,
                 seq,
                 from: Some(from),
             });
-            let at = self.find_entry(slot, seq, &sent.key);
-            self.write_entry(at);
+            let entry_id = self.find_entry(slot, seq, &sent.key);
+            self.save_entry(entry_id);
         } else {
-            self.note_gone(slot, seq, seq);
+            self.add_entryless_dots(slot, seq, seq);
         }
 
-        self.batch.changed.insert(sent.key.clone());
+        self.batch.changed_keys.insert(sent.key.clone());
         true
     }
 
     /// Whether an entry was moved to another origin, and its original write has been superseded. The original
     /// counts as superseded if this node has seen its dot, but holds neither the original nor a moved copy.
     /// This test works even after the superseding write has been garbage-collected.
-    pub(crate) fn is_outdated(&self, key: &[u8], context: &Context) -> bool {
+    pub(crate) fn is_outdated_copy(&self, key: &[u8], context: &Context) -> bool {
         let Some(copy) = context.copy_of else {
             return false;
         };
 
         let (slot, seq) = copy.original;
-        let has_seen_original = self.known[usize::from(slot)].seen.has(seq);
-        let is_original_or_copy = |at: EntryId| {
-            self.table.is(at, slot, seq) || self.original_of(at) == Some(copy.original)
+        let has_seen_original = self.origins[usize::from(slot)].seen.has(seq);
+        let is_original_or_copy = |entry_id: EntryId| {
+            self.table.holds(entry_id, slot, seq)
+                || self.original_of(entry_id) == Some(copy.original)
         };
         has_seen_original && !self.table.under(key).any(is_original_or_copy)
     }
 
     /// The dot of an entry's original write, if the entry was moved from another origin.
-    pub(crate) fn original_of(&self, at: EntryId) -> Option<(Slot, u64)> {
-        let copy = self.contexts.get(&at)?.copy_of?;
+    pub(crate) fn original_of(&self, entry_id: EntryId) -> Option<(Slot, u64)> {
+        let copy = self.contexts.get(&entry_id)?.copy_of?;
         Some(copy.original)
     }
 
     fn find_entry(&self, slot: Slot, seq: u64, key: &[u8]) -> EntryId {
         let mut under = self.table.under(key);
         under
-            .find(|&at| self.table.is(at, slot, seq))
+            .find(|&entry_id| self.table.holds(entry_id, slot, seq))
             .expect("it was just inserted")
     }
 
@@ -126,14 +127,14 @@ impl Store {
         // Compare the write with each entry under its key. If neither supersedes the other, they
         // are concurrent, and both stay as siblings.
         let mut is_superseded = false;
-        for at in self.table.under(key).collect::<Vec<_>>() {
-            let held_context = self.contexts.get(&at).cloned().unwrap_or_default();
+        for entry_id in self.table.under(key).collect::<Vec<_>>() {
+            let held_context = self.contexts.get(&entry_id).cloned().unwrap_or_default();
             let held = Causality {
-                dot: self.table.dot(at),
+                dot: self.table.dot(entry_id),
                 context: &held_context,
             };
             if self.supersedes(new, held) {
-                self.drop_entry(at);
+                self.drop_entry(entry_id);
             } else if self.supersedes(held, new) {
                 is_superseded = true;
             }
@@ -142,18 +143,18 @@ impl Store {
             return false;
         }
 
-        let at = self.table.insert(slot, seq, key, value);
-        let replaces_writes = !context.over.is_empty();
+        let entry_id = self.table.insert(slot, seq, key, value);
+        let replaces_writes = !context.replaced.is_empty();
         let has_context = replaces_writes || context.copy_of.is_some();
         if has_context && !Defect::ContextClearedEarly.is_in(self.config.defect) {
-            self.contexts.insert(at, context);
+            self.contexts.insert(entry_id, context);
         }
 
         // Tombstones and lists of replaced writes are needed only until all peers have them, so
         // queue them for garbage collection (see `stability.rs`).
         let is_tombstone = value.is_none();
         if is_tombstone || replaces_writes {
-            self.waiting.insert((slot, seq), (at, self.now));
+            self.uncollected.insert((slot, seq), (entry_id, self.now));
         }
         true
     }
@@ -161,66 +162,66 @@ impl Store {
     /// Records that the dots from `first` to `last` were seen but have no entry. The disk record of the
     /// origin's prefix covers only the dots before the first gap. Later dots go into `gone`, which is saved
     /// separately, so that a restart does not forget them.
-    pub(crate) fn note_gone(&mut self, slot: Slot, first: u64, last: u64) {
-        let known = &mut self.known[usize::from(slot)];
-        let first = first.max(known.seen.prefix() + 1);
+    pub(crate) fn add_entryless_dots(&mut self, slot: Slot, first: u64, last: u64) {
+        let state = &mut self.origins[usize::from(slot)];
+        let first = first.max(state.seen.prefix() + 1);
         if first <= last {
-            known.gone.add(first, last);
-            known.gone_written = false;
-            self.batch.touched.insert(slot);
+            state.entryless.add(first, last);
+            state.is_entryless_saved = false;
+            self.batch.origins_to_save.insert(slot);
         }
     }
 
     /// Removes an entry from memory and from the disk. Its dot remains seen, so the entry is never
     /// merged again.
-    pub(crate) fn drop_entry(&mut self, at: EntryId) {
-        let (slot, seq) = self.table.dot(at);
-        self.note_gone(slot, seq, seq);
-        let record_key = record::entry_key(self.known[usize::from(slot)].origin, seq);
-        self.batch.writes.insert(record_key, None);
-        let key = self.table.key(at).whole();
-        self.batch.changed.insert(key.into_owned());
+    pub(crate) fn drop_entry(&mut self, entry_id: EntryId) {
+        let (slot, seq) = self.table.dot(entry_id);
+        self.add_entryless_dots(slot, seq, seq);
+        let record_key = record::entry_key(self.origins[usize::from(slot)].origin, seq);
+        self.batch.records.insert(record_key, None);
+        let key = self.table.key(entry_id).whole();
+        self.batch.changed_keys.insert(key.into_owned());
 
-        self.contexts.remove(&at);
-        self.waiting.remove(&(slot, seq));
-        self.table.remove(at);
+        self.contexts.remove(&entry_id);
+        self.uncollected.remove(&(slot, seq));
+        self.table.remove(entry_id);
     }
 
     /// Adds an entry's current state to the pending transaction.
-    pub(crate) fn write_entry(&mut self, at: EntryId) {
-        let (slot, _) = self.table.dot(at);
-        let origin = self.known[usize::from(slot)].origin;
-        let (record_key, content) = record::entry(origin, &self.entry(at));
-        self.batch.writes.insert(record_key, Some(content));
+    pub(crate) fn save_entry(&mut self, entry_id: EntryId) {
+        let (slot, _) = self.table.dot(entry_id);
+        let origin = self.origins[usize::from(slot)].origin;
+        let (record_key, content) = record::entry(origin, &self.wire_entry(entry_id));
+        self.batch.records.insert(record_key, Some(content));
     }
 
     /// An entry in its wire form.
-    pub(crate) fn entry(&self, at: EntryId) -> Sent {
-        let (_, seq) = self.table.dot(at);
+    pub(crate) fn wire_entry(&self, entry_id: EntryId) -> Sent {
+        let (_, seq) = self.table.dot(entry_id);
         let empty = Context::default();
-        let context = self.contexts.get(&at).unwrap_or(&empty);
-        let key = self.table.key(at).whole();
-        self.sent(seq, &key, self.table.value(at), context)
+        let context = self.contexts.get(&entry_id).unwrap_or(&empty);
+        let key = self.table.key(entry_id).whole();
+        self.wire_form(seq, &key, self.table.value(entry_id), context)
     }
 
     /// An upper bound on the size of an entry in a message.
-    pub(crate) fn encoded_size(&self, at: EntryId) -> usize {
+    pub(crate) fn encoded_size(&self, entry_id: EntryId) -> usize {
         // Count one extra dot for `copy_of`.
         let context_dots = self
             .contexts
-            .get(&at)
-            .map_or(0, |context| context.over.len() + 1);
-        let key_len = self.table.key(at).len();
+            .get(&entry_id)
+            .map_or(0, |context| context.replaced.len() + 1);
+        let key_len = self.table.key(entry_id).len();
         message::size_of(
-            self.table.seq(at),
+            self.table.seq(entry_id),
             key_len,
-            self.table.value(at),
+            self.table.value(entry_id),
             context_dots,
         )
     }
 
     /// Builds the wire form of a write, which names origins by id instead of by local index.
-    pub(crate) fn sent(
+    pub(crate) fn wire_form(
         &self,
         seq: u64,
         key: &[u8],
@@ -232,7 +233,7 @@ impl Store {
             key: key.to_vec(),
             value: value.map(<[u8]>::to_vec),
             over: context
-                .over
+                .replaced
                 .iter()
                 .map(|&dot| self.global_dot(dot))
                 .collect(),
@@ -245,10 +246,10 @@ impl Store {
 
     /// Converts the causal context of an entry from its wire form.
     pub(crate) fn context_of(&mut self, sent: &Sent) -> Context {
-        let mut over = Vec::new();
+        let mut replaced = Vec::new();
         for &(origin, seq) in &sent.over {
             let slot = self.slot(origin);
-            raise(&mut over, slot, seq);
+            add_replaced(&mut replaced, slot, seq);
         }
 
         let copy_of = sent.copy_of.map(|copy| {
@@ -258,7 +259,7 @@ impl Store {
                 times: copy.times,
             }
         });
-        Context { over, copy_of }
+        Context { replaced, copy_of }
     }
 
     /// Whether `write` supersedes `other`, which is a write to the same key.
@@ -294,16 +295,16 @@ impl Store {
         }
         write
             .context
-            .over
+            .replaced
             .iter()
             .any(|&(over_slot, up_to)| over_slot == slot && seq <= up_to)
     }
 }
 
-/// Extends the causal context `over` to cover the writes of the origin at `slot` up to `seq`.
-pub(crate) fn raise(over: &mut Vec<(Slot, u64)>, slot: Slot, seq: u64) {
-    match over.iter_mut().find(|(other, _)| *other == slot) {
+/// Extends the causal context `replaced` to cover the writes of the origin at `slot` up to `seq`.
+pub(crate) fn add_replaced(replaced: &mut Vec<(Slot, u64)>, slot: Slot, seq: u64) {
+    match replaced.iter_mut().find(|(other, _)| *other == slot) {
         Some((_, max)) => *max = seq.max(*max),
-        None => over.push((slot, seq)),
+        None => replaced.push((slot, seq)),
     }
 }

@@ -19,7 +19,7 @@ impl Store {
     /// The number of origins that count towards [`Config::origin_limit`](crate::Config::origin_limit).
     #[must_use]
     pub const fn origin_count(&self) -> usize {
-        self.known.len()
+        self.origins.len()
     }
 
     /// Whether all origins in a message of `bytes` bytes fit within the limit.
@@ -27,68 +27,68 @@ impl Store {
         let limit = self.config.origin_limit;
 
         // Fast path: each origin takes eight bytes, so the message's size bounds how many it can add.
-        if self.known.len() + bytes / size_of::<Origin>() <= limit {
+        if self.origins.len() + bytes / size_of::<Origin>() <= limit {
             return true;
         }
-        let mut fresh = origins(message);
-        fresh.retain(|origin| !self.slots.contains_key(origin));
-        fresh.is_empty() || self.known.len() + fresh.len() <= limit
+        let mut new_origins = origins_in(message);
+        new_origins.retain(|origin| !self.slots.contains_key(origin));
+        new_origins.is_empty() || self.origins.len() + new_origins.len() <= limit
     }
 
     /// Whether this origin is already known, or there is room for another one.
     pub(crate) fn can_admit_origin(&self, origin: Origin) -> bool {
-        self.known.len() < self.config.origin_limit || self.slots.contains_key(&origin)
+        self.origins.len() < self.config.origin_limit || self.slots.contains_key(&origin)
     }
 }
 
 /// Every origin that a message names.
-fn origins(message: &Message) -> BTreeSet<Origin> {
-    let mut all = BTreeSet::new();
+fn origins_in(message: &Message) -> BTreeSet<Origin> {
+    let mut origins = BTreeSet::new();
     match message {
         Message::Pull(_) | Message::Same(_) | Message::More(..) => {}
-        Message::Vector { vector, .. } => of_vector(vector, &mut all),
+        Message::Vector { vector, .. } => add_from_vector(vector, &mut origins),
         Message::Part {
             entries, marker, ..
         } => {
-            of_entries(entries, &mut all);
+            add_from_entries(entries, &mut origins);
             if let Some(marker) = marker {
-                of_marker(marker, &mut all);
+                add_from_marker(marker, &mut origins);
             }
         }
         Message::News {
             floors, entries, ..
         } => {
-            all.extend(floors.iter().map(|(origin, _)| origin));
-            of_entries(entries, &mut all);
+            origins.extend(floors.iter().map(|(origin, _)| origin));
+            add_from_entries(entries, &mut origins);
         }
         Message::Ack(origin, _) => {
-            all.insert(*origin);
+            origins.insert(*origin);
         }
     }
-    all
+    origins
 }
 
-fn of_marker(marker: &Marker, all: &mut BTreeSet<Origin>) {
-    of_vector(&marker.vector, all);
-    all.extend(marker.floors.iter().map(|(origin, _)| origin));
+fn add_from_marker(marker: &Marker, origins: &mut BTreeSet<Origin>) {
+    add_from_vector(&marker.vector, origins);
+    origins.extend(marker.floors.iter().map(|(origin, _)| origin));
     if let Some(Live { entries, originals }) = &marker.live {
-        all.extend(entries.iter().chain(originals).map(|(origin, _)| origin));
+        origins.extend(entries.iter().chain(originals).map(|(origin, _)| origin));
     }
 }
 
-fn of_vector(vector: &Vector, all: &mut BTreeSet<Origin>) {
+fn add_from_vector(vector: &Vector, origins: &mut BTreeSet<Origin>) {
     let each = vector.seen.iter().chain(&vector.retired);
-    all.extend(each.map(|(origin, _)| origin));
+    origins.extend(each.map(|(origin, _)| origin));
 }
 
-fn of_entries(groups: &[(Origin, Vec<Sent>)], all: &mut BTreeSet<Origin>) {
+fn add_from_entries(groups: &[(Origin, Vec<Sent>)], origins: &mut BTreeSet<Origin>) {
     for (origin, entries) in groups {
-        all.insert(*origin);
+        origins.insert(*origin);
         for entry in entries {
-            all.extend(entry.over.iter().map(|(origin, _)| origin));
+            origins.extend(entry.over.iter().map(|(origin, _)| origin));
             if let Some(copy) = entry.copy_of {
                 let (original_origin, _) = copy.original;
-                all.insert(original_origin);
+                origins.insert(original_origin);
             }
         }
     }
@@ -128,14 +128,14 @@ mod tests {
         let max = ORIGINS_MAX as u64;
         receive(&mut store, &vector_of(10..10 + max));
         assert_eq!(
-            (store.known.len(), store.counters().crowded),
+            (store.origins.len(), store.counters().crowded),
             (ORIGINS_MAX, 0)
         );
         receive(&mut store, &vector_of(10..10 + max + 1));
         receive(&mut store, &Message::Ack(Origin(5), Seen::up_to(1)));
         store.handle(Time(1), Input::Retire(Origin(6)));
         assert_eq!(
-            (store.known.len(), store.counters().crowded),
+            (store.origins.len(), store.counters().crowded),
             (ORIGINS_MAX, 2)
         );
         // At the limit, the store must accept local writes, and messages that name only known origins.
@@ -189,13 +189,13 @@ mod tests {
             entries: vec![(Origin(1), vec![sent.clone()])],
             marker: Some(Box::new(marker)),
         };
-        assert_eq!(origins(&part), (1..=8).map(Origin).collect());
+        assert_eq!(origins_in(&part), (1..=8).map(Origin).collect());
         let news = Message::News {
             ack: false,
             closings: 0,
             floors: vec![(Origin(4), 1)],
             entries: vec![(Origin(1), vec![sent])],
         };
-        assert_eq!(origins(&news), (1..=4).map(Origin).collect());
+        assert_eq!(origins_in(&news), (1..=4).map(Origin).collect());
     }
 }

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use base::{Duration, NodeId, Origin, Time, Way};
 
-use crate::batch::FreshEntry;
+use crate::batch::NewEntry;
 use crate::exchange::{Direction, GcState};
 use crate::message::{Message, Sent};
 use crate::table::EntryId;
@@ -27,14 +27,14 @@ const GROUP_BYTES: usize = 11;
 /// The maximum encoded size of an origin and its [`Store::floor`], for sequence numbers below 2³⁵.
 const FLOOR_BYTES: usize = 13;
 /// The maximum datagrams per peer and round.
-const DATAGRAMS: usize = 4;
+const DATAGRAMS_MAX: usize = 4;
 /// With at most this many peers, sending an entry once to each costs less than gossiping it.
 const FEW_PEERS: usize = 7;
 
 /// The entries that are waiting to be pushed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PushQueue {
-    waiting: BTreeMap<(Slot, u64), QueuedEntry>,
+    entries: BTreeMap<(Slot, u64), QueuedEntry>,
     bytes: usize,
     next_round: Time,
     /// The number of upcoming push rounds in which a [`Message::Pull`] is sent to prompt peers to sync.
@@ -43,18 +43,18 @@ pub(crate) struct PushQueue {
 
 #[derive(Clone, Copy, Debug)]
 struct QueuedEntry {
-    at: EntryId,
+    entry_id: EntryId,
     /// How many more times the entry may be sent.
-    left: usize,
+    transmissions_left: usize,
     /// When the entry was queued.
-    since: Time,
+    queued_at: Time,
     /// The peer that sent the entry, or `None` for a local write.
     from: Option<NodeId>,
-    /// The peers that sent this entry or were sent it, as one bit per peer (see [`Store::bit_of`]).
+    /// The peers that sent this entry or were sent it, as one bit per peer (see [`Store::holder_bit`]).
     holders: u8,
     size: usize,
     /// Whether the entry has yet to be sent in a packet that asks for an ack.
-    is_new: bool,
+    needs_ack: bool,
 }
 
 /// Whether a peer is asked to acknowledge this node's new writes.
@@ -94,70 +94,70 @@ impl Packet {
 
 impl PushQueue {
     /// When the next round is due, if there is anything to send.
-    pub(crate) fn due(&self) -> Option<Time> {
-        (!self.waiting.is_empty() || self.pull_rounds > 0).then_some(self.next_round)
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        (!self.entries.is_empty() || self.pull_rounds > 0).then_some(self.next_round)
     }
 
     /// The waiting entries with their dots. The least transmitted entries come first.
     fn by_priority(&self) -> Vec<((Slot, u64), QueuedEntry)> {
         let mut entries: Vec<_> = self
-            .waiting
+            .entries
             .iter()
             .map(|(dot, queued)| (*dot, *queued))
             .collect();
-        entries.sort_by_key(|(dot, queued)| (Reverse(queued.left), *dot));
+        entries.sort_by_key(|(dot, queued)| (Reverse(queued.transmissions_left), *dot));
         entries
     }
 
     fn clear(&mut self) {
-        self.waiting.clear();
+        self.entries.clear();
         self.bytes = 0;
     }
 }
 
 impl Store {
     /// Queues new, persisted entries for pushing.
-    pub(crate) fn enqueue_pushes(&mut self, fresh: &[FreshEntry]) {
-        if fresh.is_empty() || self.live.is_empty() {
+    pub(crate) fn enqueue_pushes(&mut self, new_entries: &[NewEntry]) {
+        if new_entries.is_empty() || self.live.is_empty() {
             return;
         }
         if !self.config.push {
-            self.announce_without_pushing(fresh);
+            self.announce_without_pushing(new_entries);
             return;
         }
 
-        let left = self.transmissions();
-        for &FreshEntry { slot, seq, from } in fresh {
-            let Some(at) = self.live_at(slot, seq) else {
+        let transmissions_left = self.transmissions();
+        for &NewEntry { slot, seq, from } in new_entries {
+            let Some(entry_id) = self.find_by_dot(slot, seq) else {
                 // The entry was removed while its transaction waited for the disk.
                 continue;
             };
 
-            let size = self.encoded_size(at);
+            let size = self.encoded_size(entry_id);
             let queued = QueuedEntry {
-                at,
-                left,
-                since: self.now,
+                entry_id,
+                transmissions_left,
+                queued_at: self.now,
                 from,
-                holders: from.map_or(0, |peer| self.bit_of(peer)),
+                holders: from.map_or(0, |peer| self.holder_bit(peer)),
                 size,
-                is_new: true,
+                needs_ack: true,
             };
-            let replaced = self.push_queue.waiting.insert((slot, seq), queued);
+            let replaced = self.push_queue.entries.insert((slot, seq), queued);
             if replaced.is_none() {
                 self.push_queue.bytes += size;
             }
 
             if self.push_queue.bytes > BACKLOG_BYTES {
-                self.fall_back();
+                self.leave_to_anti_entropy();
                 return;
             }
         }
     }
 
     /// Prompts peers to fetch new, persisted entries by anti-entropy, in the next two push rounds.
-    pub(crate) fn announce_without_pushing(&mut self, fresh: &[FreshEntry]) {
-        if !fresh.is_empty() && !self.live.is_empty() {
+    pub(crate) fn announce_without_pushing(&mut self, new_entries: &[NewEntry]) {
+        if !new_entries.is_empty() && !self.live.is_empty() {
             self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(2);
         }
     }
@@ -165,28 +165,28 @@ impl Store {
     /// Returns a peer's bit in [`QueuedEntry::holders`], based on its position in `self.live`. If the live
     /// peers change, positions shift and a few pushes may be repeated or skipped. Anti-entropy delivers the
     /// skipped entries.
-    fn bit_of(&self, peer: NodeId) -> u8 {
-        let at = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
-        at.map_or(0, |at| 1 << at)
+    fn holder_bit(&self, peer: NodeId) -> u8 {
+        let entry_id = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
+        entry_id.map_or(0, |entry_id| 1 << entry_id)
     }
 
     /// Whether to push each entry directly to every peer, only once. This applies if there are few peers and
     /// the queue exceeds one packet. Anti-entropy then repairs lost packets.
-    const fn sends_once(&self) -> bool {
+    const fn should_push_directly(&self) -> bool {
         self.live.len() <= FEW_PEERS && self.push_queue.bytes > self.config.packet_size
     }
 
     /// Finds the entry with this dot. The search starts at the origin's newest entry.
-    fn live_at(&self, slot: Slot, seq: u64) -> Option<EntryId> {
-        let at = self
+    fn find_by_dot(&self, slot: Slot, seq: u64) -> Option<EntryId> {
+        let entry_id = self
             .table
             .of_origin(slot)
-            .find(|&at| self.table.seq(at) <= seq)?;
-        self.table.is(at, slot, seq).then_some(at)
+            .find(|&entry_id| self.table.seq(entry_id) <= seq)?;
+        self.table.holds(entry_id, slot, seq).then_some(entry_id)
     }
 
     /// Drops the push queue, and prompts peers to fetch the entries by anti-entropy instead.
-    fn fall_back(&mut self) {
+    fn leave_to_anti_entropy(&mut self) {
         self.counters.backlogs += 1;
         self.push_queue.clear();
         self.push_queue.pull_rounds = self.push_queue.pull_rounds.max(3);
@@ -208,7 +208,10 @@ impl Store {
 
     /// Runs a push round if one is due.
     pub(crate) fn push_round(&mut self) {
-        let is_due = self.push_queue.due().is_some_and(|due| self.now >= due);
+        let is_due = self
+            .push_queue
+            .deadline()
+            .is_some_and(|due| self.now >= due);
         if !is_due {
             return;
         }
@@ -217,12 +220,12 @@ impl Store {
 
         if self.push_queue.pull_rounds > 0 {
             self.push_queue.pull_rounds -= 1;
-            let hash = self.hash();
+            let hash = self.hash_of_claims();
             for &peer in &peers {
                 self.send(peer, Way::Datagram, &Message::Pull(hash));
             }
         }
-        if self.push_queue.waiting.is_empty() {
+        if self.push_queue.entries.is_empty() {
             // Falling back without entries would renew `pull_rounds` for ever.
             return;
         }
@@ -231,10 +234,10 @@ impl Store {
         if gc_state.floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
             // Every push must carry `floors` (the progress of garbage collection). That list would
             // fill over half of the datagram, so leave the entries to anti-entropy.
-            self.fall_back();
+            self.leave_to_anti_entropy();
         }
 
-        if self.sends_once() {
+        if self.should_push_directly() {
             self.push_own_writes_to_all(&gc_state);
         } else {
             for (index, &peer) in peers.iter().enumerate() {
@@ -255,7 +258,7 @@ impl Store {
         // Each writer sends its entries directly to all peers. Entries from other nodes then need no
         // forwarding, so drop them from the queue.
         self.push_queue
-            .waiting
+            .entries
             .retain(|_, queued| queued.from.is_none());
 
         for peer in self.random_peers(FEW_PEERS) {
@@ -263,7 +266,7 @@ impl Store {
         }
 
         let all_peers = (1 << self.live.len()) - 1;
-        self.push_queue.waiting.retain(|_, queued| {
+        self.push_queue.entries.retain(|_, queued| {
             let has_reached_all = queued.holders & all_peers == all_peers;
             !has_reached_all
         });
@@ -286,7 +289,7 @@ impl Store {
         peers
     }
 
-    /// Sends queued entries to one peer, in up to [`DATAGRAMS`] packets.
+    /// Sends queued entries to one peer, in up to [`DATAGRAMS_MAX`] packets.
     fn push_to(&mut self, peer: NodeId, acks: Acks, gc_state: &GcState) {
         let header = HEAD_BYTES + gc_state.floors.len() * FLOOR_BYTES;
         let capacity = self.config.packet_size.saturating_sub(header);
@@ -298,14 +301,17 @@ impl Store {
 
     /// Chooses the entries to push to a peer, and packs them into packets of `capacity` bytes.
     fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
-        let peer_bit = self.bit_of(peer);
-        let sends_once = self.sends_once();
+        let peer_bit = self.holder_bit(peer);
+        let should_push_directly = self.should_push_directly();
 
         let mut packets: Vec<Packet> = Vec::new();
         for ((slot, seq), queued) in self.push_queue.by_priority() {
             let is_holder = queued.holders & peer_bit != 0;
-            let peer_has_it = queued.from == Some(peer) || (sends_once && is_holder);
-            if peer_has_it || queued.left == 0 || !self.table.is(queued.at, slot, seq) {
+            let peer_has_it = queued.from == Some(peer) || (should_push_directly && is_holder);
+            if peer_has_it
+                || queued.transmissions_left == 0
+                || !self.table.holds(queued.entry_id, slot, seq)
+            {
                 continue;
             }
             if queued.size + GROUP_BYTES > capacity {
@@ -317,7 +323,7 @@ impl Store {
                 .last()
                 .is_some_and(|packet| packet.bytes_with(slot, queued.size) <= capacity);
             if !has_room {
-                if packets.len() == DATAGRAMS {
+                if packets.len() == DATAGRAMS_MAX {
                     break;
                 }
                 packets.push(Packet::default());
@@ -325,7 +331,7 @@ impl Store {
 
             let packet = packets.last_mut().expect("one was just made");
             packet.add(slot, seq, queued.size);
-            let is_new_own_write = queued.is_new && Some(slot) == self.mine;
+            let is_new_own_write = queued.needs_ack && Some(slot) == self.own_slot;
             packet.wants_ack |= is_new_own_write && acks == Acks::Request;
         }
         packets
@@ -333,13 +339,13 @@ impl Store {
 
     /// Records in the queue that a packet's entries are being sent to `peer`.
     fn count_transmission(&mut self, peer: NodeId, packet: &Packet) {
-        let peer_bit = self.bit_of(peer);
+        let peer_bit = self.holder_bit(peer);
         for dot in &packet.dots {
-            if let Some(queued) = self.push_queue.waiting.get_mut(dot) {
-                queued.left = queued.left.saturating_sub(1);
+            if let Some(queued) = self.push_queue.entries.get_mut(dot) {
+                queued.transmissions_left = queued.transmissions_left.saturating_sub(1);
                 queued.holders |= peer_bit;
                 if packet.wants_ack {
-                    queued.is_new = false;
+                    queued.needs_ack = false;
                 }
             }
         }
@@ -348,10 +354,10 @@ impl Store {
     fn send_packet(&mut self, peer: NodeId, packet: Packet, gc_state: &GcState) {
         let mut entries = self.grouped(packet.dots);
         if packet.wants_ack
-            && let Some(mine) = self.origin()
+            && let Some(own_slot) = self.origin()
         {
             // The receiver acknowledges only the first origin in the message, so put this node's first.
-            entries.sort_by_key(|(origin, _)| *origin != mine);
+            entries.sort_by_key(|(origin, _)| *origin != own_slot);
         }
 
         let news = Message::News {
@@ -368,11 +374,11 @@ impl Store {
         dots.sort_unstable();
         let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
         for (slot, seq) in dots {
-            let origin = self.known[usize::from(slot)].origin;
-            let at = self.push_queue.waiting[&(slot, seq)].at;
+            let origin = self.origins[usize::from(slot)].origin;
+            let entry_id = self.push_queue.entries[&(slot, seq)].entry_id;
             match groups.last_mut() {
-                Some((last, group)) if *last == origin => group.push(self.entry(at)),
-                _ => groups.push((origin, vec![self.entry(at)])),
+                Some((last, group)) if *last == origin => group.push(self.wire_entry(entry_id)),
+                _ => groups.push((origin, vec![self.wire_entry(entry_id)])),
             }
         }
         groups
@@ -381,22 +387,22 @@ impl Store {
     /// Dequeues the entries that were sent often enough or were superseded. If a remaining entry is too large
     /// or has waited too long, drops the whole queue and leaves its entries to anti-entropy.
     fn prune_queue(&mut self) {
-        self.push_queue
-            .waiting
-            .retain(|&(slot, seq), queued| queued.left > 0 && self.table.is(queued.at, slot, seq));
+        self.push_queue.entries.retain(|&(slot, seq), queued| {
+            queued.transmissions_left > 0 && self.table.holds(queued.entry_id, slot, seq)
+        });
 
         // Floors may take half of a packet, and headers take a little more.
         let size_max = self.config.packet_size / 2 - 40;
         let mut bytes = 0;
         let mut is_stuck = false;
-        for queued in self.push_queue.waiting.values() {
+        for queued in self.push_queue.entries.values() {
             bytes += queued.size;
-            is_stuck |= queued.size > size_max || self.now.since(queued.since) > BACKLOG_AGE;
+            is_stuck |= queued.size > size_max || self.now.since(queued.queued_at) > BACKLOG_AGE;
         }
 
         self.push_queue.bytes = bytes;
         if is_stuck {
-            self.fall_back();
+            self.leave_to_anti_entropy();
         }
     }
 
@@ -412,14 +418,14 @@ impl Store {
         entries: &[(Origin, Vec<Sent>)],
     ) {
         let has_other_closings = closings != self.gc_state().closings;
-        if has_other_closings || self.is_below_any(&floors) {
+        if has_other_closings || self.is_below_any_floor(&floors) {
             self.counters.late += 1;
             self.request_exchange(from, Direction::Both);
             return;
         }
 
         for (origin, floor) in floors {
-            self.raise_floor(origin, floor);
+            self.raise_gc_floor(origin, floor);
         }
 
         for (index, (origin, group)) in entries.iter().enumerate() {
@@ -442,25 +448,26 @@ impl Store {
     }
 
     /// Whether this node has missed a write up to one of a peer's `floors`.
-    fn is_below_any(&self, floors: &[(Origin, u64)]) -> bool {
+    fn is_below_any_floor(&self, floors: &[(Origin, u64)]) -> bool {
         floors.iter().any(|(origin, floor)| {
             let slot = self.slots.get(origin);
-            let reach = slot.map_or(0, |&slot| self.known[usize::from(slot)].reach());
-            reach < *floor
+            let complete_up_to =
+                slot.map_or(0, |&slot| self.origins[usize::from(slot)].complete_up_to());
+            complete_up_to < *floor
         })
     }
 
     /// Sends a peer the dots of an origin that are on disk here.
     pub(crate) fn acknowledge(&mut self, to: NodeId, slot: Slot) {
-        let known = &self.known[usize::from(slot)];
-        let message = Message::Ack(known.origin, self.claim(known).clone());
+        let state = &self.origins[usize::from(slot)];
+        let message = Message::Ack(state.origin, self.claimed_dots(state).clone());
         self.send(to, Way::Datagram, &message);
     }
 
     /// Handles a peer's ack of the dots that it has on disk.
     pub(crate) fn on_ack(&mut self, from: NodeId, origin: Origin, seen: Seen) {
         let slot = self.slot(origin);
-        if Some(slot) == self.mine {
+        if Some(slot) == self.own_slot {
             self.confirm_seen(&seen);
         }
         if let Some(peer) = self.peers.get_mut(&from) {

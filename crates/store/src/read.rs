@@ -39,15 +39,19 @@ impl Store {
 
     /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins over it.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
-        let has_version = |at: &EntryId| self.version_of(*at) == version;
-        let at = self.table.under(key).find(has_version)?;
-        Some(self.table.share(at))
+        let has_version = |entry_id: &EntryId| self.version_of(*entry_id) == version;
+        let entry_id = self.table.under(key).find(has_version)?;
+        Some(self.table.share(entry_id))
     }
 
     /// The entries under a key, sorted by version. Concurrent writes leave more than one.
     #[must_use]
     pub fn entries(&self, key: &[u8]) -> Vec<Held<'_>> {
-        let mut held: Vec<Held<'_>> = self.table.under(key).map(|at| self.held(at)).collect();
+        let mut held: Vec<Held<'_>> = self
+            .table
+            .under(key)
+            .map(|entry_id| self.held(entry_id))
+            .collect();
         held.sort_by_key(|held| held.version);
         held
     }
@@ -55,7 +59,7 @@ impl Store {
     /// Every entry with its key, in arbitrary order.
     pub fn iter(&self) -> impl Iterator<Item = (Cow<'_, [u8]>, Held<'_>)> {
         let all = self.table.iter();
-        all.map(|at| (self.table.key(at).whole(), self.held(at)))
+        all.map(|entry_id| (self.table.key(entry_id).whole(), self.held(entry_id)))
     }
 
     /// The number of entries, including tombstones.
@@ -103,13 +107,16 @@ impl Store {
     /// The version vector: the dots that this node has seen.
     #[must_use]
     pub fn vector(&self) -> Vector {
-        self.vector_of(|known| &known.seen, |known| known.retired.as_ref())
+        self.vector_of(|state| &state.seen, |state| state.final_dots.as_ref())
     }
 
     /// The part of [`Self::vector`] that is on disk, which is what this node reports to its peers.
     #[must_use]
     pub fn claimed(&self) -> Vector {
-        self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
+        self.vector_of(
+            |state| self.claimed_dots(state),
+            |state| state.durable_final_dots.as_ref(),
+        )
     }
 
     /// Counts the times that [`Self::claimed`] has grown. If the count is unchanged, so is that vector.
@@ -124,13 +131,13 @@ impl Store {
     pub fn floor(&self, origin: Origin) -> u64 {
         self.slots
             .get(&origin)
-            .map_or(0, |&slot| self.known[usize::from(slot)].floor)
+            .map_or(0, |&slot| self.origins[usize::from(slot)].gc_floor)
     }
 
     /// This process's last write, which may not be on disk yet.
     #[must_use]
     pub fn version(&self) -> Option<Version> {
-        let origin = self.known[usize::from(self.mine?)].origin;
+        let origin = self.origins[usize::from(self.own_slot?)].origin;
         let seq = self.last_seq;
         (seq > 0).then_some(Version { origin, seq })
     }
@@ -138,15 +145,15 @@ impl Store {
     /// This process's origin; `None` before its first write.
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
-        Some(self.known[usize::from(self.mine?)].origin)
+        Some(self.origins[usize::from(self.own_slot?)].origin)
     }
 
     /// The origins that this node has written under and that are not closed, with their entry counts.
     #[must_use]
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
         let is_own = |slot: Slot| {
-            let known = &self.known[usize::from(slot)];
-            Some(slot) == self.mine || (known.was_mine && !known.is_closed())
+            let state = &self.origins[usize::from(slot)];
+            Some(slot) == self.own_slot || (state.was_mine && !state.is_closed())
         };
         self.slots
             .iter()
@@ -159,15 +166,15 @@ impl Store {
     #[must_use]
     pub fn is_closed(&self, origin: Origin) -> bool {
         let slot = self.slots.get(&origin);
-        slot.is_some_and(|&slot| self.known[usize::from(slot)].is_closed())
+        slot.is_some_and(|&slot| self.origins[usize::from(slot)].is_closed())
     }
 
     /// Whether this node has seen the write `version`, and so holds that write or one that superseded it.
     #[must_use]
     pub fn is_satisfied(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            known.is_closed() || known.seen.has(version.seq)
+            let state = &self.origins[usize::from(slot)];
+            state.is_closed() || state.seen.has(version.seq)
         })
     }
 
@@ -175,8 +182,8 @@ impl Store {
     #[must_use]
     pub fn has_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            known.is_closed() || known.seen.prefix() >= version.seq
+            let state = &self.origins[usize::from(slot)];
+            state.is_closed() || state.seen.prefix() >= version.seq
         })
     }
 
@@ -184,33 +191,40 @@ impl Store {
     #[must_use]
     pub fn claims(&self, version: Version) -> bool {
         let slot = self.slots.get(&version.origin);
-        slot.is_some_and(|&slot| self.claim(&self.known[usize::from(slot)]).has(version.seq))
-            || self.claims_all_up_to(version)
+        slot.is_some_and(|&slot| {
+            self.claimed_dots(&self.origins[usize::from(slot)])
+                .has(version.seq)
+        }) || self.claims_all_up_to(version)
     }
 
     /// Like [`Self::has_all_up_to`], but counts only the writes that this node has recorded on disk.
     #[must_use]
     pub fn claims_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            let claim = self.claim(known);
-            let closed = known.closed.as_ref();
+            let state = &self.origins[usize::from(slot)];
+            let claim = self.claimed_dots(state);
+            let closed = state.durable_final_dots.as_ref();
             closed.is_some_and(|all| all.covers(claim)) || claim.prefix() >= version.seq
         })
     }
 
     fn winner(&self, key: &[u8]) -> Option<EntryId> {
         let under = self.table.under(key);
-        under.max_by_key(|&at| (self.table.value(at).is_some(), self.version_of(at)))
+        under.max_by_key(|&entry_id| {
+            (
+                self.table.value(entry_id).is_some(),
+                self.version_of(entry_id),
+            )
+        })
     }
 
-    fn held(&self, at: EntryId) -> Held<'_> {
-        let context = self.contexts.get(&at);
+    fn held(&self, entry_id: EntryId) -> Held<'_> {
+        let context = self.contexts.get(&entry_id);
         let copy_of = context.and_then(|context| context.copy_of);
         Held {
-            version: self.version_of(at),
-            value: self.table.value(at),
-            context: context.map_or(0, |context| context.over.len()),
+            version: self.version_of(entry_id),
+            value: self.table.value(entry_id),
+            context: context.map_or(0, |context| context.replaced.len()),
             copy_of: copy_of.map(|copy| {
                 let (origin, seq) = self.global_dot(copy.original);
                 (Version { origin, seq }, copy.times)
@@ -218,8 +232,8 @@ impl Store {
         }
     }
 
-    fn version_of(&self, at: EntryId) -> Version {
-        let (origin, seq) = self.global_dot(self.table.dot(at));
+    fn version_of(&self, entry_id: EntryId) -> Version {
+        let (origin, seq) = self.global_dot(self.table.dot(entry_id));
         Version { origin, seq }
     }
 
@@ -232,11 +246,11 @@ impl Store {
     ) -> Vector {
         let mut vector = Vector::default();
         for (&origin, &slot) in &self.slots {
-            let known = &self.known[usize::from(slot)];
-            let seen = dots_of(known);
+            let state = &self.origins[usize::from(slot)];
+            let seen = dots_of(state);
 
             // The origin is closed, unless a dot outside the final set has reopened it.
-            if let Some(all) = final_dots_of(known)
+            if let Some(all) = final_dots_of(state)
                 && all.covers(seen)
             {
                 vector.retired.push((origin, all.clone()));

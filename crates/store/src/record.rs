@@ -30,9 +30,9 @@ pub(crate) fn entry_key(origin: Origin, seq: u64) -> Vec<u8> {
 }
 
 pub(crate) fn entry(origin: Origin, sent: &Sent) -> KeyValue {
-    let mut w = Writer::new();
-    put_entry(&mut w, sent);
-    (entry_key(origin, sent.seq), w.finish())
+    let mut writer = Writer::new();
+    put_entry(&mut writer, sent);
+    (entry_key(origin, sent.seq), writer.finish())
 }
 
 pub(crate) fn prefix(origin: Origin, seq: u64) -> KeyValue {
@@ -45,13 +45,13 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
 
 /// Encodes an origin's `GONE` record: the seen dots that follow a gap in its sequence and have no entry.
 pub(crate) fn gone(origin: Origin, seen: &Seen) -> KeyValue {
-    let mut w = Writer::new();
-    w.number(seen.beyond().len() as u64);
+    let mut writer = Writer::new();
+    writer.number(seen.beyond().len() as u64);
     for &(first, last) in seen.beyond() {
-        w.number(first);
-        w.number(last);
+        writer.number(first);
+        writer.number(last);
     }
-    (record_key(GONE, origin), w.finish())
+    (record_key(GONE, origin), writer.finish())
 }
 
 pub(crate) fn gone_key(origin: Origin) -> Vec<u8> {
@@ -63,9 +63,9 @@ pub(crate) fn floor(origin: Origin, seq: u64) -> KeyValue {
 }
 
 pub(crate) fn retired(origin: Origin, seen: &Seen) -> KeyValue {
-    let mut w = Writer::new();
-    put_seen(&mut w, seen);
-    (record_key(RETIRED, origin), w.finish())
+    let mut writer = Writer::new();
+    put_seen(&mut writer, seen);
+    (record_key(RETIRED, origin), writer.finish())
 }
 
 /// The keys of all of an origin's records except its entries.
@@ -78,9 +78,9 @@ pub(crate) fn own(origin: Origin) -> KeyValue {
 }
 
 fn number(n: u64) -> Vec<u8> {
-    let mut w = Writer::new();
-    w.number(n);
-    w.finish()
+    let mut writer = Writer::new();
+    writer.number(n);
+    writer.finish()
 }
 
 /// The decoded key of a record.
@@ -153,53 +153,53 @@ impl Store {
         }
 
         // Everything came from the disk, so it is durable, and is not reported as a change.
-        for known in &mut self.known {
-            known.durable = known.seen.clone();
+        for state in &mut self.origins {
+            state.durable = state.seen.clone();
         }
-        self.batch.changed.clear();
+        self.batch.changed_keys.clear();
         Ok(())
     }
 
     /// Applies a record other than an entry to the state of its origin.
     fn restore_origin(&mut self, origin: Origin, decoded: Decoded) {
         let slot = self.slot(origin);
-        let known = &mut self.known[usize::from(slot)];
+        let state = &mut self.origins[usize::from(slot)];
         match decoded {
             Decoded::Entry(_) => {}
             Decoded::Own => {
                 // Every process writes under a new origin, so this one has no writer any more.
-                known.was_mine = true;
-                known.retiring = true;
+                state.was_mine = true;
+                state.should_close = true;
             }
             Decoded::Retired(seen) => {
-                known.seen.join(&seen);
-                known.retired = Some(seen.clone());
-                known.closed = Some(seen);
+                state.seen.join(&seen);
+                state.final_dots = Some(seen.clone());
+                state.durable_final_dots = Some(seen);
             }
             Decoded::Prefix(prefix) => {
-                known.seen.join(&Seen::up_to(prefix));
-                known.written = prefix;
+                state.seen.join(&Seen::up_to(prefix));
+                state.saved_prefix = prefix;
             }
             Decoded::Gone(spans) => {
                 for (first, last) in spans {
-                    known.gone.add(first, last);
-                    known.seen.add(first, last);
+                    state.entryless.add(first, last);
+                    state.seen.add(first, last);
                 }
-                known.gone_written = true;
+                state.is_entryless_saved = true;
             }
-            Decoded::Floor(floor) => known.floor = floor,
+            Decoded::Floor(floor) => state.gc_floor = floor,
         }
     }
 
     fn restore_entry(&mut self, origin: Origin, sent: &Sent) {
         let slot = self.slot(origin);
         let context = self.context_of(sent);
-        self.known[usize::from(slot)].seen.add(sent.seq, sent.seq);
+        self.origins[usize::from(slot)].seen.add(sent.seq, sent.seq);
 
         if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
             // The loaded entry is superseded, so delete its record. Such records exist because a
             // local write reaches the disk before the entry that it supersedes is deleted.
-            self.batch.writes.insert(entry_key(origin, sent.seq), None);
+            self.batch.records.insert(entry_key(origin, sent.seq), None);
         }
     }
 }

@@ -22,7 +22,7 @@ use crate::{FlushId, Record, Seen, Slot, Store, record};
 /// The maximum number of entries that one slice of a full resync merges, drops or reports as changed.
 pub(crate) const SLICE: usize = 4_096;
 /// The maximum number of local entries that one slice looks up in the sender's list of current entries.
-const COMPARED: u32 = 1 << 16;
+const COMPARED_MAX: u32 = 1 << 16;
 /// The pause between two slices.
 pub(crate) const PAUSE: Duration = Duration::from_millis(1);
 
@@ -36,7 +36,7 @@ pub(crate) struct Reset {
     unmerged: VecDeque<(Origin, Vec<Sent>)>,
     sender: SenderDots,
     /// The position in the local table up to which entries have been compared with the sender's.
-    compared: u32,
+    compared_up_to: u32,
     /// The disk records that earlier slices produced. The last slice writes them all in one transaction.
     records: Vec<Record>,
 }
@@ -107,7 +107,7 @@ impl Store {
     ) {
         let count = entries.iter().map(|(_, group)| group.len()).sum();
         let sender = SenderDots {
-            seen: self.by_slot(&marker.vector).seen,
+            seen: self.peer_vector_of(&marker.vector).seen,
             entries: self.lists_by_slot(live.entries),
             originals: self.lists_by_slot(live.originals),
         };
@@ -118,7 +118,7 @@ impl Store {
             parts,
             unmerged: entries.into(),
             sender,
-            compared: 0,
+            compared_up_to: 0,
             records: Vec::with_capacity(count + SLICE.min(count)),
         }));
     }
@@ -137,9 +137,9 @@ impl Store {
     /// Adopts the sender's version vector, and writes all slices to the disk in one transaction.
     fn commit_reset(&mut self, reset: Reset) {
         self.counters.resets += 1;
-        let had_several_slices = self.reset_flush == Some(FlushId(self.flush + 1));
+        let had_several_slices = self.reset_flush == Some(FlushId(self.last_flush + 1));
         self.batch.is_bulk |= had_several_slices;
-        self.complete(reset.from, reset.marker);
+        self.complete_exchange(reset.from, reset.marker);
         self.submit_batch(reset.records);
     }
 
@@ -147,19 +147,19 @@ impl Store {
     fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
 
-        // The batch grows with each slice, so trim two of its lists to save memory. `learned` does
+        // The batch grows with each slice, so trim two of its lists to save memory. `new_dots` does
         // not need the sender's dots, because the last slice adds the sender's whole version vector.
-        self.batch.learned.retain(|&(slot, first, last)| {
+        self.batch.new_dots.retain(|&(slot, first, last)| {
             let is_dot_of_sender = first == last && reset.sender.has_seen((slot, first));
             !is_dot_of_sender
         });
         // `fresh` lists the entries to push, but the entries of a large sync are never pushed. Keep
         // one anyway, because a non-empty list makes this node prompt its peers to sync.
-        self.batch.fresh.truncate(1);
+        self.batch.new_entries.truncate(1);
 
-        self.reset_flush = Some(FlushId(self.flush + 1));
+        self.reset_flush = Some(FlushId(self.last_flush + 1));
         self.reset = Some(reset);
-        self.next_slice = self.now + PAUSE;
+        self.next_slice_at = self.now + PAUSE;
     }
 
     /// Merges some of the received entries. Returns whether none is left.
@@ -180,31 +180,31 @@ impl Store {
     /// Drops some of the entries that the sender has superseded. Returns whether none is left.
     fn drop_slice(&mut self, reset: &mut Reset) -> bool {
         let end = reset
-            .compared
-            .saturating_add(COMPARED)
+            .compared_up_to
+            .saturating_add(COMPARED_MAX)
             .min(self.table.end());
-        let is_superseded = |&at: &EntryId| {
+        let is_superseded = |&entry_id: &EntryId| {
             reset
                 .sender
-                .has_superseded(self.table.dot(at), self.original_of(at))
+                .has_superseded(self.table.dot(entry_id), self.original_of(entry_id))
         };
 
         // Look for one entry more than a slice drops. If it exists, the next slice resumes there.
-        let candidates = self.table.within(reset.compared..end);
+        let candidates = self.table.within(reset.compared_up_to..end);
         let mut superseded: Vec<EntryId> =
             candidates.filter(is_superseded).take(SLICE + 1).collect();
         let resume_at = superseded.get(SLICE).copied();
-        reset.compared = resume_at.map_or(end, EntryId::position);
+        reset.compared_up_to = resume_at.map_or(end, EntryId::position);
         superseded.truncate(SLICE);
 
-        for at in superseded {
-            self.drop_entry(at);
+        for entry_id in superseded {
+            self.drop_entry(entry_id);
         }
-        reset.compared == self.table.end()
+        reset.compared_up_to == self.table.end()
     }
 
     /// The dots of all current entries. The receiver of a reset uses them to find what it must drop.
-    pub(crate) fn all_live(&self) -> Live {
+    pub(crate) fn dots_of_entries(&self) -> Live {
         Live {
             entries: self.live_entries(),
             originals: self.live_originals(),
@@ -213,13 +213,13 @@ impl Store {
 
     fn live_entries(&self) -> Vec<(Origin, Vec<u64>)> {
         let mut lists = Vec::new();
-        for (slot, known) in (0..).zip(&self.known) {
+        for (slot, state) in (0..).zip(&self.origins) {
             let live = self.table.of_origin(slot);
-            let mut seqs: Vec<u64> = live.map(|at| self.table.seq(at)).collect();
+            let mut seqs: Vec<u64> = live.map(|entry_id| self.table.seq(entry_id)).collect();
             // The table lists the newest entry first, but the message needs ascending order.
             seqs.reverse();
             if !seqs.is_empty() {
-                lists.push((known.origin, seqs));
+                lists.push((state.origin, seqs));
             }
         }
         lists
@@ -236,50 +236,50 @@ impl Store {
     }
 
     /// Finishes a sync whose parts have all arrived, by adopting the sender's version vector.
-    pub(crate) fn complete(&mut self, from: NodeId, marker: Marker) {
+    pub(crate) fn complete_exchange(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
 
-        let has = self.by_slot(&marker.vector);
-        for (&slot, theirs) in &has.seen {
-            self.learn(slot, theirs);
+        let peer_vector = self.peer_vector_of(&marker.vector);
+        for (&slot, theirs) in &peer_vector.seen {
+            self.adopt_dots(slot, theirs);
         }
-        if self.batch.learned.is_empty()
-            && let Some(&slot) = has.seen.keys().next()
+        if self.batch.new_dots.is_empty()
+            && let Some(&slot) = peer_vector.seen.keys().next()
         {
             // The sync brought no new dots. Add an empty range (1 to 0) to force a disk transaction, so that
             // work that waits for the sync's transaction proceeds as usual.
-            self.batch.learned.push((slot, 1, 0));
+            self.batch.new_dots.push((slot, 1, 0));
         }
 
         // This node now holds entries from which the sender has collected metadata, so it adopts
         // the sender's progress of garbage collection too.
         for (origin, floor) in marker.floors {
-            self.raise_floor(origin, floor);
+            self.raise_gc_floor(origin, floor);
         }
         for (origin, all) in marker.vector.retired {
-            self.adopt_retired(origin, all);
+            self.adopt_closed_origin(origin, all);
         }
 
-        let claims = Claims::of(&has.seen, &mut self.baseline);
-        self.peer_claims(from, claims);
+        let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
+        self.set_peer_claims(from, claims);
         self.mark_synced(from);
     }
 
     /// Adds the dots of one origin that a peer has seen to those seen here.
-    fn learn(&mut self, slot: Slot, theirs: &Seen) {
-        let known = &mut self.known[usize::from(slot)];
-        let prefix = known.seen.prefix();
-        if theirs.last() <= prefix && known.written >= prefix {
+    fn adopt_dots(&mut self, slot: Slot, theirs: &Seen) {
+        let state = &mut self.origins[usize::from(slot)];
+        let prefix = state.seen.prefix();
+        if theirs.last() <= prefix && state.saved_prefix >= prefix {
             // Fast path: most origins have nothing new.
             return;
         }
 
-        known.seen.join(theirs);
-        self.on_dots_seen(slot);
+        state.seen.join(theirs);
+        self.invalidate_gc_state_if_closed(slot);
         let ranges = [(1, theirs.prefix())];
         for &(first, last) in ranges.iter().chain(theirs.beyond()) {
-            self.batch.learned.push((slot, first, last));
-            self.note_gone(slot, first, last);
+            self.batch.new_dots.push((slot, first, last));
+            self.add_entryless_dots(slot, first, last);
         }
     }
 
@@ -293,14 +293,14 @@ impl Store {
     }
 
     /// Records that an origin's garbage has been collected up to `floor`. A floor never decreases.
-    pub(crate) fn raise_floor(&mut self, origin: Origin, floor: u64) {
+    pub(crate) fn raise_gc_floor(&mut self, origin: Origin, floor: u64) {
         let slot = usize::from(self.slot(origin));
-        let known = &mut self.known[slot];
-        if floor > known.floor {
-            known.floor = floor;
+        let state = &mut self.origins[slot];
+        if floor > state.gc_floor {
+            state.gc_floor = floor;
             self.gc_state = None;
             let (record_key, content) = record::floor(origin, floor);
-            self.batch.writes.insert(record_key, Some(content));
+            self.batch.records.insert(record_key, Some(content));
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Garbage collection of causal contexts and tombstones.
 //!
-//! Collection waits for the peers in `Store::frontier`. A write is *stable* once all of them have it on disk.
+//! Collection waits for the peers in `Store::gc_peers`. A write is *stable* once all of them have it on disk.
 //! A node that is away for long leaves that set, and may miss a delete whose tombstone is then collected.
 //! Each origin's *floor* records how far it was collected, so peers detect such a node and give it a full
 //! resync.
 //!
 //! A tombstone goes through these steps:
 //!
-//! 1. `Store::insert_entry` adds it to `Store::waiting`, on every node that stores it. Each node
+//! 1. `Store::insert_entry` adds it to `Store::uncollected`, on every node that stores it. Each node
 //!    collects its own replica.
 //! 2. Peers report which dots they have on disk (their *claims*) in acks and during anti-entropy.
 //!    The tombstone becomes stable once all claims cover it and its origin's earlier writes.
@@ -17,12 +17,12 @@
 //!    writes that the tombstone replaced are stable too, the sweep raises the floors and drops the
 //!    tombstone. Otherwise the tombstone keeps waiting, and returns to step 3.
 //!
-//! A tombstone that has waited for [`DELETE_MAX`] is dropped without steps 2 to 4, and raises the
+//! A tombstone that has waited for [`TOMBSTONE_AGE_MAX`] is dropped without steps 2 to 4, and raises the
 //! floors in the same way.
 //!
 //! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
 //! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
-//! resync (`Store::has_missed`), in which it drops the value (`reset.rs`).
+//! resync (`Store::needs_reset`), in which it drops the value (`reset.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -37,16 +37,16 @@ use crate::{OriginState, Seen, Slot, Store};
 /// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// A tombstone is collected after this long even if some peer still lacks it.
-const DELETE_MAX: Duration = Duration::from_hours(1);
+const TOMBSTONE_AGE_MAX: Duration = Duration::from_hours(1);
 /// The maximum number of entries that one sweep (round of garbage collection) examines.
-const SWEEP: usize = 4_000;
+const SWEEP_ENTRIES_MAX: usize = 4_000;
 
 /// A planned garbage collection. `stable` lists entries that all peers have on disk. Their tombstones and
-/// causal contexts are collected once this node has the peers' writes in `wanted` on its own disk.
+/// causal contexts are collected once this node has the peers' writes in `required_dots` on its own disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<EntryRef>,
-    wanted: BTreeMap<Slot, Seen>,
+    required_dots: BTreeMap<Slot, Seen>,
 }
 
 /// Why an entry is considered for collection.
@@ -54,7 +54,7 @@ pub(crate) struct Barrier {
 enum Trigger {
     /// The entry was in a [`Barrier`] that this node has passed.
     BarrierPassed,
-    /// The entry has waited for longer than [`DELETE_MAX`].
+    /// The entry has waited for longer than [`TOMBSTONE_AGE_MAX`].
     Overdue,
 }
 
@@ -62,32 +62,32 @@ impl Store {
     /// Runs one round of garbage collection.
     pub(crate) fn sweep(&mut self) {
         // The peers' claims may have changed since the last round.
-        self.is_settled = false;
-        self.clear_contexts_and_deletes();
-        self.move_and_close();
+        self.has_stable_prefixes = false;
+        self.collect_garbage();
+        self.retire_origins();
     }
 
     /// For each origin, computes `stable`: the sequence number up to which this node and all peers in
-    /// `frontier` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
+    /// `gc_peers` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
     /// at most once per round of garbage collection.
     fn compute_stable_prefixes(&mut self) {
-        if self.is_settled {
+        if self.has_stable_prefixes {
             return;
         }
-        self.is_settled = true;
+        self.has_stable_prefixes = true;
 
         // Start with what this node has on disk, and lower it to the peer that is furthest behind.
-        for known in &mut self.known {
-            known.stable = known.durable.prefix();
-            known.laggard = self.config.me;
+        for state in &mut self.origins {
+            state.stable_prefix = state.durable.prefix();
+            state.laggard = self.config.me;
         }
-        for id in &self.frontier {
+        for id in &self.gc_peers {
             let claims = self.peers.get(id).map(|peer| &peer.claims);
-            for (slot, known) in (0..).zip(&mut self.known) {
+            for (slot, state) in (0..).zip(&mut self.origins) {
                 let peer_prefix = claims.map_or(0, |claims| claims.prefix(slot));
-                if peer_prefix < known.stable {
-                    known.stable = peer_prefix;
-                    known.laggard = *id;
+                if peer_prefix < state.stable_prefix {
+                    state.stable_prefix = peer_prefix;
+                    state.laggard = *id;
                 }
             }
         }
@@ -97,32 +97,32 @@ impl Store {
     /// along with all earlier writes of its origin. Every write of a closed origin counts as stable.
     fn is_stable(&mut self, dot: (Slot, u64)) -> bool {
         let (slot, seq) = dot;
-        let known = &self.known[usize::from(slot)];
-        if known.is_closed() {
+        let state = &self.origins[usize::from(slot)];
+        if state.is_closed() {
             return true;
         }
 
         // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers.
         // That peer usually lacks the write, in which case no new scan is needed.
-        if !self.is_settled {
-            let is_missing_here = known.durable.prefix() < seq;
-            if is_missing_here || self.lags(known.laggard, slot, seq) {
+        if !self.has_stable_prefixes {
+            let is_missing_here = state.durable.prefix() < seq;
+            if is_missing_here || self.lags(state.laggard, slot, seq) {
                 return false;
             }
         }
 
         self.compute_stable_prefixes();
-        self.known[usize::from(slot)].stable >= seq
+        self.origins[usize::from(slot)].stable_prefix >= seq
     }
 
     /// Whether garbage collection waits for peer `id`, and that peer lacks a write of the origin up to `seq`.
     fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
         let prefix = |peer: &Peer| peer.claims.prefix(slot);
-        self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
+        self.gc_peers.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
     }
 
     /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
-    /// collection, except for closed (finished) origins and for tombstones older than [`DELETE_MAX`].
+    /// collection, except for closed (finished) origins and for tombstones older than [`TOMBSTONE_AGE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
         // The search resumes at the peer where the last call stopped.
         while let Some(id) = self.maybe_without_claims {
@@ -132,7 +132,7 @@ impl Store {
             }
 
             let later_ids = (Bound::Excluded(id), Bound::Unbounded);
-            self.maybe_without_claims = self.frontier.range(later_ids).next().copied();
+            self.maybe_without_claims = self.gc_peers.range(later_ids).next().copied();
         }
         false
     }
@@ -141,7 +141,7 @@ impl Store {
     /// peers have. The second collects them, once this node has every write that the peers had at the first
     /// step. The wait is needed because a peer may have moved an entry to its own origin before it saw the
     /// entry's delete. The tombstone must be here when that copy arrives, to supersede the copy.
-    fn clear_contexts_and_deletes(&mut self) {
+    fn collect_garbage(&mut self) {
         // Finish the collection that an earlier sweep planned.
         if let Some(barrier) = self.take_passed_barrier() {
             for entry in barrier.stable {
@@ -156,9 +156,9 @@ impl Store {
         let needs_barrier = self
             .barrier
             .as_ref()
-            .is_none_or(|barrier| self.is_lost(barrier));
+            .is_none_or(|barrier| self.is_unpassable(barrier));
         if needs_barrier {
-            self.barrier = self.raise_barrier();
+            self.barrier = self.plan_barrier();
         }
     }
 
@@ -169,28 +169,33 @@ impl Store {
             return None;
         }
         self.barrier.take_if(|barrier| {
-            barrier
-                .wanted
-                .iter()
-                .all(|(&slot, wanted)| self.known[usize::from(slot)].durable.covers(wanted))
+            barrier.required_dots.iter().all(|(&slot, required_dots)| {
+                self.origins[usize::from(slot)]
+                    .durable
+                    .covers(required_dots)
+            })
         })
     }
 
-    /// Collects tombstones older than [`DELETE_MAX`], whether or not they are stable. An equally
+    /// Collects tombstones older than [`TOMBSTONE_AGE_MAX`], whether or not they are stable. An equally
     /// old entry with a value loses its causal context only if it is stable.
     fn collect_overdue(&mut self) {
-        let is_overdue = |since| self.now.since(since) > DELETE_MAX;
+        let is_overdue = |since| self.now.since(since) > TOMBSTONE_AGE_MAX;
         if !is_overdue(Time::ZERO) {
-            // The process has run for less than `DELETE_MAX`, so nothing can be overdue.
+            // The process has run for less than `TOMBSTONE_AGE_MAX`, so nothing can be overdue.
             return;
         }
 
         let overdue: Vec<EntryRef> = self
-            .waiting
+            .uncollected
             .iter()
             .filter(|&(_, &(_, since))| is_overdue(since))
-            .map(|(&(slot, seq), &(at, _))| EntryRef { at, slot, seq })
-            .take(SWEEP)
+            .map(|(&(slot, seq), &(entry_id, _))| EntryRef {
+                entry_id,
+                slot,
+                seq,
+            })
+            .take(SWEEP_ENTRIES_MAX)
             .collect();
         for entry in overdue {
             self.collect_metadata(entry, Trigger::Overdue);
@@ -198,56 +203,56 @@ impl Store {
     }
 
     /// Whether `barrier` waits for writes that no peer has any more, as after a disk rollback.
-    fn is_lost(&self, barrier: &Barrier) -> bool {
+    fn is_unpassable(&self, barrier: &Barrier) -> bool {
         barrier
-            .wanted
+            .required_dots
             .iter()
-            .any(|(&slot, wanted)| !self.is_obtainable(slot, wanted))
+            .any(|(&slot, required_dots)| !self.is_obtainable(slot, required_dots))
     }
 
-    /// Whether each of an origin's `wanted` dots is on the disk of this node or of an awaited peer.
-    fn is_obtainable(&self, slot: Slot, wanted: &Seen) -> bool {
-        let mut available = self.known[usize::from(slot)].durable.clone();
-        if available.covers(wanted) {
+    /// Whether each of an origin's `required_dots` dots is on the disk of this node or of an awaited peer.
+    fn is_obtainable(&self, slot: Slot, required_dots: &Seen) -> bool {
+        let mut available = self.origins[usize::from(slot)].durable.clone();
+        if available.covers(required_dots) {
             return true;
         }
 
         for claimed in self
-            .awaited_peers()
+            .gc_peer_states()
             .filter_map(|peer| peer.claims.get(slot))
         {
             available.join(&claimed);
         }
-        available.covers(wanted)
+        available.covers(required_dots)
     }
 
-    /// The peers in `frontier` for which this node has replication state.
-    fn awaited_peers(&self) -> impl Iterator<Item = &Peer> {
-        self.frontier.iter().filter_map(|id| self.peers.get(id))
+    /// The peers in `gc_peers` for which this node has replication state.
+    fn gc_peer_states(&self) -> impl Iterator<Item = &Peer> {
+        self.gc_peers.iter().filter_map(|id| self.peers.get(id))
     }
 
     /// Selects the entries that all peers have, to be collected once the peers' current writes have arrived.
-    fn raise_barrier(&mut self) -> Option<Barrier> {
-        let stable = self.stable_waiting();
+    fn plan_barrier(&mut self) -> Option<Barrier> {
+        let stable = self.stable_uncollected();
         (!stable.is_empty()).then(|| Barrier {
             stable,
-            wanted: self.all_wanted(),
+            required_dots: self.dots_missing_here(),
         })
     }
 
     /// The entries that await collection and that all peers have on disk, in dot order. Skips an origin if
     /// some peer lacks the origin's oldest waiting entry.
-    fn stable_waiting(&mut self) -> Vec<EntryRef> {
+    fn stable_uncollected(&mut self) -> Vec<EntryRef> {
         let mut stable = Vec::new();
         // Fast path: while a peer has reported nothing, only writes of closed origins are stable.
-        if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
+        if self.has_peer_without_claims() && !self.origins.iter().any(OriginState::is_closed) {
             return stable;
         }
 
         // `waiting` is sorted by origin, so each iteration jumps to the next origin that has entries.
         let mut next_slot = Some(0);
         while let Some(from_slot) = next_slot {
-            let Some((&(slot, oldest), _)) = self.waiting.range((from_slot, 0)..).next() else {
+            let Some((&(slot, oldest), _)) = self.uncollected.range((from_slot, 0)..).next() else {
                 break;
             };
             next_slot = slot.checked_add(1);
@@ -255,28 +260,32 @@ impl Store {
                 continue;
             }
 
-            let known = &self.known[usize::from(slot)];
-            let last_stable = if known.is_closed() {
+            let state = &self.origins[usize::from(slot)];
+            let last_stable = if state.is_closed() {
                 u64::MAX
             } else {
-                known.stable
+                state.stable_prefix
             };
-            let entries = self.waiting.range((slot, oldest)..=(slot, last_stable));
-            for (&(_, seq), &(at, _)) in entries.take(SWEEP) {
-                stable.push(EntryRef { at, slot, seq });
+            let entries = self.uncollected.range((slot, oldest)..=(slot, last_stable));
+            for (&(_, seq), &(entry_id, _)) in entries.take(SWEEP_ENTRIES_MAX) {
+                stable.push(EntryRef {
+                    entry_id,
+                    slot,
+                    seq,
+                });
             }
         }
 
-        stable.truncate(SWEEP);
+        stable.truncate(SWEEP_ENTRIES_MAX);
         stable
     }
 
     /// Returns the dots that this node must have before it collects garbage. These are the dots on the disks
-    /// of the peers in `frontier`, for each origin on which a peer is ahead of this node.
-    fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
-        let mut wanted: BTreeMap<Slot, Seen> = BTreeMap::new();
+    /// of the peers in `gc_peers`, for each origin on which a peer is ahead of this node.
+    fn dots_missing_here(&self) -> BTreeMap<Slot, Seen> {
+        let mut required_dots: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut previous: Option<&Claims> = None;
-        for peer in self.awaited_peers() {
+        for peer in self.gc_peer_states() {
             // Peers that are in sync share one copy of their claims, which needs only one scan.
             let claims = &peer.claims;
             let is_repeated = previous.is_some_and(|previous| previous.is_shared_with(claims));
@@ -285,31 +294,35 @@ impl Store {
                 continue;
             }
 
-            for (slot, known) in (0..).zip(&self.known).take(claims.end()) {
+            for (slot, state) in (0..).zip(&self.origins).take(claims.end()) {
                 if let Some(claimed) = claims.get(slot)
-                    && !known.durable.covers(&claimed)
+                    && !state.durable.covers(&claimed)
                 {
-                    wanted.entry(slot).or_default().join(&claimed);
+                    required_dots.entry(slot).or_default().join(&claimed);
                 }
             }
         }
-        wanted
+        required_dots
     }
 
     /// Collects an entry's causal context, and the entry itself if it is a tombstone. If the context
     /// is still needed, the entry stays in `waiting` for a later sweep.
     fn collect_metadata(&mut self, entry: EntryRef, trigger: Trigger) {
-        let EntryRef { at, slot, seq } = entry;
-        if !self.table.is(at, slot, seq) {
+        let EntryRef {
+            entry_id,
+            slot,
+            seq,
+        } = entry;
+        if !self.table.holds(entry_id, slot, seq) {
             // The entry was removed after it was selected.
             return;
         }
-        let is_tombstone = self.table.value(at).is_none();
+        let is_tombstone = self.table.value(entry_id).is_none();
 
         let replaced = self
             .contexts
-            .get(&at)
-            .map_or_else(Vec::new, |context| context.over.clone());
+            .get(&entry_id)
+            .map_or_else(Vec::new, |context| context.replaced.clone());
         if !replaced.is_empty() {
             // Keep the context until all peers have both this write and the writes that it replaces.
             // Otherwise a replaced write could still arrive and look new.
@@ -325,14 +338,14 @@ impl Store {
         if is_tombstone {
             self.collect_tombstone(entry);
         } else {
-            self.waiting.remove(&(slot, seq));
+            self.uncollected.remove(&(slot, seq));
         }
     }
 
     /// Removes an entry's list of `replaced` writes from memory and from the disk.
     fn collect_context(&mut self, entry: EntryRef, replaced: &[(Slot, u64)]) {
-        self.clear_context(entry.at);
-        self.write_entry(entry.at);
+        self.clear_context(entry.entry_id);
+        self.save_entry(entry.entry_id);
         self.mark_collected(entry.slot, entry.seq);
 
         // The context is gone, so a node that never saw the replaced writes would accept them as
@@ -346,23 +359,23 @@ impl Store {
     /// concurrent write, because a delete never supersedes such a write.
     fn collect_tombstone(&mut self, tombstone: EntryRef) {
         self.mark_collected(tombstone.slot, tombstone.seq);
-        self.drop_entry(tombstone.at);
+        self.drop_entry(tombstone.entry_id);
     }
 
     /// Raises an origin's floor to `seq`, so that a peer that lacks this write gets a full resync.
     fn mark_collected(&mut self, slot: Slot, seq: u64) {
-        let origin = self.known[usize::from(slot)].origin;
-        self.raise_floor(origin, seq);
+        let origin = self.origins[usize::from(slot)].origin;
+        self.raise_gc_floor(origin, seq);
     }
 
     /// Clears the list of writes that an entry replaces. If the entry was moved from another origin, keeps
     /// `copy_of`: an overwrite of the original can arrive at any time, and must supersede the moved entry
     /// too.
-    fn clear_context(&mut self, at: EntryId) {
-        if let Some(context) = self.contexts.get_mut(&at) {
-            context.over.clear();
+    fn clear_context(&mut self, entry_id: EntryId) {
+        if let Some(context) = self.contexts.get_mut(&entry_id) {
+            context.replaced.clear();
             if context.copy_of.is_none() {
-                self.contexts.remove(&at);
+                self.contexts.remove(&entry_id);
             }
         }
     }
@@ -395,8 +408,8 @@ mod tests {
             }
             1..=3 => {
                 let slot = below(rng, ORIGINS);
-                let next = store.known[slot].durable.prefix() + 1 + rng.below(2);
-                store.known[slot].durable.add(next, next);
+                let next = store.origins[slot].durable.prefix() + 1 + rng.below(2);
+                store.origins[slot].durable.add(next, next);
             }
             _ => {
                 let from = NodeId(2 + rng.below(PEERS));
@@ -407,19 +420,19 @@ mod tests {
                 }
                 store.peers.entry(from).or_default();
                 let claims = Claims::of(&reported, &mut store.baseline);
-                store.peer_claims(from, claims);
+                store.set_peer_claims(from, claims);
             }
         }
     }
 
     fn least(store: &Store, slot: Slot) -> u64 {
-        let own = store.known[usize::from(slot)].durable.prefix();
+        let own = store.origins[usize::from(slot)].durable.prefix();
         let theirs = |id| {
             let peer: Option<&Peer> = store.peers.get(id);
             peer.and_then(|peer| peer.claims.get(slot))
                 .map_or(0, |seen| seen.prefix())
         };
-        let all = store.frontier.iter().map(theirs);
+        let all = store.gc_peers.iter().map(theirs);
         all.chain([own]).min().expect("its own")
     }
 
@@ -439,7 +452,7 @@ mod tests {
                 if rng.chance(50) {
                     continue;
                 }
-                store.is_settled = false;
+                store.has_stable_prefixes = false;
                 let has_peer_without_claims = store.has_peer_without_claims();
                 for _ in 0..6 {
                     let slot = Slot::try_from(rng.below(ORIGINS)).expect("small");

@@ -87,10 +87,10 @@ mod tests {
             key: vec![key],
             value: None,
             context: Context {
-                over: Vec::new(),
+                replaced: Vec::new(),
                 copy_of,
             },
-            is_void: false,
+            is_cancelled: false,
         }
     }
 

@@ -32,11 +32,11 @@ impl EntryId {
     }
 }
 
-/// An entry's index together with its dot. The table reuses indexes, so check with [`Table::is`]
+/// An entry's index together with its dot. The table reuses indexes, so check with [`Table::holds`]
 /// that the entry still exists before using a saved reference.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EntryRef {
-    pub(crate) at: EntryId,
+    pub(crate) entry_id: EntryId,
     pub(crate) slot: Slot,
     pub(crate) seq: u64,
 }
@@ -78,7 +78,7 @@ struct Entry {
     content: Content,
     /// The key's length, combined with the [`DELETED`] bit. It is 0 in a free entry.
     key_len: u16,
-    origin: u16,
+    origin: Slot,
     /// The next entry under the same key, or the next one in the free list.
     next: u32,
     /// The neighbours in the origin's list.
@@ -110,7 +110,7 @@ struct Bucket {
     hash: u32,
 }
 
-const EMPTY: Bucket = Bucket {
+const EMPTY_BUCKET: Bucket = Bucket {
     first: NONE,
     hash: 0,
 };
@@ -119,15 +119,15 @@ const EMPTY: Bucket = Bucket {
 pub(crate) struct Table {
     entries: Vec<Vec<Entry>>,
     /// The number of allocated entries, including free ones.
-    count: u32,
+    allocated: u32,
     /// The first entry in the free list.
-    free: u32,
+    first_free: u32,
     /// The number of entries in use.
     live: usize,
     /// A hash table with open addressing, which maps each key to its first entry.
     index: Vec<Bucket>,
     /// The number of distinct keys, which is the number of occupied buckets.
-    keys: usize,
+    key_count: usize,
     /// Each origin's list of entries, by the origin's local index.
     lists: Vec<List>,
 }
@@ -141,11 +141,11 @@ impl Table {
     pub(crate) fn new() -> Self {
         Self {
             entries: Vec::new(),
-            count: 0,
-            free: NONE,
+            allocated: 0,
+            first_free: NONE,
             live: 0,
-            index: vec![EMPTY; 16],
-            keys: 0,
+            index: vec![EMPTY_BUCKET; 16],
+            key_count: 0,
             lists: Vec::new(),
         }
     }
@@ -154,8 +154,8 @@ impl Table {
         self.live
     }
 
-    pub(crate) fn key(&self, at: EntryId) -> KeyRef<'_> {
-        let entry = self.entry(at.0);
+    pub(crate) fn key(&self, id: EntryId) -> KeyRef<'_> {
+        let entry = self.entry(id.0);
         let len = usize::from(entry.key_len & !DELETED);
         let (head, tail): (&[u8], &[u8]) = match &entry.content {
             Content::Own(bytes) => (&bytes[..len], &[]),
@@ -169,8 +169,8 @@ impl Table {
     }
 
     /// The value; `None` for a delete.
-    pub(crate) fn value(&self, at: EntryId) -> Option<&[u8]> {
-        let entry = self.entry(at.0);
+    pub(crate) fn value(&self, id: EntryId) -> Option<&[u8]> {
+        let entry = self.entry(id.0);
         let key_len = usize::from(entry.key_len & !DELETED);
         (entry.key_len & DELETED == 0).then(|| match &entry.content {
             Content::Own(bytes) => &bytes[key_len..],
@@ -180,8 +180,8 @@ impl Table {
     }
 
     /// Shares an entry's bytes with a reader, and returns them with the offset of the value.
-    pub(crate) fn share(&mut self, at: EntryId) -> (Arc<[u8]>, usize) {
-        let entry = self.entry_mut(at.0);
+    pub(crate) fn share(&mut self, id: EntryId) -> (Arc<[u8]>, usize) {
+        let entry = self.entry_mut(id.0);
         let key_len = usize::from(entry.key_len & !DELETED);
         if let Content::Own(bytes) = &entry.content {
             let (key, value) = bytes.split_at(key_len);
@@ -200,20 +200,20 @@ impl Table {
     }
 
     /// The entry's origin and sequence number.
-    pub(crate) fn dot(&self, at: EntryId) -> (u16, u64) {
-        let entry = self.entry(at.0);
+    pub(crate) fn dot(&self, id: EntryId) -> (u16, u64) {
+        let entry = self.entry(id.0);
         (entry.origin, entry.seq)
     }
 
     /// The entry's sequence number.
-    pub(crate) fn seq(&self, at: EntryId) -> u64 {
-        self.entry(at.0).seq
+    pub(crate) fn seq(&self, id: EntryId) -> u64 {
+        self.entry(id.0).seq
     }
 
     /// The entries under a key.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = EntryId> {
-        let (place, _) = self.find(key);
-        self.walk(self.index[place].first, |entry| entry.next)
+        let (bucket_index, _) = self.find_bucket(key);
+        self.walk(self.index[bucket_index].first, |entry| entry.next)
     }
 
     /// Iterates over a linked list from the entry `first`. `link` selects an entry's successor.
@@ -229,22 +229,22 @@ impl Table {
         })
     }
 
-    fn list(&self, origin: u16) -> List {
+    fn list(&self, origin: Slot) -> List {
         self.lists
             .get(usize::from(origin))
             .copied()
             .unwrap_or(EMPTY_LIST)
     }
 
-    /// Whether `at` holds the write with this origin and sequence number. Use this to validate a saved index,
+    /// Whether `id` holds the write with this origin and sequence number. Use this to validate a saved index,
     /// because the table reuses the indexes of removed entries.
-    pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
-        let entry = self.entry(at.0);
+    pub(crate) fn holds(&self, id: EntryId, origin: Slot, seq: u64) -> bool {
+        let entry = self.entry(id.0);
         entry.key_len != 0 && entry.origin == origin && entry.seq == seq
     }
 
     /// Live entries of an origin, newest first.
-    pub(crate) fn of_origin(&self, origin: u16) -> impl Iterator<Item = EntryId> {
+    pub(crate) fn of_origin(&self, origin: Slot) -> impl Iterator<Item = EntryId> {
         self.walk(self.list(origin).newest, |entry| entry.older)
     }
 
@@ -252,22 +252,22 @@ impl Table {
     /// the hint `near`, or at the newest entry if `near` no longer belongs to the origin.
     pub(crate) fn since(
         &self,
-        origin: u16,
+        origin: Slot,
         first: u64,
         near: Option<EntryId>,
     ) -> impl Iterator<Item = EntryId> {
         let list = self.list(origin);
-        let is_wanted = |at: u32| at != NONE && self.entry(at).seq >= first;
+        let is_wanted = |id: u32| id != NONE && self.entry(id).seq >= first;
 
         // The hinted entry may have been removed, or reused for another origin.
-        let valid_hint = near.filter(|&at| self.is(at, origin, self.seq(at)));
+        let valid_hint = near.filter(|&id| self.holds(id, origin, self.seq(id)));
         let hint = valid_hint.map_or(NONE, EntryId::position);
 
         // Start at any wanted entry, and walk back to the oldest wanted one.
         let candidates = [list.oldest, hint, list.newest];
         let mut start = candidates
             .into_iter()
-            .find(|&at| is_wanted(at))
+            .find(|&id| is_wanted(id))
             .unwrap_or(NONE);
         while start != NONE && is_wanted(self.entry(start).older) {
             start = self.entry(start).older;
@@ -277,7 +277,7 @@ impl Table {
     }
 
     /// How many live entries an origin has.
-    pub(crate) fn count_of(&self, origin: u16) -> usize {
+    pub(crate) fn count_of(&self, origin: Slot) -> usize {
         self.list(origin).len as usize
     }
 
@@ -288,26 +288,26 @@ impl Table {
 
     /// The position after the last entry.
     pub(crate) const fn end(&self) -> u32 {
-        self.count
+        self.allocated
     }
 
     /// The entries at these positions. An entry keeps its position until it is removed.
     pub(crate) fn within(&self, positions: Range<u32>) -> impl Iterator<Item = EntryId> {
         positions
-            .filter(|&at| self.entry(at).key_len != 0)
+            .filter(|&id| self.entry(id).key_len != 0)
             .map(EntryId)
     }
 
     /// Inserts an entry, whose dot must not be in the table yet.
     pub(crate) fn insert(
         &mut self,
-        origin: u16,
+        origin: Slot,
         seq: u64,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> EntryId {
         // Keep the index at most three quarters full.
-        if (self.keys + 1) * 4 > self.index.len() * 3 {
+        if (self.key_count + 1) * 4 > self.index.len() * 3 {
             self.grow();
         }
 
@@ -316,9 +316,9 @@ impl Table {
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
 
         // The new entry becomes the head of its key's list.
-        let (place, hash) = self.find(key);
-        let next = self.index[place].first;
-        let at = self.allocate(Entry {
+        let (bucket_index, hash) = self.find_bucket(key);
+        let next = self.index[bucket_index].first;
+        let id = self.allocate(Entry {
             seq,
             content: Content::Own(bytes),
             key_len,
@@ -329,35 +329,35 @@ impl Table {
         });
 
         let is_new_key = next == NONE;
-        self.keys += usize::from(is_new_key);
-        self.index[place] = Bucket { first: at, hash };
+        self.key_count += usize::from(is_new_key);
+        self.index[bucket_index] = Bucket { first: id, hash };
         self.live += 1;
-        self.link(at);
-        EntryId(at)
+        self.link(id);
+        EntryId(id)
     }
 
-    pub(crate) fn remove(&mut self, at: EntryId) {
-        self.unlink(at.0);
-        self.remove_from_index(at.0);
-        self.release(at.0);
+    pub(crate) fn remove(&mut self, id: EntryId) {
+        self.unlink(id.0);
+        self.remove_from_index(id.0);
+        self.release(id.0);
         self.live -= 1;
     }
 
     /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
-    fn remove_from_index(&mut self, at: u32) {
-        let (place, _) = self.find(&self.key(EntryId(at)).whole());
-        let head = self.index[place].first;
-        let next = self.entry(at).next;
+    fn remove_from_index(&mut self, id: u32) {
+        let (bucket_index, _) = self.find_bucket(&self.key(EntryId(id)).whole());
+        let head = self.index[bucket_index].first;
+        let next = self.entry(id).next;
 
-        if head == at {
-            self.index[place].first = next;
+        if head == id {
+            self.index[bucket_index].first = next;
             if next == NONE {
-                self.keys -= 1;
-                self.close_gap(place);
+                self.key_count -= 1;
+                self.close_gap(bucket_index);
             }
         } else {
             let mut before = head;
-            while self.entry(before).next != at {
+            while self.entry(before).next != id {
                 before = self.entry(before).next;
             }
             self.entry_mut(before).next = next;
@@ -365,36 +365,36 @@ impl Table {
     }
 
     /// Frees an entry's bytes, and adds the entry to the free list.
-    fn release(&mut self, at: u32) {
-        let next_free = self.free;
-        let entry = self.entry_mut(at);
+    fn release(&mut self, id: u32) {
+        let next_free = self.first_free;
+        let entry = self.entry_mut(id);
         entry.content = Content::Own(Box::default());
         // Keys are never empty, so length 0 marks a free entry.
         entry.key_len = 0;
         entry.next = next_free;
-        self.free = at;
+        self.first_free = id;
     }
 
-    fn entry(&self, at: u32) -> &Entry {
-        &self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
+    fn entry(&self, id: u32) -> &Entry {
+        &self.entries[(id / BLOCK) as usize][(id % BLOCK) as usize]
     }
 
-    fn entry_mut(&mut self, at: u32) -> &mut Entry {
-        &mut self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
+    fn entry_mut(&mut self, id: u32) -> &mut Entry {
+        &mut self.entries[(id / BLOCK) as usize][(id % BLOCK) as usize]
     }
 
     /// Stores an entry in a free position, or else at the end, and returns that position.
     fn allocate(&mut self, entry: Entry) -> u32 {
-        if self.free != NONE {
-            let at = self.free;
-            self.free = self.entry(at).next;
-            *self.entry_mut(at) = entry;
-            return at;
+        if self.first_free != NONE {
+            let id = self.first_free;
+            self.first_free = self.entry(id).next;
+            *self.entry_mut(id) = entry;
+            return id;
         }
 
-        let at = self.count;
-        assert!(at < NONE, "four billion entries");
-        if at.is_multiple_of(BLOCK) {
+        let id = self.allocated;
+        assert!(id < NONE, "four billion entries");
+        if id.is_multiple_of(BLOCK) {
             self.entries.push(Vec::new());
         }
 
@@ -403,31 +403,31 @@ impl Table {
             last.reserve_exact(GROWTH);
         }
         last.push(entry);
-        self.count += 1;
-        at
+        self.allocated += 1;
+        id
     }
 
     /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the key is
     /// absent.
-    fn find(&self, key: &[u8]) -> (usize, u32) {
+    fn find_bucket(&self, key: &[u8]) -> (usize, u32) {
         let mask = self.index.len() - 1;
         let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
 
         // Probe linearly. The index is never full, so the loop ends.
-        let mut place = hash as usize & mask;
+        let mut bucket_index = hash as usize & mask;
         loop {
-            let bucket = self.index[place];
+            let bucket = self.index[bucket_index];
             let is_empty = bucket.first == NONE;
-            if is_empty || (bucket.hash == hash && self.is_under(bucket.first, key)) {
-                return (place, hash);
+            if is_empty || (bucket.hash == hash && self.has_key(bucket.first, key)) {
+                return (bucket_index, hash);
             }
-            place = (place + 1) & mask;
+            bucket_index = (bucket_index + 1) & mask;
         }
     }
 
-    /// Whether the entry `at` has this key.
-    fn is_under(&self, at: u32, key: &[u8]) -> bool {
-        let entry = self.entry(at);
+    /// Whether the entry `id` has this key.
+    fn has_key(&self, id: u32, key: &[u8]) -> bool {
+        let entry = self.entry(id);
         if usize::from(entry.key_len & !DELETED) != key.len() {
             return false;
         }
@@ -436,7 +436,7 @@ impl Table {
             Content::Own(bytes) => bytes[..key.len()] == *key,
             Content::Shared(bytes) => bytes[..key.len()] == *key,
             Content::Inside(..) => {
-                let KeyRef { head, tail } = self.key(EntryId(at));
+                let KeyRef { head, tail } = self.key(EntryId(id));
                 key.strip_prefix(head) == Some(tail)
             }
         }
@@ -444,14 +444,14 @@ impl Table {
 
     fn grow(&mut self) {
         let old = std::mem::take(&mut self.index);
-        self.index = vec![EMPTY; old.len() * 2];
+        self.index = vec![EMPTY_BUCKET; old.len() * 2];
         let mask = self.index.len() - 1;
         for bucket in old.into_iter().filter(|bucket| bucket.first != NONE) {
-            let mut place = bucket.hash as usize & mask;
-            while self.index[place].first != NONE {
-                place = (place + 1) & mask;
+            let mut bucket_index = bucket.hash as usize & mask;
+            while self.index[bucket_index].first != NONE {
+                bucket_index = (bucket_index + 1) & mask;
             }
-            self.index[place] = bucket;
+            self.index[bucket_index] = bucket;
         }
     }
 
@@ -459,10 +459,10 @@ impl Table {
     /// (Knuth, volume 3, algorithm R).
     fn close_gap(&mut self, mut gap: usize) {
         let mask = self.index.len() - 1;
-        let mut place = gap;
+        let mut bucket_index = gap;
         loop {
-            place = (place + 1) & mask;
-            let bucket = self.index[place];
+            bucket_index = (bucket_index + 1) & mask;
+            let bucket = self.index[bucket_index];
             if bucket.first == NONE {
                 return;
             }
@@ -470,19 +470,19 @@ impl Table {
             // A search for the bucket starts at its ideal position, and would stop at the gap if
             // the gap lies on its way. Distances wrap around the end of the index.
             let ideal = bucket.hash as usize & mask;
-            let distance_from_ideal = place.wrapping_sub(ideal) & mask;
-            let distance_from_gap = place.wrapping_sub(gap) & mask;
+            let distance_from_ideal = bucket_index.wrapping_sub(ideal) & mask;
+            let distance_from_gap = bucket_index.wrapping_sub(gap) & mask;
             if distance_from_gap <= distance_from_ideal {
                 self.index[gap] = bucket;
-                self.index[place] = EMPTY;
-                gap = place;
+                self.index[bucket_index] = EMPTY_BUCKET;
+                gap = bucket_index;
             }
         }
     }
 
     /// Inserts an entry into its origin's list, which is ordered by sequence number.
-    fn link(&mut self, at: u32) {
-        let Entry { origin, seq, .. } = *self.entry(at);
+    fn link(&mut self, id: u32) {
+        let Entry { origin, seq, .. } = *self.entry(id);
         let origin = usize::from(origin);
         if self.lists.len() <= origin {
             self.lists.resize(origin + 1, EMPTY_LIST);
@@ -496,20 +496,20 @@ impl Table {
             self.entry(older).newer
         };
 
-        self.entry_mut(at).older = older;
-        self.entry_mut(at).newer = newer;
+        self.entry_mut(id).older = older;
+        self.entry_mut(id).newer = newer;
         if older == NONE {
-            self.lists[origin].oldest = at;
+            self.lists[origin].oldest = id;
         } else {
-            self.entry_mut(older).newer = at;
+            self.entry_mut(older).newer = id;
         }
         if newer == NONE {
-            self.lists[origin].newest = at;
+            self.lists[origin].newest = id;
         } else {
-            self.entry_mut(newer).older = at;
+            self.entry_mut(newer).older = id;
         }
 
-        self.lists[origin].hint = at;
+        self.lists[origin].hint = id;
         self.lists[origin].len += 1;
     }
 
@@ -517,34 +517,34 @@ impl Table {
     fn predecessor(&self, list: List, seq: u64) -> u32 {
         // Search from the last insertion point, unless the entry belongs at the end.
         let is_newest = list.newest != NONE && self.entry(list.newest).seq < seq;
-        let mut at = if is_newest || list.hint == NONE {
+        let mut id = if is_newest || list.hint == NONE {
             list.newest
         } else {
             list.hint
         };
 
         // Walk back past the higher numbers, and then forward past the lower ones.
-        while at != NONE && self.entry(at).seq > seq {
-            at = self.entry(at).older;
+        while id != NONE && self.entry(id).seq > seq {
+            id = self.entry(id).older;
         }
-        while at != NONE {
-            let newer = self.entry(at).newer;
+        while id != NONE {
+            let newer = self.entry(id).newer;
             if newer == NONE || self.entry(newer).seq > seq {
                 break;
             }
-            at = newer;
+            id = newer;
         }
-        at
+        id
     }
 
     /// Removes an entry from its origin's list.
-    fn unlink(&mut self, at: u32) {
+    fn unlink(&mut self, id: u32) {
         let Entry {
             origin,
             older,
             newer,
             ..
-        } = *self.entry(at);
+        } = *self.entry(id);
         if older != NONE {
             self.entry_mut(older).newer = newer;
         }
@@ -553,13 +553,13 @@ impl Table {
         }
 
         let list = &mut self.lists[usize::from(origin)];
-        if list.oldest == at {
+        if list.oldest == id {
             list.oldest = newer;
         }
-        if list.newest == at {
+        if list.newest == id {
             list.newest = older;
         }
-        if list.hint == at {
+        if list.hint == id {
             list.hint = if older != NONE { older } else { newer };
         }
         list.len -= 1;
@@ -571,10 +571,10 @@ fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
     if rest.is_empty() || rest.len() > value.len() {
         return None;
     }
-    let mut places = value.windows(rest.len()).take(SEARCH_OFFSETS);
-    places
-        .position(|place| place == rest)
-        .and_then(|at| u16::try_from(at).ok())
+    let mut windows = value.windows(rest.len()).take(SEARCH_OFFSETS);
+    windows
+        .position(|bucket_index| bucket_index == rest)
+        .and_then(|id| u16::try_from(id).ok())
 }
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ impl Membership {
         let helpers = self.send_ping_reqs(now, seq, &probe, wait);
 
         // Each helper counts as silent until its nack arrives.
-        probe.helpers = Some(helpers.len());
-        for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
+        probe.helper_count = Some(helpers.len());
+        for (silent, helper) in probe.silent_helpers.iter_mut().zip(helpers) {
             *silent = Some(helper);
         }
 
@@ -41,7 +41,7 @@ impl Membership {
 
     /// How long to wait for an ack by another route, after a direct ping has timed out.
     fn indirect_timeout(&self, direct_timeout: Duration) -> Duration {
-        let interval = self.config.probe_every * self.awareness.scale();
+        let interval = self.config.probe_every * self.awareness.timeout_multiplier();
         let wanted = (direct_timeout * 4).max(interval * 2 / 5);
         // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
         let available = interval.saturating_sub(direct_timeout);
@@ -56,7 +56,9 @@ impl Membership {
         probe: &Probe,
         wait: Duration,
     ) -> Vec<NodeId> {
-        let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
+        let helpers = self
+            .table
+            .random_peers(&mut self.rng, HELPERS, probe.target);
 
         // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
         // reports (nacks) then arrive before `wait` ends.
@@ -92,7 +94,7 @@ impl Membership {
         }
 
         // The requester's sequence number may collide with one of this node's, so the ping gets its own.
-        let own_seq = self.seq();
+        let own_seq = self.new_seq();
         let indirect = IndirectProbe {
             target,
             requester,
@@ -121,7 +123,7 @@ impl Membership {
         let Some(probe) = self.probes.get_mut(&seq) else {
             return;
         };
-        for silent in &mut probe.silent {
+        for silent in &mut probe.silent_helpers {
             if *silent == Some(helper) {
                 *silent = None;
             }

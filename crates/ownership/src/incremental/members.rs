@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use super::{Contender, Entry, MEMBERS_MAX, Ownership};
+use super::{Contender, MEMBERS_MAX, MemberState, Ownership};
 use crate::Member;
 use crate::score::Scorer;
 
@@ -18,12 +18,12 @@ impl Ownership {
                 continue;
             }
 
-            let is_worse = self.is_worse_than_before(&member);
-            let Some(at) = self.insert_member(member) else {
+            let is_demoted = self.may_rank_lower(&member);
+            let Some(member_index) = self.insert_member(member) else {
                 self.refused += 1;
                 continue;
             };
-            self.pass.add(at, is_worse);
+            self.pass.add(member_index, is_demoted);
             has_changed = true;
         }
 
@@ -34,8 +34,8 @@ impl Ownership {
     }
 
     /// Whether an update may lower an existing member's rank. Always false for a new member.
-    fn is_worse_than_before(&self, member: &Member) -> bool {
-        let Some(entry) = self.entry_named(&member.name) else {
+    fn may_rank_lower(&self, member: &Member) -> bool {
+        let Some(entry) = self.member_named(&member.name) else {
             return false;
         };
         let before = &entry.member;
@@ -44,7 +44,7 @@ impl Ownership {
     }
 
     fn is_unchanged(&self, member: &Member) -> bool {
-        self.entry_named(&member.name)
+        self.member_named(&member.name)
             .is_some_and(|entry| entry.member == *member)
     }
 
@@ -55,17 +55,17 @@ impl Ownership {
             scorer: Scorer::new(&member.name, member.weight),
         };
 
-        if let Some(&at) = self.by_name.get(&member.name) {
-            self.replace_member(at, member, contender);
-            Some(at)
+        if let Some(&member_index) = self.by_name.get(&member.name) {
+            self.replace_member(member_index, member, contender);
+            Some(member_index)
         } else {
             self.add_member(member, contender)
         }
     }
 
-    /// Updates the present member with the index `at`. It keeps its targets until they are re-ranked.
-    fn replace_member(&mut self, at: u16, member: Member, contender: Contender) {
-        let index = usize::from(at);
+    /// Updates the present member with the index `member_index`. It keeps its targets until they are re-ranked.
+    fn replace_member(&mut self, member_index: u16, member: Member, contender: Contender) {
+        let index = usize::from(member_index);
         self.enter_zone(&member.zone);
         let old = std::mem::replace(&mut self.members[index].member, member);
         self.leave_zone(&old.zone);
@@ -74,16 +74,16 @@ impl Ownership {
 
     /// Stores a new member at a free index, if there is one.
     fn add_member(&mut self, member: Member, contender: Contender) -> Option<u16> {
-        let at = self.take_free_index()?;
-        self.by_name.insert(Arc::clone(&member.name), at);
+        let member_index = self.take_free_index()?;
+        self.by_name.insert(Arc::clone(&member.name), member_index);
         self.enter_zone(&member.zone);
 
-        let entry = Entry {
+        let entry = MemberState {
             member,
             owned: 0,
             is_present: true,
         };
-        let index = usize::from(at);
+        let index = usize::from(member_index);
         if index < self.members.len() {
             self.members[index] = entry;
             self.contenders[index] = contender;
@@ -91,15 +91,15 @@ impl Ownership {
             self.members.push(entry);
             self.contenders.push(contender);
         }
-        Some(at)
+        Some(member_index)
     }
 
     /// Returns the index of a departed member, or else the next unused one.
     fn take_free_index(&mut self) -> Option<u16> {
         // Reuse a departed member's index only after all changes are polled, because they may refer to it.
-        let is_drained = self.changed.is_empty() && !self.has_moves();
-        if is_drained && let Some(at) = self.departed.pop() {
-            return Some(at);
+        let is_drained = self.unpolled_changes.is_empty() && !self.has_moves();
+        if is_drained && let Some(member_index) = self.departed.pop() {
+            return Some(member_index);
         }
 
         if self.members.len() == MEMBERS_MAX {
@@ -110,32 +110,32 @@ impl Ownership {
 
     /// Removes a member, and starts to re-rank the targets.
     pub(super) fn leave(&mut self, name: &str) {
-        let Some(at) = self.by_name.remove(name) else {
+        let Some(member_index) = self.by_name.remove(name) else {
             return;
         };
 
-        let index = usize::from(at);
+        let index = usize::from(member_index);
         self.members[index].is_present = false;
         self.contenders[index].standing = None;
         let zone = Arc::clone(&self.members[index].member.zone);
         self.leave_zone(&zone);
-        self.departed.push(at);
-        self.unable.retain(|&(_, member)| member != at);
+        self.departed.push(member_index);
+        self.unable.retain(|&(_, member)| member != member_index);
 
-        self.pass.remove(at);
+        self.pass.remove(member_index);
         self.pass.restart(self.targets.len());
         self.rank_slice();
     }
 
     fn enter_zone(&mut self, zone: &Arc<str>) {
-        *self.zones.entry(Arc::clone(zone)).or_default() += 1;
+        *self.zone_sizes.entry(Arc::clone(zone)).or_default() += 1;
     }
 
     fn leave_zone(&mut self, zone: &Arc<str>) {
-        let count = self.zones.get_mut(zone).expect("it was counted");
+        let count = self.zone_sizes.get_mut(zone).expect("it was counted");
         *count -= 1;
         if *count == 0 {
-            self.zones.remove(zone);
+            self.zone_sizes.remove(zone);
         }
     }
 }

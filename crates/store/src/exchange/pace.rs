@@ -48,7 +48,7 @@ impl Pace {
     }
 
     /// Records that part `number` was filled with `bytes` bytes, so that `budget` can deduct any excess.
-    pub(super) const fn filled(&mut self, number: u32, bytes: usize) {
+    pub(super) const fn on_part_filled(&mut self, number: u32, bytes: usize) {
         let ends_group = (number + 1).is_multiple_of(CONFIRM_EVERY);
         self.excess = if ends_group {
             0
@@ -58,7 +58,7 @@ impl Pace {
     }
 
     /// Adjusts the part size after a part was confirmed in `latency`. `size` is the limit that this part had.
-    pub(super) fn confirmed(&mut self, size: usize, latency: Duration) {
+    pub(super) fn on_confirmed(&mut self, size: usize, latency: Duration) {
         self.fastest = self.fastest.min(latency);
         if latency > CONGESTED {
             self.size = self.size.min(size / 2).max(MIN);

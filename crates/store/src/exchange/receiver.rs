@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use base::{Duration, NodeId, Time, Way};
 
-use super::{CONFIRM_EVERY, EXPIRY, Entries, PROBE, UNKNOWN};
+use super::{ABORT, CONFIRM_EVERY, EXPIRY, Entries, FIRST_PROBE};
 use crate::message::{Live, Marker, Message};
 use crate::{FlushId, Output, Store};
 
@@ -16,7 +16,7 @@ use crate::{FlushId, Output, Store};
 const TIMEOUT_MIN: Duration = Duration::from_millis(20);
 const TIMEOUT_MAX: Duration = Duration::from_secs(10);
 /// The number of requests that are remembered for each peer.
-const REQUESTS: usize = 8;
+const REQUESTS_MAX: usize = 8;
 /// After this long without a new part, the receiver tells the sender again which parts it has.
 const STALL: Duration = Duration::from_secs(1);
 /// After this long without progress, the receiver may request a new exchange.
@@ -64,7 +64,7 @@ pub(super) struct Requests {
     running: Option<Running>,
     /// The disk transaction that stores the last entries of the latest large sync. No new sync is requested
     /// until this transaction is on disk.
-    completed_in: Option<FlushId>,
+    large_sync_flush: Option<FlushId>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -78,7 +78,7 @@ struct Request {
 #[derive(Clone, Debug)]
 struct Running {
     exchange: u32,
-    next: u32,
+    next_part: u32,
     advanced_at: Time,
     /// Whether no part has arrived for [`STALL`], and the sender has been notified of the stall.
     is_stalled: bool,
@@ -93,7 +93,7 @@ impl Running {
     fn new(now: Time, exchange: u32) -> Self {
         Self {
             exchange,
-            next: 0,
+            next_part: 0,
             advanced_at: now,
             is_stalled: false,
             buffered: Entries::new(),
@@ -139,14 +139,14 @@ impl Requests {
 
     /// Whether the last entries of a large sync are in transaction `flush` or a later one.
     fn has_completed_since(&self, flush: FlushId) -> bool {
-        self.completed_in
-            .is_some_and(|completed_in| completed_in >= flush)
+        self.large_sync_flush
+            .is_some_and(|large_sync_flush| large_sync_flush >= flush)
     }
 
     /// Whether a new exchange may be requested, because no earlier exchange is advancing or awaits a
     /// response. If the new request also asks for the peer's version vector, at least `TIMEOUT_MIN`
     /// must have passed since the last request.
-    fn is_idle(&self, now: Time, direction: Direction) -> bool {
+    fn may_request(&self, now: Time, direction: Direction) -> bool {
         if self.is_advancing(now) {
             return false;
         }
@@ -179,7 +179,7 @@ impl Requests {
     }
 
     fn add(&mut self, now: Time, exchange: u32) {
-        if self.recent.len() == REQUESTS {
+        if self.recent.len() == REQUESTS_MAX {
             self.recent.pop_front();
         }
         self.recent.push_back(Request {
@@ -199,10 +199,10 @@ impl Requests {
             is_expected.then(|| Running::new(now, exchange))?
         } else {
             self.running
-                .take_if(|running| running.exchange == exchange && running.next == number)?
+                .take_if(|running| running.exchange == exchange && running.next_part == number)?
         };
 
-        running.next = number + 1;
+        running.next_part = number + 1;
         running.advanced_at = now;
         running.is_stalled = false;
         Some(running)
@@ -216,7 +216,7 @@ impl Requests {
         }
 
         let Some(index) = self.position(exchange) else {
-            if self.recent.len() == REQUESTS {
+            if self.recent.len() == REQUESTS_MAX {
                 // The request is no longer in `recent`, so this response is very late. Double the timeout.
                 self.timeout = timeout * 2;
             }
@@ -248,7 +248,7 @@ impl Requests {
 
     /// Drops expired state. If an exchange has stalled, returns a message that tells the sender how many
     /// parts have arrived.
-    pub(super) fn check(&mut self, now: Time) -> Option<Message> {
+    pub(super) fn check_progress(&mut self, now: Time) -> Option<Message> {
         let is_expired = |since| now.since(since) >= EXPIRY;
         self.running
             .take_if(|running| is_expired(running.advanced_at));
@@ -258,7 +258,7 @@ impl Requests {
         };
 
         running.is_stalled = now.since(running.advanced_at) >= STALL;
-        let more = Message::More(running.exchange, running.next);
+        let more = Message::More(running.exchange, running.next_part);
         running.is_stalled.then_some(more)
     }
 }
@@ -269,14 +269,14 @@ impl Store {
     pub(crate) fn request_exchange(&mut self, to: NodeId, direction: Direction) {
         // Send no request while the entries of a large sync are waiting for the disk. A request lists
         // only the dots on disk, so the peer would send those entries again.
-        if self.has_reset_beyond(to, 0) || self.is_writing_large_sync() {
+        if self.has_other_reset_past(to, 0) || self.is_writing_large_sync() {
             return;
         }
 
         // Give each exchange a random id, so that parts of two exchanges cannot be mistaken for one exchange.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
-        if !requests.is_idle(self.now, direction) {
+        if !requests.may_request(self.now, direction) {
             return;
         }
         requests.add(self.now, exchange);
@@ -287,7 +287,7 @@ impl Store {
             vector: self.claimed(),
         };
         let bytes = message.encode();
-        let way = self.way(bytes.len());
+        let way = self.way_for_size(bytes.len());
         self.outputs.push_back(Output::Send(to, way, bytes));
     }
 
@@ -303,13 +303,13 @@ impl Store {
 
     /// Whether a node other than `peer` is sending a large full resync that is advancing and is past part
     /// `number`. Callers use this to avoid two full resyncs at once, because each buffers the whole store.
-    fn has_reset_beyond(&self, peer: NodeId, number: u32) -> bool {
+    fn has_other_reset_past(&self, peer: NodeId, number: u32) -> bool {
         self.peers
             .iter()
             .filter(|(id, _)| **id != peer)
             .filter_map(|(_, other)| other.requests.running.as_ref())
             .any(|running| {
-                let is_further = running.next > number.max(LARGE_RESET);
+                let is_further = running.next_part > number.max(LARGE_RESET);
                 let is_reset = !running.buffered.is_empty();
                 is_further && is_reset && self.now.since(running.advanced_at) < GIVE_UP
             })
@@ -324,13 +324,13 @@ impl Store {
             mut entries,
             mut marker,
         } = part;
-        if number >= PROBE {
-            self.receive_signal(from, exchange, number);
+        if number >= FIRST_PROBE {
+            self.receive_control(from, exchange, number);
             return;
         }
 
         // Abandon an unfinished full resync if one from another peer is further along.
-        let is_redundant = is_reset && marker.is_none() && self.has_reset_beyond(from, number);
+        let is_redundant = is_reset && marker.is_none() && self.has_other_reset_past(from, number);
         let requests = &mut self.peers.entry(from).or_default().requests;
         if is_redundant {
             requests.running = None;
@@ -360,7 +360,7 @@ impl Store {
             return;
         }
 
-        let next = running.next;
+        let next = running.next_part;
         requests.running = Some(running);
         self.merge_part(from, &entries, Parts::Several);
         if next.is_multiple_of(CONFIRM_EVERY) {
@@ -376,7 +376,7 @@ impl Store {
         mut entries: Entries,
         mut marker: Marker,
     ) {
-        let part_count = running.next;
+        let part_count = running.next_part;
         let parts = if part_count > 1 {
             Parts::Several
         } else {
@@ -387,7 +387,7 @@ impl Store {
         requests.finish(running.exchange);
         let is_large = part_count > CONFIRM_EVERY;
         if is_large {
-            requests.completed_in = Some(FlushId(self.flush + 1));
+            requests.large_sync_flush = Some(FlushId(self.last_flush + 1));
         }
 
         // Only the marker of a full resync lists the sender's entries.
@@ -397,7 +397,7 @@ impl Store {
             self.start_reset(from, entries, marker, running.live, parts);
         } else {
             self.merge_part(from, &entries, parts);
-            self.complete(from, marker);
+            self.complete_exchange(from, marker);
         }
 
         if parts == Parts::Several {
@@ -410,8 +410,8 @@ impl Store {
         }
     }
 
-    /// Handles a control message (an empty part): echoes a [`PROBE`], or ends the exchange on [`UNKNOWN`].
-    fn receive_signal(&mut self, from: NodeId, exchange: u32, number: u32) {
+    /// Handles a control message (an empty part): echoes a [`FIRST_PROBE`], or ends the exchange on [`ABORT`].
+    fn receive_control(&mut self, from: NodeId, exchange: u32, number: u32) {
         let requests = &mut self.peers.entry(from).or_default().requests;
         let Some(running) = &requests.running else {
             return;
@@ -420,7 +420,7 @@ impl Store {
             return;
         }
 
-        if number == UNKNOWN {
+        if number == ABORT {
             requests.running = None;
         } else if running.is_stalled {
             self.send(from, Way::Stream, &Message::More(exchange, number));
@@ -439,6 +439,6 @@ impl Store {
             Parts::One => PUSHED_MAX,
             Parts::Several => 0,
         };
-        self.batch.is_bulk = self.batch.fresh.len() > pushed_max;
+        self.batch.is_bulk = self.batch.new_entries.len() > pushed_max;
     }
 }

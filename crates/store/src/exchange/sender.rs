@@ -10,7 +10,9 @@ use std::collections::VecDeque;
 use base::{NodeId, Origin, Time, Way};
 
 use super::pace::Pace;
-use super::{CONFIRM_EVERY, DeferredMarker, EXPIRY, Entries, PART_MAX, PROBE, PeerVector, UNKNOWN};
+use super::{
+    ABORT, CONFIRM_EVERY, DeferredMarker, EXPIRY, Entries, FIRST_PROBE, PART_MAX, PeerVector,
+};
 use crate::message::{Live, Marker, Message, Sent, Vector};
 use crate::table::{EntryId, EntryRef};
 use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
@@ -24,7 +26,7 @@ const LIVE_DOTS_MAX: usize = 16 << 10;
 /// once would stall the caller.
 const SCAN_MAX: usize = 1 << 15;
 /// The number of entries of one origin that are sent before the next origin's entries.
-const RUN: usize = 64;
+const RUN_LENGTH: usize = 64;
 /// The bytes that are allowed for the header of a part.
 const PART_HEAD_BYTES: usize = 32;
 /// The bytes that are allowed for the header of one origin's group of entries.
@@ -35,23 +37,23 @@ const GROUP_HEAD_BYTES: usize = 12;
 pub(super) struct Transfer {
     exchange: u32,
     /// The version vector from the receiver's request.
-    has: PeerVector,
+    peer_vector: PeerVector,
     /// Whether this is a full resync.
-    resets: bool,
+    is_reset: bool,
     /// The entries that have not been sent yet.
     queue: VecDeque<EntryRef>,
     /// The progress of `queue_missing` for each origin. That function runs again before the last
     /// part, to pick up new entries.
-    scanned: Vec<Scan>,
+    scans: Vec<Scan>,
     /// The encoded parts that remain to be sent, in order, if the final [`Marker`] had to be split.
     tail: VecDeque<Vec<u8>>,
     /// The number of parts that the receiver has confirmed.
-    confirmed: u32,
+    confirmed_count: u32,
     /// The parts sent but not yet confirmed.
     unconfirmed: VecDeque<InFlight>,
     /// Whether the final part, which carries the [`Marker`], has been built.
-    has_marker: bool,
-    /// The number of [`PROBE`]s sent to find out whether parts were lost.
+    has_final_part: bool,
+    /// The number of [`FIRST_PROBE`]s sent to find out whether parts were lost.
     probes: u32,
     last_response_at: Time,
     pace: Pace,
@@ -91,18 +93,18 @@ impl Transfer {
     }
 
     /// The number of the next new part.
-    fn next(&self) -> u32 {
-        self.confirmed + u32::try_from(self.unconfirmed.len()).expect("at most a window")
+    fn next_number(&self) -> u32 {
+        self.confirmed_count + u32::try_from(self.unconfirmed.len()).expect("at most a window")
     }
 
     fn is_window_open(&self) -> bool {
         // Send fewer parts until the first confirmation: the link's speed is unknown, and the
         // receiver may still restart the exchange.
-        let window = match self.confirmed {
+        let window = match self.confirmed_count {
             0 => CONFIRM_EVERY,
             _ => WINDOW,
         };
-        !self.has_marker && self.next() < self.confirmed + window
+        !self.has_final_part && self.next_number() < self.confirmed_count + window
     }
 
     /// Encodes a part of this exchange.
@@ -114,7 +116,7 @@ impl Transfer {
         Message::Part {
             exchange: self.exchange,
             number,
-            whole: self.resets,
+            whole: self.is_reset,
             entries,
             marker: marker.map(Box::new),
         }
@@ -167,10 +169,10 @@ impl Transfer {
 
     /// Frees the parts below `next`, and adapts the part size to the latency of the last one.
     fn confirm(&mut self, now: Time, next: u32) {
-        let count = next.min(self.next()) - self.confirmed;
-        self.confirmed += count;
+        let count = next.min(self.next_number()) - self.confirmed_count;
+        self.confirmed_count += count;
         if let Some(last) = self.unconfirmed.drain(..count as usize).next_back() {
-            self.pace.confirmed(last.size, now.since(last.sent_at));
+            self.pace.on_confirmed(last.size, now.since(last.sent_at));
         }
     }
 }
@@ -186,7 +188,7 @@ impl Store {
     }
 
     /// Starts to send everything that a peer lacks, in place of any earlier transfer.
-    pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, has: PeerVector) {
+    pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, peer_vector: PeerVector) {
         let running = &mut self.peers.entry(to).or_default().transfer;
         if running
             .as_ref()
@@ -199,14 +201,14 @@ impl Store {
 
         let mut transfer = Box::new(Transfer {
             exchange,
-            resets: self.has_missed(&has),
-            has,
+            is_reset: self.needs_reset(&peer_vector),
+            peer_vector,
             queue: VecDeque::new(),
-            scanned: Vec::new(),
+            scans: Vec::new(),
             tail: VecDeque::new(),
-            confirmed: 0,
+            confirmed_count: 0,
             unconfirmed: VecDeque::new(),
-            has_marker: false,
+            has_final_part: false,
             probes: 0,
             last_response_at: self.now,
             pace: Pace::new(),
@@ -216,39 +218,39 @@ impl Store {
 
         // Keep the transfer's state for resends only if the transfer has several parts. A receiver asks for a
         // resend only after one part has arrived, and by then a one-part transfer is complete.
-        if transfer.next() > 1 {
+        if transfer.next_number() > 1 {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Handles the receiver's confirmation of all parts below `next`. If `next` is at least [`PROBE`], the
+    /// Handles the receiver's confirmation of all parts below `next`. If `next` is at least [`FIRST_PROBE`], the
     /// message is instead the echo of a probe, an empty part that tests whether earlier parts were lost.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
         let running = &mut self.peers.entry(from).or_default().transfer;
         let Some(mut transfer) = running.take_if(|transfer| transfer.exchange == exchange) else {
-            self.signal(from, exchange, UNKNOWN);
+            self.send_control(from, exchange, ABORT);
             return;
         };
 
-        let is_unfinished_ordinary_sync = !transfer.has_marker && !transfer.resets;
-        if is_unfinished_ordinary_sync && self.has_missed(&transfer.has) {
+        let is_unfinished_ordinary_sync = !transfer.has_final_part && !transfer.is_reset;
+        if is_unfinished_ordinary_sync && self.needs_reset(&transfer.peer_vector) {
             // Since the transfer began, this node has garbage-collected writes that the receiver lacks. Abort
             // the transfer, so that the receiver's next request gets a full resync.
-            self.signal(from, exchange, UNKNOWN);
+            self.send_control(from, exchange, ABORT);
             return;
         }
 
         transfer.last_response_at = self.now;
-        if next >= PROBE {
-            self.resend_lost(from, &mut transfer, next - PROBE);
-        } else if next > transfer.confirmed {
+        if next >= FIRST_PROBE {
+            self.resend_lost(from, &mut transfer, next - FIRST_PROBE);
+        } else if next > transfer.confirmed_count {
             transfer.confirm(self.now, next);
             self.fill_window(from, &mut transfer);
         } else {
             // The confirmation is a repeat, so the receiver has stalled. Send a probe to find out
-            // whether parts were lost. The counter wraps so that no probe is numbered `UNKNOWN`.
-            transfer.probes = (transfer.probes + 1) % (UNKNOWN - PROBE);
-            self.signal(from, exchange, PROBE + transfer.probes);
+            // whether parts were lost. The counter wraps so that no probe is numbered `ABORT`.
+            transfer.probes = (transfer.probes + 1) % (ABORT - FIRST_PROBE);
+            self.send_control(from, exchange, FIRST_PROBE + transfer.probes);
         }
 
         // The transfer is over once all its parts are confirmed.
@@ -257,8 +259,8 @@ impl Store {
         }
     }
 
-    /// Sends a control message in the form of an empty part, whose `number` is a [`PROBE`] or [`UNKNOWN`].
-    fn signal(&mut self, to: NodeId, exchange: u32, number: u32) {
+    /// Sends a control message in the form of an empty part, whose `number` is a [`FIRST_PROBE`] or [`ABORT`].
+    fn send_control(&mut self, to: NodeId, exchange: u32, number: u32) {
         let part = Message::Part {
             exchange,
             number,
@@ -269,7 +271,7 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Handles the receiver's echo of a [`PROBE`]. Streams keep their order, so a part that was sent before
+    /// Handles the receiver's echo of a [`FIRST_PROBE`]. Streams keep their order, so a part that was sent before
     /// the probe and is unconfirmed has been lost. In that case, resends the unconfirmed parts.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
         let first = transfer.unconfirmed.front();
@@ -279,7 +281,7 @@ impl Store {
 
         // The final part may not have been sent yet, because it waits for the disk. If so, do not resend it.
         let is_held =
-            transfer.has_marker && self.deferred_markers.iter().any(|marker| marker.to == to);
+            transfer.has_final_part && self.deferred_markers.iter().any(|marker| marker.to == to);
         let count = transfer.unconfirmed.len() - usize::from(is_held);
         for part in transfer.unconfirmed.iter_mut().take(count) {
             part.sent_at = self.now;
@@ -290,29 +292,30 @@ impl Store {
     }
 
     /// Whether the peer lacks writes that were garbage-collected here, and so needs a reset (full resync).
-    fn has_missed(&self, has: &PeerVector) -> bool {
+    fn needs_reset(&self, peer_vector: &PeerVector) -> bool {
         if Defect::FloorIgnored.is_in(self.config.defect) {
             return false;
         }
-        let is_below_floor =
-            |slot: Slot, known: &OriginState| known.floor > 0 && has.reach(slot) < known.floor;
+        let is_below_floor = |slot: Slot, state: &OriginState| {
+            state.gc_floor > 0 && peer_vector.complete_up_to(slot) < state.gc_floor
+        };
         (0..)
-            .zip(&self.known)
-            .any(|(slot, known)| is_below_floor(slot, known))
+            .zip(&self.origins)
+            .any(|(slot, state)| is_below_floor(slot, state))
     }
 
     /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If a call queues
     /// nothing, all missing entries have been queued.
     fn queue_missing(&self, transfer: &mut Transfer) {
         let unfinished = self.unfinished_origins(transfer);
-        let limit_per_origin = (SCAN_MAX / unfinished.len().max(1)).max(RUN);
+        let limit_per_origin = (SCAN_MAX / unfinished.len().max(1)).max(RUN_LENGTH);
 
         // This node's own writes go first.
         let mut lists: VecDeque<Vec<EntryRef>> = VecDeque::new();
         for (slot, first) in unfinished {
-            let scan = &mut transfer.scanned[usize::from(slot)];
+            let scan = &mut transfer.scans[usize::from(slot)];
             let found = self.scan_origin(slot, first, limit_per_origin, scan);
-            if Some(slot) == self.mine {
+            if Some(slot) == self.own_slot {
                 lists.push_front(found);
             } else {
                 lists.push_back(found);
@@ -320,7 +323,7 @@ impl Store {
         }
 
         // Interleave the origins, so that none waits behind an origin with many entries.
-        let mut turns: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN)).collect();
+        let mut turns: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN_LENGTH)).collect();
         while let Some(mut runs) = turns.pop_front() {
             if let Some(run) = runs.next() {
                 transfer.queue.extend(run);
@@ -332,18 +335,18 @@ impl Store {
     /// Returns each origin with dots that the peer lacks and that have not been scanned, together
     /// with the lowest sequence number among those dots.
     fn unfinished_origins(&self, transfer: &mut Transfer) -> Vec<(Slot, u64)> {
-        transfer.scanned.resize(self.known.len(), Scan::default());
+        transfer.scans.resize(self.origins.len(), Scan::default());
 
         // Both lists are sorted by slot, so one pass pairs them up.
-        let mut peer_origins = transfer.has.seen.iter().peekable();
+        let mut peer_origins = transfer.peer_vector.seen.iter().peekable();
         let mut unfinished = Vec::new();
-        for (slot, known) in (0..).zip(&self.known) {
-            let scan = &mut transfer.scanned[usize::from(slot)];
+        for (slot, state) in (0..).zip(&self.origins) {
+            let scan = &mut transfer.scans[usize::from(slot)];
             if let Some((_, peer_seen)) = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot)
             {
                 scan.done.join(peer_seen);
             }
-            if let Some(first) = known.seen.first_not_in(&scan.done) {
+            if let Some(first) = state.seen.first_not_in(&scan.done) {
                 unfinished.push((slot, first));
             }
         }
@@ -356,10 +359,10 @@ impl Store {
         let mut missing = self
             .table
             .since(slot, first, scan.resume_at)
-            .map(|at| EntryRef {
-                at,
+            .map(|entry_id| EntryRef {
+                entry_id,
                 slot,
-                seq: self.table.seq(at),
+                seq: self.table.seq(entry_id),
             })
             .filter(|entry| !scan.done.has(entry.seq));
         let found = missing.by_ref().take(limit).collect();
@@ -367,9 +370,9 @@ impl Store {
         drop(missing);
 
         // Every seen dot before the next missing entry is done, including dots without an entry.
-        scan.resume_at = next.map(|entry| entry.at);
+        scan.resume_at = next.map(|entry| entry.entry_id);
         let done_up_to = next.map_or(u64::MAX, |entry| entry.seq - 1);
-        for (start, end) in self.known[usize::from(slot)].seen.ranges() {
+        for (start, end) in self.origins[usize::from(slot)].seen.ranges() {
             scan.done.add(start, end.min(done_up_to));
         }
         found
@@ -378,7 +381,7 @@ impl Store {
     /// Sends new parts until too many are unconfirmed or the final part has been built.
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
         while transfer.is_window_open() {
-            let number = transfer.next();
+            let number = transfer.next_number();
             let BuiltPart { bytes, is_last } = match transfer.tail.pop_front() {
                 Some(bytes) => BuiltPart {
                     bytes,
@@ -396,14 +399,14 @@ impl Store {
             // Parts must arrive in order, so only a one-part exchange may use a datagram.
             let is_only_part = number == 0 && is_last;
             let way = if is_only_part {
-                self.way(bytes.len())
+                self.way_for_size(bytes.len())
             } else {
                 Way::Stream
             };
             if is_last {
-                transfer.has_marker = true;
+                transfer.has_final_part = true;
                 transfer.queue.shrink_to_fit();
-                self.send_from_disk(to, way, bytes);
+                self.send_once_durable(to, way, bytes);
             } else {
                 self.outputs.push_back(Output::Send(to, way, bytes));
             }
@@ -412,9 +415,9 @@ impl Store {
 
     /// Builds the next part from the queued entries.
     fn next_part(&self, transfer: &mut Transfer) -> BuiltPart {
-        let number = transfer.next();
+        let number = transfer.next_number();
         let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
-        transfer.pace.filled(number, size);
+        transfer.pace.on_part_filled(number, size);
 
         if transfer.queue.is_empty() {
             // The final part will carry the current version vector, which covers entries that arrived
@@ -435,9 +438,9 @@ impl Store {
     }
 
     /// Sends the final part of an exchange. Holds it back until all writes in its version vector are on disk.
-    fn send_from_disk(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
+    fn send_once_durable(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
         let awaited_flush = if self.batch.has_changes() {
-            Some(FlushId(self.flush + 1))
+            Some(FlushId(self.last_flush + 1))
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
@@ -470,20 +473,27 @@ impl Store {
         let mut groups = Entries::new();
         let mut bytes = PART_HEAD_BYTES;
         while bytes < budget && !self.is_cut(bytes) {
-            let Some(EntryRef { at, slot, seq }) = transfer.queue.pop_front() else {
+            let Some(EntryRef {
+                entry_id,
+                slot,
+                seq,
+            }) = transfer.queue.pop_front()
+            else {
                 break;
             };
-            if !self.table.is(at, slot, seq) {
+            if !self.table.holds(entry_id, slot, seq) {
                 // The entry was superseded after it was queued.
                 continue;
             }
 
-            bytes += self.encoded_size(at);
-            let origin = self.known[usize::from(slot)].origin;
+            bytes += self.encoded_size(entry_id);
+            let origin = self.origins[usize::from(slot)].origin;
             match groups.last_mut() {
-                Some((last_origin, group)) if *last_origin == origin => group.push(self.entry(at)),
+                Some((last_origin, group)) if *last_origin == origin => {
+                    group.push(self.wire_entry(entry_id))
+                }
                 _ => {
-                    groups.push((origin, vec![self.entry(at)]));
+                    groups.push((origin, vec![self.wire_entry(entry_id)]));
                     bytes += GROUP_HEAD_BYTES;
                 }
             }
@@ -517,7 +527,7 @@ impl Store {
     }
 
     fn marker(&self, transfer: &Transfer, cut: Option<Vector>) -> Marker {
-        let live = transfer.resets.then(|| self.all_live());
+        let live = transfer.is_reset.then(|| self.dots_of_entries());
         Marker {
             vector: cut.unwrap_or_else(|| self.vector()),
             floors: self.floors_of(|_| true),

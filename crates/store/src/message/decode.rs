@@ -59,41 +59,41 @@ impl Message {
             return Err(DecodeError::Checksum);
         }
 
-        Self::content(&mut reader)
+        Self::decode_body(&mut reader)
     }
 
     /// Reads the kind of a message and its fields.
-    fn content(r: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let message = match r.raw(1)?[0] {
-            kind::PULL => Self::Pull(fixed(r)?),
-            kind::SAME => Self::Same(fixed(r)?),
+    fn decode_body(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let message = match reader.raw(1)?[0] {
+            kind::PULL => Self::Pull(get_word(reader)?),
+            kind::SAME => Self::Same(get_word(reader)?),
             kind::VECTOR => Self::Vector {
-                exchange: r.small("exchange")?,
-                answer: r.number()? != 0,
-                vector: get_vector(r)?,
+                exchange: reader.small("exchange")?,
+                answer: reader.number()? != 0,
+                vector: get_vector(reader)?,
             },
             kind::PART | kind::PIECE => Self::Part {
-                exchange: r.small("exchange")?,
-                number: r.small("part")?,
-                whole: r.number()? != 0,
-                entries: get_groups(r)?,
-                marker: match r.number()? {
+                exchange: reader.small("exchange")?,
+                number: reader.small("part")?,
+                whole: reader.number()? != 0,
+                entries: get_groups(reader)?,
+                marker: match reader.number()? {
                     0 => None,
-                    _ => Some(Box::new(get_marker(r)?)),
+                    _ => Some(Box::new(get_marker(reader)?)),
                 },
             },
-            kind::MORE => Self::More(r.small("exchange")?, r.small("part")?),
+            kind::MORE => Self::More(reader.small("exchange")?, reader.small("part")?),
             kind::NEWS => {
-                let flags = r.number()?;
+                let flags = reader.number()?;
                 let has_closings = flags & HAS_CLOSINGS != 0;
                 Self::News {
                     ack: flags & WANTS_ACK != 0,
-                    closings: if has_closings { fixed(r)? } else { 0 },
-                    floors: get_pairs(r, "floors")?,
-                    entries: get_groups(r)?,
+                    closings: if has_closings { get_word(reader)? } else { 0 },
+                    floors: get_dots(reader, "floors")?,
+                    entries: get_groups(reader)?,
                 }
             }
-            kind::ACK => Self::Ack(Origin(fixed(r)?), get_seen(r)?),
+            kind::ACK => Self::Ack(Origin(get_word(reader)?), get_seen(reader)?),
             other => return Err(unknown("message type", other)),
         };
         Ok(message)
@@ -115,15 +115,15 @@ fn bounded(what: &'static str, value: u64, most: usize) -> Result<usize, DecodeE
 }
 
 /// Reads a number that takes exactly eight bytes, such as an origin or a hash.
-fn fixed(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
+fn get_word(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     Ok(u64::from_le_bytes(
-        r.raw(8)?.try_into().expect("eight bytes"),
+        reader.raw(8)?.try_into().expect("eight bytes"),
     ))
 }
 
 /// Reads a sequence number encoded as a delta from `last`.
-fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
-    let value = last.saturating_add(r.number()?);
+fn get_seq_after(reader: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
+    let value = last.saturating_add(reader.number()?);
     if value > SEQ_MAX {
         return Err(DecodeError::TooLong {
             what: "sequence number",
@@ -134,59 +134,69 @@ fn seq(r: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
     Ok(value)
 }
 
-/// Reads the length of a list whose elements take at least `least` bytes each.
-fn count(r: &mut Reader<'_>, what: &'static str, least: usize) -> Result<usize, DecodeError> {
-    let value = r.number()?;
-    bounded(what, value, r.left() / least)
+/// Reads the length of a list whose elements take at least `element_bytes_min` bytes each.
+fn get_count(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+    element_bytes_min: usize,
+) -> Result<usize, DecodeError> {
+    let value = reader.number()?;
+    bounded(what, value, reader.left() / element_bytes_min)
 }
 
-pub(crate) fn get_seen(r: &mut Reader<'_>) -> Result<Seen, DecodeError> {
-    let mut seen = Seen::up_to(seq(r, 0)?);
-    let ranges = count(r, "ranges", 2)?;
+pub(crate) fn get_seen(reader: &mut Reader<'_>) -> Result<Seen, DecodeError> {
+    let mut seen = Seen::up_to(get_seq_after(reader, 0)?);
+    let ranges = get_count(reader, "ranges", 2)?;
     bounded("ranges", ranges as u64, RANGES_MAX)?;
 
     let mut last = seen.prefix();
     for _ in 0..ranges {
-        let first = seq(r, last)?;
-        let until = seq(r, first)?;
+        let first = get_seq_after(reader, last)?;
+        let until = get_seq_after(reader, first)?;
         seen.add(first.max(1), until);
         last = until;
     }
     Ok(seen)
 }
 
-fn get_pairs(r: &mut Reader<'_>, what: &'static str) -> Result<Vec<(Origin, u64)>, DecodeError> {
-    let count = count(r, what, 9)?;
+fn get_dots(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+) -> Result<Vec<(Origin, u64)>, DecodeError> {
+    let count = get_count(reader, what, 9)?;
     let mut pairs = Vec::with_capacity(count);
     for _ in 0..count {
-        pairs.push((Origin(fixed(r)?), seq(r, 0)?));
+        pairs.push((Origin(get_word(reader)?), get_seq_after(reader, 0)?));
     }
     Ok(pairs)
 }
 
-fn get_vector(r: &mut Reader<'_>) -> Result<Vector, DecodeError> {
-    let seen = get_origins(r, "origins")?;
-    let retired = get_origins(r, "retired origin count")?;
+fn get_vector(reader: &mut Reader<'_>) -> Result<Vector, DecodeError> {
+    let seen = get_origins(reader, "origins")?;
+    let retired = get_origins(reader, "retired origin count")?;
     Ok(Vector { seen, retired })
 }
 
-fn get_origins(r: &mut Reader<'_>, what: &'static str) -> Result<Vec<(Origin, Seen)>, DecodeError> {
-    let count = count(r, what, 10)?;
+fn get_origins(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+) -> Result<Vec<(Origin, Seen)>, DecodeError> {
+    let count = get_count(reader, what, 10)?;
     let mut origins = Vec::with_capacity(count);
     for _ in 0..count {
-        origins.push((Origin(fixed(r)?), get_seen(r)?));
+        origins.push((Origin(get_word(reader)?), get_seen(reader)?));
     }
     Ok(origins)
 }
 
-fn get_marker(r: &mut Reader<'_>) -> Result<Marker, DecodeError> {
-    let vector = get_vector(r)?;
-    let floors = get_pairs(r, "floors")?;
-    let live = match r.number()? {
+fn get_marker(reader: &mut Reader<'_>) -> Result<Marker, DecodeError> {
+    let vector = get_vector(reader)?;
+    let floors = get_dots(reader, "floors")?;
+    let live = match reader.number()? {
         0 => None,
         _ => Some(Live {
-            entries: get_lists(r)?,
-            originals: get_lists(r)?,
+            entries: get_seq_lists(reader)?,
+            originals: get_seq_lists(reader)?,
         }),
     };
     Ok(Marker {
@@ -196,17 +206,17 @@ fn get_marker(r: &mut Reader<'_>) -> Result<Marker, DecodeError> {
     })
 }
 
-fn get_lists(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError> {
-    let origins = count(r, "origins", 9)?;
+fn get_seq_lists(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError> {
+    let origins = get_count(reader, "origins", 9)?;
     let mut lists = Vec::with_capacity(origins);
     for _ in 0..origins {
-        let origin = Origin(fixed(r)?);
-        let count = count(r, "live entry count", 1)?;
+        let origin = Origin(get_word(reader)?);
+        let count = get_count(reader, "live entry count", 1)?;
 
         let mut seqs = Vec::with_capacity(count);
         let mut last = 0_u64;
         for _ in 0..count {
-            last = seq(r, last)?;
+            last = get_seq_after(reader, last)?;
             seqs.push(last);
         }
         lists.push((origin, seqs));
@@ -214,18 +224,18 @@ fn get_lists(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError>
     Ok(lists)
 }
 
-fn get_groups(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeError> {
-    let groups = count(r, "groups", 9)?;
+fn get_groups(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeError> {
+    let groups = get_count(reader, "groups", 9)?;
     let mut all = Vec::with_capacity(groups);
     for _ in 0..groups {
-        let origin = Origin(fixed(r)?);
-        let count = count(r, "entries", 3)?;
+        let origin = Origin(get_word(reader)?);
+        let count = get_count(reader, "entries", 3)?;
 
         let mut entries = Vec::with_capacity(count.min(1 << 16));
         let mut last = 0_u64;
         for _ in 0..count {
-            last = seq(r, last)?;
-            entries.push(get_entry(r, last)?);
+            last = get_seq_after(reader, last)?;
+            entries.push(get_entry(reader, last)?);
         }
         all.push((origin, entries));
     }
@@ -233,8 +243,8 @@ fn get_groups(r: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeErro
 }
 
 /// Reads an entry, whose sequence number `seq` is stored elsewhere.
-pub(crate) fn get_entry(r: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeError> {
-    let head = r.number()?;
+pub(crate) fn get_entry(reader: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeError> {
+    let head = reader.number()?;
     let is_delete = head & IS_DELETE != 0;
     let has_context = head & HAS_CONTEXT != 0;
 
@@ -242,7 +252,7 @@ pub(crate) fn get_entry(r: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeErro
     if key_len == 0 {
         return Err(WireError::Missing("key").into());
     }
-    let key = r.raw(key_len)?.to_vec();
+    let key = reader.raw(key_len)?.to_vec();
 
     let mut entry = Sent {
         seq,
@@ -252,21 +262,21 @@ pub(crate) fn get_entry(r: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeErro
         copy_of: None,
     };
     if !is_delete {
-        let len = bounded("value", r.number()?, VALUE_MAX)?;
-        entry.value = Some(r.raw(len)?.to_vec());
+        let len = bounded("value", reader.number()?, VALUE_MAX)?;
+        entry.value = Some(reader.raw(len)?.to_vec());
     }
     if has_context {
-        entry.over = get_pairs(r, "context")?;
-        entry.copy_of = get_copy_of(r)?;
+        entry.over = get_dots(reader, "context")?;
+        entry.copy_of = get_copy_of(reader)?;
     }
     Ok(entry)
 }
 
-fn get_copy_of(r: &mut Reader<'_>) -> Result<Option<CopyOf>, DecodeError> {
-    let times = r.number()?;
+fn get_copy_of(reader: &mut Reader<'_>) -> Result<Option<CopyOf>, DecodeError> {
+    let times = reader.number()?;
     if times == 0 {
         return Ok(None);
     }
-    let original = (Origin(fixed(r)?), r.number()?);
+    let original = (Origin(get_word(reader)?), reader.number()?);
     Ok(Some(CopyOf { original, times }))
 }

@@ -44,17 +44,17 @@ impl Message {
         }
     }
 
-    fn put_fields(&self, w: &mut Writer) {
+    fn put_fields(&self, writer: &mut Writer) {
         match self {
-            Self::Pull(hash) | Self::Same(hash) => w.raw(&hash.to_le_bytes()),
+            Self::Pull(hash) | Self::Same(hash) => writer.raw(&hash.to_le_bytes()),
             Self::Vector {
                 exchange,
                 answer,
                 vector,
             } => {
-                w.number(u64::from(*exchange));
-                w.number(u64::from(*answer));
-                put_vector(w, vector);
+                writer.number(u64::from(*exchange));
+                writer.number(u64::from(*answer));
+                put_vector(writer, vector);
             }
             Self::Part {
                 exchange,
@@ -63,18 +63,18 @@ impl Message {
                 entries,
                 marker,
             } => {
-                w.number(u64::from(*exchange));
-                w.number(u64::from(*number));
-                w.number(u64::from(*whole));
-                put_groups(w, entries);
-                w.number(u64::from(marker.is_some()));
+                writer.number(u64::from(*exchange));
+                writer.number(u64::from(*number));
+                writer.number(u64::from(*whole));
+                put_groups(writer, entries);
+                writer.number(u64::from(marker.is_some()));
                 if let Some(marker) = marker {
-                    put_marker(w, marker);
+                    put_marker(writer, marker);
                 }
             }
             Self::More(exchange, next) => {
-                w.number(u64::from(*exchange));
-                w.number(u64::from(*next));
+                writer.number(u64::from(*exchange));
+                writer.number(u64::from(*next));
             }
             Self::News {
                 ack,
@@ -85,16 +85,16 @@ impl Message {
                 let has_closings = *closings != 0;
                 let ack_flag = if *ack { WANTS_ACK } else { 0 };
                 let closings_flag = if has_closings { HAS_CLOSINGS } else { 0 };
-                w.number(ack_flag | closings_flag);
+                writer.number(ack_flag | closings_flag);
                 if has_closings {
-                    w.raw(&closings.to_le_bytes());
+                    writer.raw(&closings.to_le_bytes());
                 }
-                put_pairs(w, floors);
-                put_groups(w, entries);
+                put_dots(writer, floors);
+                put_groups(writer, entries);
             }
             Self::Ack(origin, seen) => {
-                w.raw(&origin.0.to_le_bytes());
-                put_seen(w, seen);
+                writer.raw(&origin.0.to_le_bytes());
+                put_seen(writer, seen);
             }
         }
     }
@@ -124,97 +124,97 @@ const fn number_size(n: u64) -> usize {
 }
 
 /// Encodes a set of dots. Each bound of a range is written as its distance from the previous bound.
-pub(crate) fn put_seen(w: &mut Writer, seen: &Seen) {
-    w.number(seen.prefix());
+pub(crate) fn put_seen(writer: &mut Writer, seen: &Seen) {
+    writer.number(seen.prefix());
     let ranges = &seen.beyond()[..seen.beyond().len().min(RANGES_MAX)];
-    w.number(ranges.len() as u64);
+    writer.number(ranges.len() as u64);
     let mut last = seen.prefix();
     for &(first, until) in ranges {
-        w.number(first - last);
-        w.number(until - first);
+        writer.number(first - last);
+        writer.number(until - first);
         last = until;
     }
 }
 
-fn put_pairs(w: &mut Writer, pairs: &[(Origin, u64)]) {
-    w.number(pairs.len() as u64);
+fn put_dots(writer: &mut Writer, pairs: &[(Origin, u64)]) {
+    writer.number(pairs.len() as u64);
     for (origin, seq) in pairs {
-        w.raw(&origin.0.to_le_bytes());
-        w.number(*seq);
+        writer.raw(&origin.0.to_le_bytes());
+        writer.number(*seq);
     }
 }
 
-fn put_vector(w: &mut Writer, vector: &Vector) {
-    w.number(vector.seen.len() as u64);
+fn put_vector(writer: &mut Writer, vector: &Vector) {
+    writer.number(vector.seen.len() as u64);
     for (origin, seen) in &vector.seen {
-        w.raw(&origin.0.to_le_bytes());
-        put_seen(w, seen);
+        writer.raw(&origin.0.to_le_bytes());
+        put_seen(writer, seen);
     }
-    w.number(vector.retired.len() as u64);
+    writer.number(vector.retired.len() as u64);
     for (origin, seen) in &vector.retired {
-        w.raw(&origin.0.to_le_bytes());
-        put_seen(w, seen);
+        writer.raw(&origin.0.to_le_bytes());
+        put_seen(writer, seen);
     }
 }
 
-fn put_marker(w: &mut Writer, marker: &Marker) {
-    put_vector(w, &marker.vector);
-    put_pairs(w, &marker.floors);
-    w.number(u64::from(marker.live.is_some()));
+fn put_marker(writer: &mut Writer, marker: &Marker) {
+    put_vector(writer, &marker.vector);
+    put_dots(writer, &marker.floors);
+    writer.number(u64::from(marker.live.is_some()));
     if let Some(live) = &marker.live {
-        put_lists(w, &live.entries);
-        put_lists(w, &live.originals);
+        put_seq_lists(writer, &live.entries);
+        put_seq_lists(writer, &live.originals);
     }
 }
 
-fn put_lists(w: &mut Writer, lists: &[(Origin, Vec<u64>)]) {
-    w.number(lists.len() as u64);
+fn put_seq_lists(writer: &mut Writer, lists: &[(Origin, Vec<u64>)]) {
+    writer.number(lists.len() as u64);
     for (origin, seqs) in lists {
-        w.raw(&origin.0.to_le_bytes());
-        w.number(seqs.len() as u64);
+        writer.raw(&origin.0.to_le_bytes());
+        writer.number(seqs.len() as u64);
         let mut last = 0;
         for &seq in seqs {
-            w.number(seq - last);
+            writer.number(seq - last);
             last = seq;
         }
     }
 }
 
-fn put_groups(w: &mut Writer, groups: &[(Origin, Vec<Sent>)]) {
-    w.number(groups.len() as u64);
+fn put_groups(writer: &mut Writer, groups: &[(Origin, Vec<Sent>)]) {
+    writer.number(groups.len() as u64);
     for (origin, entries) in groups {
-        w.raw(&origin.0.to_le_bytes());
-        w.number(entries.len() as u64);
+        writer.raw(&origin.0.to_le_bytes());
+        writer.number(entries.len() as u64);
         let mut last = 0;
         for entry in entries {
-            w.number(entry.seq - last);
+            writer.number(entry.seq - last);
             last = entry.seq;
-            put_entry(w, entry);
+            put_entry(writer, entry);
         }
     }
 }
 
 /// Encodes an entry without its sequence number.
-pub(crate) fn put_entry(w: &mut Writer, entry: &Sent) {
+pub(crate) fn put_entry(writer: &mut Writer, entry: &Sent) {
     let has_context = !entry.over.is_empty() || entry.copy_of.is_some();
     let delete_flag = if entry.value.is_none() { IS_DELETE } else { 0 };
     let context_flag = if has_context { HAS_CONTEXT } else { 0 };
     let key_len = entry.key.len() as u64;
-    w.number((key_len << ENTRY_FLAG_BITS) | delete_flag | context_flag);
+    writer.number((key_len << ENTRY_FLAG_BITS) | delete_flag | context_flag);
 
-    w.raw(&entry.key);
+    writer.raw(&entry.key);
     if let Some(value) = &entry.value {
-        w.bytes(value);
+        writer.bytes(value);
     }
 
     if has_context {
-        put_pairs(w, &entry.over);
+        put_dots(writer, &entry.over);
         // A count of 0 moves means that the entry is not a copy.
-        w.number(entry.copy_of.map_or(0, |copy| copy.times));
+        writer.number(entry.copy_of.map_or(0, |copy| copy.times));
         if let Some(copy) = entry.copy_of {
             let (origin, seq) = copy.original;
-            w.raw(&origin.0.to_le_bytes());
-            w.number(seq);
+            writer.raw(&origin.0.to_le_bytes());
+            writer.number(seq);
         }
     }
 }

@@ -49,8 +49,8 @@ impl Node for Store {
         self.handle(now, input);
         // The cached hash and garbage collection state must equal freshly computed ones. This once
         // caught a hash that was not updated after a local write.
-        let cached = self.hash();
-        let each = self.known.iter().map(|known| self.hash_of(known));
+        let cached = self.hash_of_claims();
+        let each = self.origins.iter().map(|known| self.hash_of_origin(known));
         assert_eq!(cached, each.fold(0, u64::wrapping_add));
         let cached = self.gc_state();
         assert_eq!(cached.closings, self.closings());
@@ -223,7 +223,7 @@ impl TestCluster {
     pub(super) fn join(&mut self, a: u64, b: u64) {
         self.world.intercept();
         let requester = self.world.node_mut(self.host(a)).expect("it runs");
-        let pull = Message::Pull(requester.hash());
+        let pull = Message::Pull(requester.hash_of_claims());
         // A store requests no new sync while an earlier one is pending, so let earlier syncs time out.
         self.world.skip(Duration::from_secs(11));
         self.input(b, datagram(a, &pull));
