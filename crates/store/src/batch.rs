@@ -3,21 +3,24 @@
 //!
 //! A node must not tell a peer that it has a write which a crash could still lose. Acks, pushes and
 //! the reports of changed keys therefore wait in the batch.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A *flush* is a numbered disk transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use base::NodeId;
 
 use crate::reset::{PAUSE, SLICE};
-use crate::{FlushId, Output, Record, Seen, Slot, Store, record};
+use crate::{Dot, FlushId, OriginState, Output, Record, Seen, Slot, Store, record};
 
 /// A disk transaction, and the changes that take effect once it is durable.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Batch {
     /// The records to write, by key. `None` deletes the record.
     pub(crate) records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
-    /// Newly seen ranges of dots, as (origin index, first, last).
-    pub(crate) new_dots: Vec<(Slot, u64, u64)>,
+    /// The dots that this node has newly seen.
+    pub(crate) new_dots: Vec<DotRange>,
     /// The keys to report as [`Output::Changed`].
     pub(crate) changed_keys: BTreeSet<Vec<u8>>,
     /// The origins whose disk records of seen dots must be updated.
@@ -35,10 +38,37 @@ pub(crate) struct Batch {
 /// An entry that is new to this node, and that its peers may therefore lack.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewEntry {
-    pub(crate) slot: Slot,
-    pub(crate) seq: u64,
+    pub(crate) dot: Dot,
     /// The peer that sent the entry, or `None` for a local write.
     pub(crate) from: Option<NodeId>,
+}
+
+/// The dots of one origin from `first` to `last`, inclusive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DotRange {
+    pub(crate) slot: Slot,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+impl DotRange {
+    /// The range that contains only `dot`.
+    pub(crate) const fn of(dot: Dot) -> Self {
+        Self {
+            slot: dot.slot,
+            first: dot.seq,
+            last: dot.seq,
+        }
+    }
+
+    /// A range without dots.
+    pub(crate) const fn empty(slot: Slot) -> Self {
+        Self {
+            slot,
+            first: 1,
+            last: 0,
+        }
+    }
 }
 
 impl Batch {
@@ -47,73 +77,103 @@ impl Batch {
         !self.new_dots.is_empty() || !self.records.is_empty()
     }
 
+    /// Whether something must happen once the batch, and all batches before it, are on disk.
+    fn has_effects(&self) -> bool {
+        !self.new_dots.is_empty() || !self.acks.is_empty() || !self.changed_keys.is_empty()
+    }
+
+    /// Adds a record, in place of any earlier one with its key.
+    pub(crate) fn put(&mut self, record: Record) {
+        self.records.insert(record.key, record.content);
+    }
+
+    /// Deletes the record with this key from the disk.
+    pub(crate) fn delete(&mut self, key: Vec<u8>) {
+        self.records.insert(key, None);
+    }
+
     pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
         let records = std::mem::take(&mut self.records).into_iter();
         records.map(|(key, content)| Record { key, content })
     }
 }
 
+impl OriginState {
+    /// Saves the prefix of the seen dots in `batch`, if it has grown since it was last saved.
+    fn save_prefix(&mut self, batch: &mut Batch) {
+        let prefix = self.seen.prefix();
+        if prefix <= self.saved_prefix {
+            return;
+        }
+        self.saved_prefix = prefix;
+        batch.put(record::prefix(self.origin, prefix));
+
+        // The record of entryless dots lists only those beyond the prefix. Adding the prefix to the
+        // set absorbs the others, so the record must be saved again.
+        if !self.entryless.is_empty() {
+            self.entryless.add(1, prefix);
+            self.is_entryless_saved = false;
+        }
+    }
+
+    /// Saves the entryless dots in `batch`, if they have changed since they were last saved. Deletes
+    /// their record once the prefix covers them all.
+    fn save_entryless_dots(&mut self, batch: &mut Batch) {
+        if self.entryless.is_empty() || self.is_entryless_saved {
+            return;
+        }
+        self.is_entryless_saved = true;
+
+        let has_dots_beyond_prefix = self.entryless.last() > self.seen.prefix();
+        if has_dots_beyond_prefix {
+            batch.put(record::gone(self.origin, &self.entryless));
+        } else {
+            batch.delete(record::gone_key(self.origin));
+            self.entryless = Seen::default();
+        }
+    }
+}
+
 impl Store {
-    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
+    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction. The
+    /// batch then waits in `pending_flushes` until the disk confirms it.
     pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
         self.cancel_outdated_copies();
 
-        let mut origins_to_save = std::mem::take(&mut self.batch.origins_to_save);
-        origins_to_save.extend(self.batch.new_dots.iter().map(|(slot, ..)| *slot));
-        for slot in origins_to_save {
+        let mut changed_origins = std::mem::take(&mut self.batch.origins_to_save);
+        changed_origins.extend(self.batch.new_dots.iter().map(|range| range.slot));
+        for slot in changed_origins {
             self.save_seen_dots(slot);
         }
         records.extend(self.batch.take_records());
 
         // A batch without records is still submitted if it has effects, because those must wait for
         // the earlier transactions.
-        let has_effects = !self.batch.new_dots.is_empty()
-            || !self.batch.acks.is_empty()
-            || !self.batch.changed_keys.is_empty();
-        if records.is_empty() && !has_effects {
+        if records.is_empty() && !self.batch.has_effects() {
             return;
         }
 
-        self.last_flush += 1;
-        let flush = FlushId(self.last_flush);
+        let flush = self.next_flush();
+        self.last_flush = flush.0;
         let batch = std::mem::take(&mut self.batch);
         self.pending_flushes.push_back((flush, batch));
         self.outputs.push_back(Output::Persist(flush, records));
     }
 
-    /// Updates the two records from which a restart learns which dots of an origin were seen, even
-    /// if their entries are gone: the prefix, and the `gone` dots beyond it.
+    /// Saves which writes of an origin have been seen, so that a restarted node does not accept a
+    /// superseded write again.
+    ///
+    /// That takes two records. The *prefix* is the sequence number up to which all writes have been
+    /// seen. The *entryless* dots are those beyond the prefix that no entry on disk accounts for.
     fn save_seen_dots(&mut self, slot: Slot) {
         let state = &mut self.origins[usize::from(slot)];
         if state.is_closed() {
             // The record that closed the origin lists all its dots.
             return;
         }
-        let has_gone_dots = state.entryless.last() > 0;
 
-        if state.seen.prefix() > state.saved_prefix {
-            state.saved_prefix = state.seen.prefix();
-            let (record_key, content) = record::prefix(state.origin, state.saved_prefix);
-            self.batch.records.insert(record_key, Some(content));
-
-            // The prefix has grown. Rewrite the `gone` record, which lists only dots above the prefix.
-            if has_gone_dots {
-                state.entryless.add(1, state.saved_prefix);
-                state.is_entryless_saved = false;
-            }
-        }
-
-        if has_gone_dots && !state.is_entryless_saved {
-            state.is_entryless_saved = true;
-            let (record_key, content) = record::gone(state.origin, &state.entryless);
-            if state.entryless.last() > state.seen.prefix() {
-                self.batch.records.insert(record_key, Some(content));
-            } else {
-                // The prefix now covers all these dots, so delete their record.
-                self.batch.records.insert(record_key, None);
-                state.entryless = Seen::default();
-            }
-        }
+        state.save_prefix(&mut self.batch);
+        state.save_entryless_dots(&mut self.batch);
     }
 
     /// Whether a batch is on disk and has yet to be applied.
@@ -126,15 +186,17 @@ impl Store {
     /// The changed keys of a large full resync are reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
         let mut acks = BTreeSet::new();
-        let applied = self.apply_durable_batches(&mut acks);
+        let last_applied = self.apply_durable_batches(&mut acks);
 
-        // Acks and markers tell a peer which dots this node has, so they had to wait for the disk.
+        // Acks and the final parts of syncs (markers) tell a peer which dots this node has, so they
+        // have waited for the disk.
         for (peer, slot) in acks {
             self.acknowledge(peer, slot);
         }
-        self.send_deferred_markers(applied);
+        self.send_deferred_markers(last_applied);
 
-        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= applied) {
+        // Local writes take effect only now that they are on disk.
+        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= last_applied) {
             self.apply_staged(staged);
         }
     }
@@ -142,21 +204,25 @@ impl Store {
     /// Applies the batches that are on disk, oldest first, and adds their acks to `acks`. Returns
     /// the transaction up to which all batches have been applied.
     fn apply_durable_batches(&mut self, acks: &mut BTreeSet<(NodeId, Slot)>) -> FlushId {
-        let on_disk = self.last_persisted;
+        let last_persisted = self.last_persisted;
         while let Some((flush, mut batch)) = self
             .pending_flushes
-            .pop_front_if(|(flush, _)| *flush <= on_disk)
+            .pop_front_if(|(flush, _)| *flush <= last_persisted)
         {
             // A full resync can change millions of keys, so report them a slice at a time. The rest
             // of the batch, and all later batches, wait until the last slice.
-            let awaits_reset = self.reset_flush.is_some_and(|last| flush <= last);
-            if awaits_reset && batch.changed_keys.len() > SLICE {
+            let is_during_reset = self
+                .reset_flush
+                .is_some_and(|reset_flush| flush <= reset_flush);
+            if is_during_reset && batch.changed_keys.len() > SLICE {
                 self.report_slice_of_changes(&mut batch);
                 self.pending_flushes.push_front((flush, batch));
-                return FlushId(flush.0 - 1);
+                let previous_flush = FlushId(flush.0 - 1);
+                return previous_flush;
             }
 
-            if self.reset_flush == Some(flush) {
+            let ends_reset = self.reset_flush == Some(flush);
+            if ends_reset {
                 self.reset_flush = None;
             }
             acks.append(&mut batch.acks);
@@ -167,7 +233,7 @@ impl Store {
             // Release the memory that a bulk write left in the queue.
             self.pending_flushes.shrink_to(16);
         }
-        on_disk
+        last_persisted
     }
 
     /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.
@@ -177,18 +243,19 @@ impl Store {
         self.next_slice_at = self.now + PAUSE;
     }
 
-    /// Applies a batch that is on disk: claims its dots, reports its changed keys, and queues its
-    /// new entries for pushing.
+    /// Applies a batch that is on disk: marks its dots as durable, so that they are reported to peers,
+    /// emits its changed keys, and spreads its new entries.
     fn apply_batch(&mut self, batch: Batch) {
-        if !batch.new_dots.is_empty() || !batch.closed.is_empty() {
+        let changes_version_vector = !batch.new_dots.is_empty() || !batch.closed.is_empty();
+        if changes_version_vector {
             self.growths += 1;
         }
-        for (slot, first, last) in batch.new_dots {
+        for DotRange { slot, first, last } in batch.new_dots {
             self.origins[usize::from(slot)].durable.add(first, last);
             self.invalidate_hash(slot);
         }
-        for (slot, all) in batch.closed {
-            self.origins[usize::from(slot)].durable_final_dots = Some(all);
+        for (slot, final_dots) in batch.closed {
+            self.origins[usize::from(slot)].durable_final_dots = Some(final_dots);
             self.invalidate_hash(slot);
         }
 
@@ -196,6 +263,7 @@ impl Store {
             self.outputs.push_back(Output::Changed(key));
         }
 
+        // The entries of a large sync are too many to push, so peers are prompted to fetch them.
         if batch.is_bulk {
             self.announce_without_pushing(&batch.new_entries);
         } else {

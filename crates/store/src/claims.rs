@@ -3,6 +3,9 @@
 //! A node keeps one claim per peer and origin, which makes a million in a cluster of a thousand nodes. Most
 //! peers have reached similar sequence numbers, so a claim is stored in one byte, as its distance below a
 //! shared [`Baseline`]. Peers with identical claims share one array, and store only later updates separately.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +27,7 @@ const OUTLIER_RATIO: usize = 16;
 pub(crate) struct Baseline(Arc<[u64]>);
 
 impl Baseline {
+    /// A baseline that lies [`HEADROOM`] above the dots of each origin in `seen`.
     fn above(seen: &BTreeMap<Slot, Seen>) -> Self {
         let mut above = vec![0; slot_count(seen)];
         for (&slot, seen) in seen {
@@ -64,7 +68,8 @@ impl Claims {
     pub(crate) fn of(seen: &BTreeMap<Slot, Seen>, baseline: &mut Baseline) -> Self {
         let mut vector = EncodedVector::of(seen, baseline);
 
-        // The constant term keeps a few outliers in a short vector from changing the baseline.
+        // An outlier is an origin that does not fit into one byte. The constant term keeps a few of
+        // them in a short vector from changing the baseline.
         let outliers_max = seen.len() / OUTLIER_RATIO + OUTLIER_RATIO;
         if vector.outliers.len() > outliers_max {
             let new_baseline = Baseline::above(seen);
@@ -117,7 +122,7 @@ impl Claims {
     }
 
     /// One past the highest origin index that the peer has reported on.
-    pub(crate) fn end(&self) -> usize {
+    pub(crate) fn slot_count(&self) -> usize {
         let vector = self
             .vector
             .as_ref()
@@ -126,12 +131,15 @@ impl Claims {
     }
 }
 
+/// One past the highest slot in `seen`, which is the length of an array indexed by slot.
 fn slot_count(seen: &BTreeMap<Slot, Seen>) -> usize {
     let last = seen.last_key_value();
     last.map_or(0, |(&slot, _)| usize::from(slot) + 1)
 }
 
 impl EncodedVector {
+    /// Encodes each origin's dots as one byte, their distance below `baseline`. Dots for which that
+    /// is impossible are stored in full, as outliers.
     fn of(seen: &BTreeMap<Slot, Seen>, baseline: &Baseline) -> Self {
         let mut vector = Self {
             baseline: baseline.clone(),
@@ -177,7 +185,7 @@ mod tests {
     use super::*;
 
     fn all(claims: &Claims) -> BTreeMap<Slot, Seen> {
-        let slots = (0..claims.end()).map(|slot| Slot::try_from(slot).unwrap());
+        let slots = (0..claims.slot_count()).map(|slot| Slot::try_from(slot).unwrap());
         let vector = slots.filter_map(|slot| Some((slot, claims.get(slot)?)));
         vector.collect()
     }

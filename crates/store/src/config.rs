@@ -62,6 +62,7 @@ impl Config {
         }
     }
 
+    /// Validates the settings against their bounds.
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
         let size = self.packet_size;
         check("packet_size", size, 200..=65_000, "200 to 65,000 bytes")?;

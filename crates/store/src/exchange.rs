@@ -7,6 +7,10 @@
 //! does (van Renesse 2008), would lose writes here: see docs/internals/store.md.
 //!
 //! `exchange/sender.rs` and `exchange/receiver.rs` transfer the parts, as in specs/Transfer.tla.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A node's *claims* are the dots that it has on disk. A *closed*
+//! origin has no writer and no entries left.
 
 mod pace;
 mod receiver;
@@ -20,6 +24,7 @@ use base::{Duration, NodeId, Origin, Way, hash64};
 
 use crate::claims::Claims;
 use crate::message::{DecodeError, Message, Sent, Vector, put_seen};
+use crate::push::Push;
 use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
 
 pub(crate) use receiver::{Direction, Parts};
@@ -42,6 +47,9 @@ pub(crate) const PART_MAX: usize = if cfg!(test) {
 };
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
+
+/// How many peers a node that had no live peer syncs with at once, when some become live.
+const PULLS_WHEN_ALONE: usize = 3;
 
 /// The entries in one message of an exchange, grouped by origin.
 pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
@@ -78,6 +86,23 @@ pub(crate) struct GcState {
     pub(crate) floors: Vec<(Origin, u64)>,
 }
 
+/// The dots on this node's disk, and the values from which to tell whether they are still current.
+#[derive(Clone, Debug)]
+pub(crate) struct CachedClaims {
+    claims: Claims,
+    hash: u64,
+    /// The number of origins. It is needed because an origin without dots does not change `hash`.
+    origin_count: usize,
+}
+
+/// The fields of a received [`Message::Vector`].
+struct ExchangeRequest {
+    exchange: u32,
+    /// Whether the peer asks this node to request an exchange in return, if it lacks anything.
+    wants_answer: bool,
+    vector: Vector,
+}
+
 /// A peer's version vector, with each origin replaced by its local index.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerVector {
@@ -86,17 +111,14 @@ pub(crate) struct PeerVector {
 }
 
 impl PeerVector {
-    /// The sequence number up to which the peer has missed no write of the origin with the index `slot`.
+    /// The sequence number up to which the peer has missed no write of an origin. Gaps in the dots of
+    /// a closed origin do not count as missed writes.
     fn complete_up_to(&self, slot: Slot) -> u64 {
-        let is_closed = self.closed.contains(&slot);
-        let seen = self.seen.get(&slot);
-        seen.map_or(0, |seen| {
-            if is_closed {
-                seen.last()
-            } else {
-                seen.prefix()
-            }
-        })
+        match self.seen.get(&slot) {
+            None => 0,
+            Some(dots) if self.closed.contains(&slot) => dots.last(),
+            Some(dots) => dots.prefix(),
+        }
     }
 }
 
@@ -110,7 +132,7 @@ struct Difference {
 }
 
 impl Store {
-    /// Updates the live peers and the set of peers that garbage collection waits for.
+    /// Updates the `live` peers, and the peers that garbage collection waits for (`frontier`).
     pub(crate) fn set_peers(&mut self, live: Vec<NodeId>, frontier: Vec<NodeId>) {
         let was_alone = self.live.is_empty();
         let me = self.config.me;
@@ -123,6 +145,7 @@ impl Store {
         self.live = live.into_iter().filter(|id| *id != me).collect();
         self.live_set = self.live.iter().copied().collect();
         self.gc_peers = frontier.into_iter().filter(|id| *id != me).collect();
+        // Restart the search of `has_peer_without_claims`.
         self.maybe_without_claims = self.gc_peers.first().copied();
 
         // Forget the peers that are in neither list. A peer that is no longer live may make writes
@@ -130,13 +153,15 @@ impl Store {
         self.peers
             .retain(|id, _| self.live_set.contains(id) || self.gc_peers.contains(id));
         for (id, peer) in &mut self.peers {
-            peer.is_synced &= self.live_set.contains(id);
+            if !self.live_set.contains(id) {
+                peer.is_synced = false;
+            }
         }
 
         // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer
-        // was live before, sync with up to three.
+        // was live before, sync with several.
         let hash = self.hash_of_claims();
-        let pulls = if was_alone { 3 } else { 1 };
+        let pulls = if was_alone { PULLS_WHEN_ALONE } else { 1 };
         for id in newly_live.into_iter().take(pulls) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
@@ -177,6 +202,7 @@ impl Store {
     /// Reports stalled exchanges to their senders, and frees abandoned ones.
     pub(crate) fn check_exchanges(&mut self) {
         for (id, peer) in &mut self.peers {
+            // Drop an outgoing exchange whose receiver has stopped responding.
             peer.transfer
                 .take_if(|transfer| transfer.is_expired(self.now));
             if let Some(stall_report) = peer.requests.check_progress(self.now)
@@ -196,25 +222,25 @@ impl Store {
     /// Returns a hash of all dots on this node's disk, which peers compare to detect differences. Only the
     /// origins that have changed since the last call are hashed again.
     pub(crate) fn hash_of_claims(&mut self) -> u64 {
+        // Tests inject this bug, with which the claims change without the hashes being invalidated.
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            for slot in 0..self.origins.len() {
-                self.invalidate_hash(Slot::try_from(slot).expect("a slot is an index"));
+            for index in 0..self.origins.len() {
+                self.invalidate_hash(Slot::try_from(index).expect("a slot is an index"));
             }
         }
 
         // The result is the sum of one hash per origin, so an outdated term can be replaced alone.
         while let Some(slot) = self.stale_hashes.pop() {
-            let state = &self.origins[usize::from(slot)];
-            let hash = self.hash_of_origin(state);
+            let new_hash = self.hash_of_origin(&self.origins[usize::from(slot)]);
             let state = &mut self.origins[usize::from(slot)];
+            let old_hash = std::mem::replace(&mut state.hash, new_hash);
             state.is_hash_stale = false;
-            let before = std::mem::replace(&mut state.hash, hash);
-            self.hash_sum = self.hash_sum.wrapping_sub(before).wrapping_add(hash);
+            self.hash_sum = self.hash_sum.wrapping_sub(old_hash).wrapping_add(new_hash);
         }
         self.hash_sum
     }
 
-    /// Marks an origin's hash as outdated, so that [`Self::hash`] recomputes it. Call this when an origin is
+    /// Marks an origin's hash as outdated, so that [`Self::hash_of_claims`] recomputes it. Call this when an origin is
     /// added, or when more of its dots reach the disk.
     pub(crate) fn invalidate_hash(&mut self, slot: Slot) {
         let state = &mut self.origins[usize::from(slot)];
@@ -227,17 +253,20 @@ impl Store {
     /// Hashes the dots of one origin that are on disk. An open origin without dots hashes to 0, so
     /// that it makes no difference whether a node has heard of it.
     pub(crate) fn hash_of_origin(&self, state: &OriginState) -> u64 {
-        let claim = self.claimed_dots(state);
+        let dots = self.claimed_dots(state);
         let mut writer = Writer::new();
         writer.raw(&state.origin.0.to_le_bytes());
-        match &state.durable_final_dots {
-            Some(all) if all.covers(claim) => {
-                // The extra byte distinguishes a closed origin from an open one with the same dots.
-                writer.raw(&[u8::MAX]);
-                put_seen(&mut writer, all);
-            }
-            _ if claim.last() == 0 => return 0,
-            _ => put_seen(&mut writer, claim),
+
+        if let Some(final_dots) = &state.durable_final_dots
+            && final_dots.covers(dots)
+        {
+            // The origin is closed. An extra byte distinguishes it from an open one with the same dots.
+            writer.raw(&[u8::MAX]);
+            put_seen(&mut writer, final_dots);
+        } else if dots.is_empty() {
+            return 0;
+        } else {
+            put_seen(&mut writer, dots);
         }
         hash64(&writer.finish())
     }
@@ -259,19 +288,20 @@ impl Store {
     pub(crate) fn closings(&self) -> u64 {
         let mut sum = 0_u64;
         for state in &self.origins {
-            if let Some(all) = &state.final_dots
+            if let Some(final_dots) = &state.final_dots
                 && state.is_closed()
             {
                 let mut writer = Writer::new();
                 writer.raw(&state.origin.0.to_le_bytes());
-                put_seen(&mut writer, all);
+                put_seen(&mut writer, final_dots);
                 sum = sum.wrapping_add(hash64(&writer.finish()));
             }
         }
         sum
     }
 
-    /// Decodes and handles a message from a peer.
+    /// Decodes and handles a message from a peer. A message that is unreadable, or that would
+    /// exceed the limit on origins, is counted and dropped.
     pub(crate) fn receive(&mut self, from: NodeId, bytes: &[u8]) {
         let message = match Message::decode(bytes) {
             Ok(message) => message,
@@ -293,14 +323,16 @@ impl Store {
             return;
         }
 
+        // The handlers need state for the sender. Keep it afterwards only if the sender is a peer.
         self.peers.entry(from).or_default();
         self.dispatch(from, message);
-        if !self.is_live(from) && !self.gc_peers.contains(&from) {
-            // The sender is not a known peer, so drop the state that was created to handle its message.
+        let is_peer = self.is_live(from) || self.gc_peers.contains(&from);
+        if !is_peer {
             self.peers.remove(&from);
         }
     }
 
+    /// Passes a message to the handler of its kind.
     fn dispatch(&mut self, from: NodeId, message: Message) {
         match message {
             Message::Pull(hash) => self.on_pull(from, hash),
@@ -309,7 +341,14 @@ impl Store {
                 exchange,
                 answer,
                 vector,
-            } => self.on_vector(from, exchange, answer, &vector),
+            } => {
+                let request = ExchangeRequest {
+                    exchange,
+                    wants_answer: answer,
+                    vector,
+                };
+                self.on_vector(from, &request);
+            }
             Message::Part {
                 exchange,
                 number,
@@ -332,7 +371,15 @@ impl Store {
                 closings,
                 floors,
                 entries,
-            } => self.on_push(from, ack, closings, floors, &entries),
+            } => {
+                let push = Push {
+                    wants_ack: ack,
+                    closings,
+                    floors,
+                    entries,
+                };
+                self.on_push(from, push);
+            }
             Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
     }
@@ -359,6 +406,7 @@ impl Store {
         self.on_caught_up(from);
     }
 
+    /// Records that a peer has nothing that this node lacks, so no response to a request is due.
     fn on_caught_up(&mut self, from: NodeId) {
         self.peers
             .entry(from)
@@ -368,18 +416,21 @@ impl Store {
         self.mark_synced(from);
     }
 
-    /// Records that this node has caught up with a peer, and in which disk transaction.
+    /// Records that this node has caught up with a peer, and which disk transaction holds the last of
+    /// the received entries.
     pub(crate) fn mark_synced(&mut self, from: NodeId) {
+        // Changes that have not been submitted yet will be in the next transaction.
+        let flush = if self.batch.has_changes() {
+            self.next_flush()
+        } else {
+            FlushId(self.last_flush)
+        };
+
         if let Some(peer) = self.peers.get_mut(&from)
             && !peer.is_synced
         {
             peer.is_synced = true;
-            // Changes that have not been submitted yet will be in the next transaction.
-            peer.synced_in = if self.batch.has_changes() {
-                FlushId(self.last_flush + 1)
-            } else {
-                FlushId(self.last_flush)
-            };
+            peer.synced_in = flush;
         }
     }
 
@@ -387,9 +438,13 @@ impl Store {
     /// been reported as [`Output::Changed`].
     #[must_use]
     pub fn has_synced(&self, id: NodeId) -> bool {
-        let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
-        let peer = self.peers.get(&id).filter(|peer| peer.is_synced);
-        peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.is_synced) else {
+            return false;
+        };
+        match self.pending_flushes.front() {
+            Some(&(oldest_pending, _)) => peer.synced_in < oldest_pending,
+            None => true,
+        }
     }
 
     /// Whether a large full resync, or the first sync with a live peer, has begun but is not all on disk.
@@ -408,25 +463,30 @@ impl Store {
         self.pull_order.push(id);
     }
 
-    /// Returns the dots on this node's disk as [`Claims`]. The result is cached, so all peers that report the
-    /// same `hash` share one copy.
+    /// Returns the dots on this node's disk, whose hash is `hash`, as [`Claims`]. The result is cached,
+    /// so that all peers that have the same dots share one copy.
     fn own_claims(&mut self, hash: u64) -> Claims {
-        // Adding an origin without dots does not change `hash`, so also key the cache by the origin count.
-        let key = (hash, self.slots.len());
-        if let Some((cached_key, claims)) = &self.cached_claims
-            && *cached_key == key
+        let origin_count = self.slots.len();
+        if let Some(cached) = &self.cached_claims
+            && cached.hash == hash
+            && cached.origin_count == origin_count
         {
-            return claims.clone();
+            return cached.claims.clone();
         }
 
-        let claim_of = |slot: Slot| self.claimed_dots(&self.origins[usize::from(slot)]).clone();
+        let dots_of = |slot: Slot| self.claimed_dots(&self.origins[usize::from(slot)]).clone();
         let on_disk = self
             .slots
             .values()
-            .map(|&slot| (slot, claim_of(slot)))
+            .map(|&slot| (slot, dots_of(slot)))
             .collect();
         let claims = Claims::of(&on_disk, &mut self.baseline);
-        self.cached_claims = Some((key, claims.clone()));
+
+        self.cached_claims = Some(CachedClaims {
+            claims: claims.clone(),
+            hash,
+            origin_count,
+        });
         claims
     }
 
@@ -438,11 +498,13 @@ impl Store {
         }
     }
 
-    /// Compares a peer's version vector with the local one, then sends or requests the missing entries.
-    fn on_vector(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
-        let peer_vector = self.peer_vector_of(vector);
+    /// Handles a peer's request for an exchange. Compares its version vector with the local one, sends
+    /// the entries that the peer lacks, and may request those that this node lacks.
+    fn on_vector(&mut self, from: NodeId, request: &ExchangeRequest) {
+        let peer_vector = self.peer_vector_of(&request.vector);
         let difference = self.difference_from(&peer_vector);
 
+        // The vector of a request lists the dots on the peer's disk.
         let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
         self.set_peer_claims(from, claims);
 
@@ -450,14 +512,15 @@ impl Store {
             self.on_caught_up(from);
         }
         if difference.is_peer_behind {
-            self.start_transfer(from, exchange, peer_vector);
+            self.start_transfer(from, request.exchange, peer_vector);
         }
-        if answer && difference.is_peer_ahead {
-            // If every version vector asked for one in return, the swap would not end.
+        if request.wants_answer && difference.is_peer_ahead {
+            // Do not ask for an answer in turn, or the nodes would never stop swapping vectors.
             self.request_exchange(from, Direction::ReceiveOnly);
         }
     }
 
+    /// Compares a peer's version vector with the local one, origin by origin.
     fn difference_from(&self, peer: &PeerVector) -> Difference {
         let mut difference = Difference::default();
         let no_dots = Seen::default();
@@ -466,56 +529,64 @@ impl Store {
         let mut peer_origins = peer.seen.iter().peekable();
         for (slot, state) in (0..).zip(&self.origins) {
             let listed = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot);
-            let peer_seen = listed.map_or(&no_dots, |(_, seen)| seen);
-            let has_all_here = state.seen.covers(peer_seen);
-            let has_all_there = peer_seen.covers(&state.seen);
+            let peer_dots = listed.map_or(&no_dots, |(_, dots)| dots);
+            let peer_lacks_dots = !peer_dots.covers(&state.seen);
+            let peer_has_more_dots = !state.seen.covers(peer_dots);
 
-            // Even with equal dots, one node may have closed the origin (marked it as finished) while
-            // the other has not. Count that as a difference, so that a sync informs the other node.
-            let is_closed_here = state.is_closed();
-            let is_closed_there = peer.closed.contains(&slot);
-            let is_closed_only_here = is_closed_here && !is_closed_there;
-            let is_closed_only_there = is_closed_there && !is_closed_here;
-
-            difference.is_peer_behind |= !has_all_there || (has_all_here && is_closed_only_here);
-            difference.is_peer_ahead |= !has_all_here || (has_all_there && is_closed_only_there);
+            if peer_lacks_dots || peer_has_more_dots {
+                difference.is_peer_behind |= peer_lacks_dots;
+                difference.is_peer_ahead |= peer_has_more_dots;
+            } else {
+                // The dots are equal. If only one node has closed the origin, the other is behind, so
+                // that a sync informs it.
+                let is_closed_here = state.is_closed();
+                let is_closed_there = peer.closed.contains(&slot);
+                difference.is_peer_behind |= is_closed_here && !is_closed_there;
+                difference.is_peer_ahead |= is_closed_there && !is_closed_here;
+            }
         }
         difference
     }
 
-    /// Replaces the origins in a peer's version vector by their local indexes, and allocates
-    /// indexes for the origins that are new.
+    /// Converts a peer's version vector from origins to slots, and allocates slots for the origins
+    /// that are new.
     pub(crate) fn peer_vector_of(&mut self, vector: &Vector) -> PeerVector {
-        // Look up each origin's local index. `slots` and `vector.seen` are sorted, so one pass suffices.
-        let mut slots = self.slots.iter().peekable();
-        let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
-        let mut not_found = Vec::new();
-        for (origin, dots) in &vector.seen {
-            // Skip the local origins that the peer does not list.
-            while slots.next_if(|&(local, _)| local < origin).is_some() {}
-            match slots.peek() {
-                Some(&(local, &slot)) if local == origin => seen.push((slot, dots.clone())),
-                _ => not_found.push((origin, dots)),
-            }
-        }
-
-        for (origin, dots) in not_found {
-            seen.push((self.slot(*origin), dots.clone()));
-        }
-
         let mut peer_vector = PeerVector {
-            seen: seen.into_iter().collect(),
+            seen: self.dots_by_slot(&vector.seen),
             closed: BTreeSet::new(),
         };
-        for (origin, all) in &vector.retired {
+        for (origin, final_dots) in &vector.retired {
             let slot = self.slot(*origin);
-            peer_vector.seen.insert(slot, all.clone());
+            peer_vector.seen.insert(slot, final_dots.clone());
             peer_vector.closed.insert(slot);
         }
         peer_vector
     }
 
-    /// The floors above 0 of the origins that `is_included` selects.
+    /// Replaces the origins in a list by their slots, and allocates slots for those that are new.
+    fn dots_by_slot(&mut self, list: &[(Origin, Seen)]) -> BTreeMap<Slot, Seen> {
+        let mut by_slot: Vec<(Slot, Seen)> = Vec::with_capacity(list.len());
+        let mut not_found = Vec::new();
+
+        // Both `list` and `self.slots` are sorted by origin, so one pass pairs them up.
+        let mut local_slots = self.slots.iter().peekable();
+        for (origin, dots) in list {
+            // Skip the local origins that the list does not have.
+            while local_slots.next_if(|&(local, _)| local < origin).is_some() {}
+            match local_slots.peek() {
+                Some(&(local, &slot)) if local == origin => by_slot.push((slot, dots.clone())),
+                _ => not_found.push((origin, dots)),
+            }
+        }
+
+        for (origin, dots) in not_found {
+            by_slot.push((self.slot(*origin), dots.clone()));
+        }
+        by_slot.into_iter().collect()
+    }
+
+    /// How far garbage has been collected in each origin that `is_included` selects. Origins in
+    /// which nothing has been collected are left out.
     pub(crate) fn floors_of(
         &self,
         is_included: impl Fn(&OriginState) -> bool,

@@ -52,12 +52,12 @@ use std::sync::Arc;
 use base::{NodeId, Origin, Rng, Time};
 
 use batch::Batch;
-use claims::{Baseline, Claims};
-use exchange::{DeferredMarker, GcState, Peer};
+use claims::Baseline;
+use exchange::{CachedClaims, DeferredMarker, GcState, Peer};
 use merge::Context;
 use push::PushQueue;
 use reset::Reset;
-use stability::Barrier;
+use stability::{Barrier, Uncollected};
 use staged::StagedWrites;
 use table::{EntryId, Table};
 
@@ -94,8 +94,12 @@ pub struct Counters {
 /// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// The dots on this node's disk as `Claims`, with their cache key: (hash of the dots, number of origins).
-type CachedClaims = ((u64, usize), Claims);
+/// The identity of a write: its origin, by local index, and its sequence number within that origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Dot {
+    slot: Slot,
+    seq: u64,
+}
 
 /// The local state of one origin.
 #[derive(Clone, Debug, Default)]
@@ -136,17 +140,18 @@ struct OriginState {
 }
 
 impl OriginState {
-    /// Whether the origin was marked as finished (`final_dots`), and no further write of it has been seen since.
+    /// Whether the origin has been marked as finished, and no further write of it has been seen.
     fn is_closed(&self) -> bool {
-        let all = self.final_dots.as_ref();
-        all.is_some_and(|all| all.covers(&self.seen))
+        self.final_dots
+            .as_ref()
+            .is_some_and(|final_dots| final_dots.covers(&self.seen))
     }
 
-    /// The sequence number up to which this node has missed no write of the origin. If the origin was marked
-    /// as finished (`final_dots`), gaps in its final set of dots do not count as missed writes.
+    /// The sequence number up to which this node has missed no write of the origin. Gaps in the
+    /// `final_dots` of a closed origin do not count as missed writes.
     fn complete_up_to(&self) -> u64 {
-        let closed = self.final_dots.as_ref().map_or(0, Seen::last);
-        self.seen.prefix().max(closed)
+        let last_final = self.final_dots.as_ref().map_or(0, Seen::last);
+        self.seen.prefix().max(last_final)
     }
 }
 
@@ -157,10 +162,10 @@ pub struct Store {
     rng: Rng,
     now: Time,
     table: Table,
+    /// The causal contexts of the entries that have one.
     contexts: BTreeMap<EntryId, Context>,
-    /// The entries that await garbage collection (tombstones, and entries with a causal context), by dot. The
-    /// time is when the entry began to wait.
-    uncollected: BTreeMap<(Slot, u64), (EntryId, Time)>,
+    /// The entries that await garbage collection (tombstones, and entries with a causal context).
+    uncollected: BTreeMap<Dot, Uncollected>,
     /// The entries to garbage-collect next, and the peers' writes that this node must receive first.
     barrier: Option<Barrier>,
     /// The state of each origin, indexed by [`Slot`].
@@ -168,6 +173,7 @@ pub struct Store {
     slots: BTreeMap<Origin, Slot>,
     /// This process's origin; `None` before its first write.
     own_slot: Option<Slot>,
+    /// The sequence number of the last write under `own_slot`.
     last_seq: u64,
     staged: StagedWrites,
     /// The changes that will go into the next disk transaction.
@@ -196,7 +202,9 @@ pub struct Store {
     /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `stale_hashes`.
     hash_sum: u64,
     stale_hashes: Vec<Slot>,
+    /// The cached result of [`Store::gc_state`], or `None` if it must be computed again.
     gc_state: Option<Arc<GcState>>,
+    /// The reachable peers.
     live: Vec<NodeId>,
     /// `live` as a set.
     live_set: BTreeSet<NodeId>,
@@ -270,33 +278,45 @@ impl Store {
         Ok(store)
     }
 
-    /// Processes an input. Never fails or blocks.
+    /// Processes an input, runs the timers that are due, and submits the resulting changes to the
+    /// disk. Never fails or blocks.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
             Input::Tick => self.continue_full_resync(),
             // Messages are dropped during a full resync. That is safe, because peers repeat their
             // requests and anti-entropy repairs lost pushes.
-            Input::Received(..) if self.reset.is_some() => {}
+            Input::Received(..) if self.is_applying_reset() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
             Input::Delete(key) => self.write(key, None),
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
-            Input::Persisted(flush) => {
-                self.last_persisted = self.last_persisted.max(flush).min(FlushId(self.last_flush));
-                // During a full resync (`reset`), do not apply the persisted writes yet. A write might move
-                // an old entry to this node's origin, and the resync might show that the entry is superseded.
-                if self.reset.is_none() {
-                    self.apply_persisted();
-                }
-            }
+            Input::Persisted(flush) => self.on_persisted(flush),
             Input::Retire(origin) => self.retire(origin),
         }
 
-        // A full resync must reach the disk as one transaction, so other work waits for its last slice.
-        if self.reset.is_none() {
+        // A full resync must reach the disk as one transaction, so other work waits for its last
+        // slice.
+        if !self.is_applying_reset() {
             self.run_timers();
             self.submit_batch(Vec::new());
+        }
+    }
+
+    /// Whether a reset (full resync) has slices left to apply.
+    const fn is_applying_reset(&self) -> bool {
+        self.reset.is_some()
+    }
+
+    /// Records that the transactions up to `flush` are on disk, and applies their effects.
+    fn on_persisted(&mut self, flush: FlushId) {
+        let last_submitted = FlushId(self.last_flush);
+        self.last_persisted = self.last_persisted.max(flush).min(last_submitted);
+
+        // During a full resync, the effects must wait. A persisted write might move an old entry to
+        // this node's origin, and the resync might show that the entry is superseded.
+        if !self.is_applying_reset() {
+            self.apply_persisted();
         }
     }
 
@@ -319,10 +339,11 @@ impl Store {
         first
     }
 
-    /// When [`Input::Tick`] is due.
+    /// When [`Input::Tick`] is due: for the next slice of a full resync, or else for the earliest
+    /// periodic work.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        if self.reset.is_some() || self.has_unapplied_batch() {
+        if self.is_applying_reset() || self.has_unapplied_batch() {
             return Some(self.next_slice_at);
         }
 
@@ -336,7 +357,8 @@ impl Store {
         Some(deadline)
     }
 
-    /// Runs the periodic work that is due.
+    /// Runs the periodic work that is due: garbage collection and, if a peer is live, anti-entropy
+    /// and the push of new entries.
     fn run_timers(&mut self) {
         if self.now >= self.next_sweep {
             self.next_sweep = self.now + stability::SWEEP_EVERY;
@@ -366,10 +388,24 @@ impl Store {
         self.counters
     }
 
-    /// Converts a dot from the origin's local index to its cluster-wide id.
-    fn global_dot(&self, dot: (Slot, u64)) -> (Origin, u64) {
-        let (slot, seq) = dot;
-        (self.origins[usize::from(slot)].origin, seq)
+    /// Converts a dot to the form that messages use, which names the origin by its id.
+    fn global_dot(&self, dot: Dot) -> (Origin, u64) {
+        (self.origin_of(dot.slot), dot.seq)
+    }
+
+    /// The origin with the local index `slot`.
+    fn origin_of(&self, slot: Slot) -> Origin {
+        self.origins[usize::from(slot)].origin
+    }
+
+    /// Whether this process writes under the origin at `slot`.
+    fn is_own(&self, slot: Slot) -> bool {
+        self.own_slot == Some(slot)
+    }
+
+    /// The number that the current batch will get when it is submitted to the disk.
+    const fn next_flush(&self) -> FlushId {
+        FlushId(self.last_flush + 1)
     }
 
     /// The dots of an origin that this node may report to peers: those on disk.
@@ -405,8 +441,9 @@ impl Store {
         self.live_set.contains(&id)
     }
 
-    /// A new dot can reopen an origin that was closed (marked as finished). `gc_state` includes a hash of the
-    /// closed origins, so this clears that cache if the origin was ever closed.
+    /// Clears the cached `gc_state` if an origin has ever been closed. Call this after adding dots
+    /// to the origin, because a new dot reopens it, and `gc_state` has a hash of the closed
+    /// origins.
     fn invalidate_gc_state_if_closed(&mut self, slot: Slot) {
         if self.origins[usize::from(slot)].final_dots.is_some() {
             self.gc_state = None;

@@ -178,7 +178,7 @@ impl Marker {
 }
 
 impl Live {
-    /// Splits the lists into pieces of at most `dots` dots.
+    /// Splits the lists into pieces, each with at most `dots` dots of one origin.
     pub(crate) fn pieces(&self, dots: usize) -> Vec<Self> {
         let mut pieces = Vec::new();
         for (origin, seqs) in &self.entries {

@@ -99,7 +99,7 @@ mod tests {
     use base::{NodeId, Time, Way};
 
     use super::*;
-    use crate::{Config, CopyOf, Input, Record, Seen, record};
+    use crate::{Config, CopyOf, Input, Seen, record};
 
     fn store() -> Store {
         Store::new(Config::lan(NodeId(1), Origin(1), 7), Vec::new()).expect("an empty disk")
@@ -148,11 +148,7 @@ mod tests {
     #[test]
     #[should_panic(expected = "roundsman restore --reset-origins")]
     fn a_node_without_a_slot_for_its_own_origin_names_the_remedy() {
-        let records = (0..=u64::from(Slot::MAX)).map(|number| {
-            let (key, content) = record::own(Origin(number));
-            let content = Some(content);
-            Record { key, content }
-        });
+        let records = (0..=u64::from(Slot::MAX)).map(|number| record::own(Origin(number)));
         let config = Config::lan(NodeId(1), Origin(1), 7);
         let mut store = Store::new(config, records.collect()).unwrap();
 

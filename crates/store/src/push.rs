@@ -4,6 +4,11 @@
 //! deltas cost as much as whole states (Enes and others 2019). Each entry is sent a bounded number of times.
 //! While a small cluster has a backlog, only an entry's writer sends the entry, once to each peer. If the
 //! backlog grows too large or too old, it is dropped, and anti-entropy delivers the entries over streams.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. An origin's *floor* is the sequence number up to which its garbage
+//! has been collected. *Anti-entropy* is the periodic comparison of replicas (`exchange.rs`), which
+//! a *pull* starts.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,10 +16,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Duration, NodeId, Origin, Time, Way};
 
 use crate::batch::NewEntry;
-use crate::exchange::{Direction, GcState};
+use crate::exchange::{Direction, Entries, GcState};
+use crate::merge::Merged;
 use crate::message::{Message, Sent};
-use crate::table::EntryId;
-use crate::{Seen, Slot, Store};
+use crate::table::{EntryId, Table};
+use crate::{Dot, Seen, Slot, Store};
 
 /// If the push queue exceeds this size, it is dropped and anti-entropy delivers the entries.
 const BACKLOG_BYTES: usize = 32 << 10;
@@ -31,10 +37,20 @@ const DATAGRAMS_MAX: usize = 4;
 /// With at most this many peers, sending an entry once to each costs less than gossiping it.
 const FEW_PEERS: usize = 7;
 
+/// The fields of a received [`Message::News`].
+pub(crate) struct Push {
+    /// Whether the sender wants an ack for the first origin in `entries`, which is its own.
+    pub(crate) wants_ack: bool,
+    /// A hash of the origins that the sender has closed.
+    pub(crate) closings: u64,
+    pub(crate) floors: Vec<(Origin, u64)>,
+    pub(crate) entries: Entries,
+}
+
 /// The entries that are waiting to be pushed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PushQueue {
-    entries: BTreeMap<(Slot, u64), QueuedEntry>,
+    entries: BTreeMap<Dot, QueuedEntry>,
     bytes: usize,
     next_round: Time,
     /// The number of upcoming push rounds in which a [`Message::Pull`] is sent to prompt peers to sync.
@@ -57,6 +73,13 @@ struct QueuedEntry {
     needs_ack: bool,
 }
 
+impl QueuedEntry {
+    /// Whether the entry, whose dot is `dot`, has transmissions left and is still in the table.
+    fn is_pushable(&self, dot: Dot, table: &Table) -> bool {
+        self.transmissions_left > 0 && table.holds(self.entry_id, dot)
+    }
+}
+
 /// Whether a peer is asked to acknowledge this node's new writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acks {
@@ -67,7 +90,7 @@ enum Acks {
 /// The entries that were chosen for one datagram.
 #[derive(Debug, Default)]
 struct Packet {
-    dots: Vec<(Slot, u64)>,
+    dots: Vec<Dot>,
     origins: BTreeSet<Slot>,
     bytes: usize,
     wants_ack: bool,
@@ -85,10 +108,10 @@ impl Packet {
         self.bytes + header + size
     }
 
-    fn add(&mut self, slot: Slot, seq: u64, size: usize) {
-        self.bytes = self.bytes_with(slot, size);
-        self.origins.insert(slot);
-        self.dots.push((slot, seq));
+    fn add(&mut self, dot: Dot, size: usize) {
+        self.bytes = self.bytes_with(dot.slot, size);
+        self.origins.insert(dot.slot);
+        self.dots.push(dot);
     }
 }
 
@@ -99,7 +122,7 @@ impl PushQueue {
     }
 
     /// The waiting entries with their dots. The least transmitted entries come first.
-    fn by_priority(&self) -> Vec<((Slot, u64), QueuedEntry)> {
+    fn by_priority(&self) -> Vec<(Dot, QueuedEntry)> {
         let mut entries: Vec<_> = self
             .entries
             .iter()
@@ -116,7 +139,8 @@ impl PushQueue {
 }
 
 impl Store {
-    /// Queues new, persisted entries for pushing.
+    /// Queues new entries, which must be on disk, for the next push rounds. If the queue grows too
+    /// large, leaves all its entries to anti-entropy.
     pub(crate) fn enqueue_pushes(&mut self, new_entries: &[NewEntry]) {
         if new_entries.is_empty() || self.live.is_empty() {
             return;
@@ -127,8 +151,8 @@ impl Store {
         }
 
         let transmissions_left = self.transmissions();
-        for &NewEntry { slot, seq, from } in new_entries {
-            let Some(entry_id) = self.find_by_dot(slot, seq) else {
+        for &NewEntry { dot, from } in new_entries {
+            let Some(entry_id) = self.find_by_dot(dot) else {
                 // The entry was removed while its transaction waited for the disk.
                 continue;
             };
@@ -143,8 +167,8 @@ impl Store {
                 size,
                 needs_ack: true,
             };
-            let replaced = self.push_queue.entries.insert((slot, seq), queued);
-            if replaced.is_none() {
+            let was_queued = self.push_queue.entries.insert(dot, queued).is_some();
+            if !was_queued {
                 self.push_queue.bytes += size;
             }
 
@@ -162,12 +186,14 @@ impl Store {
         }
     }
 
-    /// Returns a peer's bit in [`QueuedEntry::holders`], based on its position in `self.live`. If the live
-    /// peers change, positions shift and a few pushes may be repeated or skipped. Anti-entropy delivers the
-    /// skipped entries.
+    /// Returns a peer's bit in [`QueuedEntry::holders`], or 0 if it is not among the first
+    /// [`FEW_PEERS`] live peers.
+    ///
+    /// The bit depends on the peer's position in `self.live`. If the live peers change, a few pushes may
+    /// therefore be repeated or skipped. Anti-entropy delivers the skipped entries.
     fn holder_bit(&self, peer: NodeId) -> u8 {
-        let entry_id = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
-        entry_id.map_or(0, |entry_id| 1 << entry_id)
+        let position = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
+        position.map_or(0, |position| 1 << position)
     }
 
     /// Whether to push each entry directly to every peer, only once. This applies if there are few peers and
@@ -177,12 +203,12 @@ impl Store {
     }
 
     /// Finds the entry with this dot. The search starts at the origin's newest entry.
-    fn find_by_dot(&self, slot: Slot, seq: u64) -> Option<EntryId> {
+    fn find_by_dot(&self, dot: Dot) -> Option<EntryId> {
         let entry_id = self
             .table
-            .of_origin(slot)
-            .find(|&entry_id| self.table.seq(entry_id) <= seq)?;
-        self.table.holds(entry_id, slot, seq).then_some(entry_id)
+            .of_origin(dot.slot)
+            .find(|&entry_id| self.table.seq(entry_id) <= dot.seq)?;
+        self.table.holds(entry_id, dot).then_some(entry_id)
     }
 
     /// Drops the push queue, and prompts peers to fetch the entries by anti-entropy instead.
@@ -206,68 +232,83 @@ impl Store {
         7 + digits as usize
     }
 
-    /// Runs a push round if one is due.
+    /// Runs a push round if one is due: sends the queued entries to some peers.
     pub(crate) fn push_round(&mut self) {
         let is_due = self
             .push_queue
             .deadline()
-            .is_some_and(|due| self.now >= due);
+            .is_some_and(|deadline| self.now >= deadline);
         if !is_due {
             return;
         }
         self.push_queue.next_round = self.now + self.config.round;
-        let peers = self.random_peers(self.config.fan_out);
 
-        if self.push_queue.pull_rounds > 0 {
-            self.push_queue.pull_rounds -= 1;
-            let hash = self.hash_of_claims();
-            for &peer in &peers {
-                self.send(peer, Way::Datagram, &Message::Pull(hash));
-            }
-        }
+        let peers = self.random_peers(self.config.fan_out);
+        self.prompt_to_sync(&peers);
         if self.push_queue.entries.is_empty() {
-            // Falling back without entries would renew `pull_rounds` for ever.
+            // Stop here, because `leave_to_anti_entropy` would renew the prompts for ever.
             return;
         }
 
+        // Every push must carry the floors of all origins. If they would fill over half of a datagram,
+        // empty the queue, so that nothing is pushed.
         let gc_state = self.gc_state();
-        if gc_state.floors.len() * FLOOR_BYTES > self.config.packet_size / 2 {
-            // Every push must carry `floors` (the progress of garbage collection). That list would
-            // fill over half of the datagram, so leave the entries to anti-entropy.
+        let floors_size = gc_state.floors.len() * FLOOR_BYTES;
+        if floors_size > self.config.packet_size / 2 {
             self.leave_to_anti_entropy();
         }
 
         if self.should_push_directly() {
             self.push_own_writes_to_all(&gc_state);
         } else {
-            for (index, &peer) in peers.iter().enumerate() {
-                // Ask only the first peer for an ack: one other disk is enough to confirm a write.
-                let acks = if index == 0 {
-                    Acks::Request
-                } else {
-                    Acks::Skip
-                };
-                self.push_to(peer, acks, &gc_state);
-            }
+            self.gossip_to(&peers, &gc_state);
         }
         self.prune_queue();
     }
 
-    /// Runs a push round in a small cluster that has a backlog.
+    /// Sends `peers` a pull if entries were recently left to anti-entropy, so that they fetch them.
+    fn prompt_to_sync(&mut self, peers: &[NodeId]) {
+        if self.push_queue.pull_rounds == 0 {
+            return;
+        }
+        self.push_queue.pull_rounds -= 1;
+
+        let hash = self.hash_of_claims();
+        for &peer in peers {
+            self.send(peer, Way::Datagram, &Message::Pull(hash));
+        }
+    }
+
+    /// Pushes the queued entries to `peers`, which forward those that are new to them.
+    fn gossip_to(&mut self, peers: &[NodeId], gc_state: &GcState) {
+        for (index, &peer) in peers.iter().enumerate() {
+            // Ask only the first peer for an ack: one other disk is enough to confirm a write.
+            let acks = if index == 0 {
+                Acks::Request
+            } else {
+                Acks::Skip
+            };
+            self.push_to(peer, acks, gc_state);
+        }
+    }
+
+    /// Pushes this node's own writes to every peer, once each. This replaces gossip in a small cluster
+    /// that has a backlog.
     fn push_own_writes_to_all(&mut self, gc_state: &GcState) {
-        // Each writer sends its entries directly to all peers. Entries from other nodes then need no
-        // forwarding, so drop them from the queue.
+        // Other writers do the same, so their entries need no forwarding.
         self.push_queue
             .entries
             .retain(|_, queued| queued.from.is_none());
 
+        // There are at most `FEW_PEERS` peers, so this visits all of them.
         for peer in self.random_peers(FEW_PEERS) {
             self.push_to(peer, Acks::Request, gc_state);
         }
 
-        let all_peers = (1 << self.live.len()) - 1;
+        // Dequeue the entries that have been sent to every peer.
+        let bits_of_all_peers = (1 << self.live.len()) - 1;
         self.push_queue.entries.retain(|_, queued| {
-            let has_reached_all = queued.holders & all_peers == all_peers;
+            let has_reached_all = queued.holders & bits_of_all_peers == bits_of_all_peers;
             !has_reached_all
         });
     }
@@ -299,30 +340,26 @@ impl Store {
         }
     }
 
-    /// Chooses the entries to push to a peer, and packs them into packets of `capacity` bytes.
+    /// Chooses the entries to push to a peer, the least transmitted first, and packs them into up to
+    /// [`DATAGRAMS_MAX`] packets of `capacity` bytes.
     fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
         let peer_bit = self.holder_bit(peer);
-        let should_push_directly = self.should_push_directly();
+        let is_direct = self.should_push_directly();
 
         let mut packets: Vec<Packet> = Vec::new();
-        for ((slot, seq), queued) in self.push_queue.by_priority() {
+        for (dot, queued) in self.push_queue.by_priority() {
+            // Gossip may repeat an entry to the same peer, but a direct push never does.
             let is_holder = queued.holders & peer_bit != 0;
-            let peer_has_it = queued.from == Some(peer) || (should_push_directly && is_holder);
-            if peer_has_it
-                || queued.transmissions_left == 0
-                || !self.table.holds(queued.entry_id, slot, seq)
-            {
-                continue;
-            }
-            if queued.size + GROUP_BYTES > capacity {
-                // The entry would not even fit into an empty packet.
+            let peer_has_it = queued.from == Some(peer) || (is_direct && is_holder);
+            let is_too_large = queued.size + GROUP_BYTES > capacity;
+            if peer_has_it || is_too_large || !queued.is_pushable(dot, &self.table) {
                 continue;
             }
 
-            let has_room = packets
+            let fits_last_packet = packets
                 .last()
-                .is_some_and(|packet| packet.bytes_with(slot, queued.size) <= capacity);
-            if !has_room {
+                .is_some_and(|packet| packet.bytes_with(dot.slot, queued.size) <= capacity);
+            if !fits_last_packet {
                 if packets.len() == DATAGRAMS_MAX {
                     break;
                 }
@@ -330,9 +367,10 @@ impl Store {
             }
 
             let packet = packets.last_mut().expect("one was just made");
-            packet.add(slot, seq, queued.size);
-            let is_new_own_write = queued.needs_ack && Some(slot) == self.own_slot;
-            packet.wants_ack |= is_new_own_write && acks == Acks::Request;
+            packet.add(dot, queued.size);
+            if acks == Acks::Request && queued.needs_ack && self.is_own(dot.slot) {
+                packet.wants_ack = true;
+            }
         }
         packets
     }
@@ -351,12 +389,15 @@ impl Store {
         }
     }
 
+    /// Sends a packet's entries to a peer, together with this node's progress of garbage
+    /// collection.
     fn send_packet(&mut self, peer: NodeId, packet: Packet, gc_state: &GcState) {
         let mut entries = self.grouped(packet.dots);
         if packet.wants_ack
             && let Some(own_slot) = self.origin()
         {
             // The receiver acknowledges only the first origin in the message, so put this node's first.
+            // The sort key `false` comes before `true`.
             entries.sort_by_key(|(origin, _)| *origin != own_slot);
         }
 
@@ -370,12 +411,12 @@ impl Store {
     }
 
     /// The queued entries with these dots in their wire form, grouped by origin.
-    fn grouped(&self, mut dots: Vec<(Slot, u64)>) -> Vec<(Origin, Vec<Sent>)> {
+    fn grouped(&self, mut dots: Vec<Dot>) -> Vec<(Origin, Vec<Sent>)> {
         dots.sort_unstable();
         let mut groups: Vec<(Origin, Vec<Sent>)> = Vec::new();
-        for (slot, seq) in dots {
-            let origin = self.origins[usize::from(slot)].origin;
-            let entry_id = self.push_queue.entries[&(slot, seq)].entry_id;
+        for dot in dots {
+            let origin = self.origin_of(dot.slot);
+            let entry_id = self.push_queue.entries[&dot].entry_id;
             match groups.last_mut() {
                 Some((last, group)) if *last == origin => group.push(self.wire_entry(entry_id)),
                 _ => groups.push((origin, vec![self.wire_entry(entry_id)])),
@@ -387,58 +428,50 @@ impl Store {
     /// Dequeues the entries that were sent often enough or were superseded. If a remaining entry is too large
     /// or has waited too long, drops the whole queue and leaves its entries to anti-entropy.
     fn prune_queue(&mut self) {
-        self.push_queue.entries.retain(|&(slot, seq), queued| {
-            queued.transmissions_left > 0 && self.table.holds(queued.entry_id, slot, seq)
-        });
+        let queue = &mut self.push_queue;
+        queue
+            .entries
+            .retain(|&dot, queued| queued.is_pushable(dot, &self.table));
+        queue.bytes = queue.entries.values().map(|queued| queued.size).sum();
 
         // Floors may take half of a packet, and headers take a little more.
         let size_max = self.config.packet_size / 2 - 40;
-        let mut bytes = 0;
-        let mut is_stuck = false;
-        for queued in self.push_queue.entries.values() {
-            bytes += queued.size;
-            is_stuck |= queued.size > size_max || self.now.since(queued.queued_at) > BACKLOG_AGE;
-        }
-
-        self.push_queue.bytes = bytes;
-        if is_stuck {
+        let is_stuck = |queued: &QueuedEntry| {
+            queued.size > size_max || self.now.since(queued.queued_at) > BACKLOG_AGE
+        };
+        if queue.entries.values().any(is_stuck) {
             self.leave_to_anti_entropy();
         }
     }
 
-    /// Merges pushed entries, unless their causal contexts may omit writes that the entries replaced. That
-    /// can happen if this node missed writes that the sender has garbage-collected, or if the two nodes
-    /// disagree on which origins are closed (finished). In those cases, requests a sync instead.
-    pub(crate) fn on_push(
-        &mut self,
-        from: NodeId,
-        ack: bool,
-        closings: u64,
-        floors: Vec<(Origin, u64)>,
-        entries: &[(Origin, Vec<Sent>)],
-    ) {
-        let has_other_closings = closings != self.gc_state().closings;
-        if has_other_closings || self.is_below_any_floor(&floors) {
+    /// Merges the entries of a push, and acknowledges them if the sender asks for it.
+    ///
+    /// Garbage collection removes an entry's list of the writes that it replaced. If this node has
+    /// missed writes that the sender has collected, or disagrees with it on which origins are closed
+    /// (finished), merging could therefore keep a replaced write. It then requests a sync instead.
+    pub(crate) fn on_push(&mut self, from: NodeId, push: Push) {
+        let has_other_closings = push.closings != self.gc_state().closings;
+        if has_other_closings || self.is_below_any_floor(&push.floors) {
             self.counters.late += 1;
             self.request_exchange(from, Direction::Both);
             return;
         }
 
-        for (origin, floor) in floors {
+        for (origin, floor) in push.floors {
             self.raise_gc_floor(origin, floor);
         }
 
-        for (index, (origin, group)) in entries.iter().enumerate() {
+        for (index, (origin, group)) in push.entries.iter().enumerate() {
             let mut has_new_entry = false;
             for sent in group {
-                has_new_entry |= self.merge(*origin, sent, from);
+                has_new_entry |= self.merge(*origin, sent, from) == Merged::New;
             }
 
             // A sender that wants an ack puts its own origin first.
-            if ack && index == 0 {
+            if push.wants_ack && index == 0 {
                 let slot = self.slot(*origin);
                 if has_new_entry {
-                    // An ack promises that the entries are on disk, so send it after this batch is written.
+                    // An ack promises that the entries are on disk, so it waits for this batch.
                     self.batch.acks.insert((from, slot));
                 } else {
                     self.acknowledge(from, slot);
@@ -467,7 +500,7 @@ impl Store {
     /// Handles a peer's ack of the dots that it has on disk.
     pub(crate) fn on_ack(&mut self, from: NodeId, origin: Origin, seen: Seen) {
         let slot = self.slot(origin);
-        if Some(slot) == self.own_slot {
+        if self.is_own(slot) {
             self.confirm_seen(&seen);
         }
         if let Some(peer) = self.peers.get_mut(&from) {

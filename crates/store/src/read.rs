@@ -1,4 +1,7 @@
 //! Reads a replica: its entries, and which writes it has seen.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A *closed* origin has no writer and no entries left.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -153,7 +156,7 @@ impl Store {
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
         let is_own = |slot: Slot| {
             let state = &self.origins[usize::from(slot)];
-            Some(slot) == self.own_slot || (state.was_mine && !state.is_closed())
+            self.is_own(slot) || (state.was_mine && !state.is_closed())
         };
         self.slots
             .iter()
@@ -203,11 +206,14 @@ impl Store {
         self.slots.get(&version.origin).is_some_and(|&slot| {
             let state = &self.origins[usize::from(slot)];
             let claim = self.claimed_dots(state);
-            let closed = state.durable_final_dots.as_ref();
-            closed.is_some_and(|all| all.covers(claim)) || claim.prefix() >= version.seq
+            let final_dots = state.durable_final_dots.as_ref();
+            let is_closed = final_dots.is_some_and(|final_dots| final_dots.covers(claim));
+            is_closed || claim.prefix() >= version.seq
         })
     }
 
+    /// The entry that [`Self::get`] reads: a value before a tombstone, and then the greatest
+    /// version.
     fn winner(&self, key: &[u8]) -> Option<EntryId> {
         let under = self.table.under(key);
         under.max_by_key(|&entry_id| {
@@ -218,17 +224,19 @@ impl Store {
         })
     }
 
+    /// Describes an entry for a reader.
     fn held(&self, entry_id: EntryId) -> Held<'_> {
         let context = self.contexts.get(&entry_id);
-        let copy_of = context.and_then(|context| context.copy_of);
+        let copy_of = context.and_then(|context| context.copy_of).map(|copy| {
+            let (origin, seq) = self.global_dot(copy.original);
+            (Version { origin, seq }, copy.times)
+        });
+
         Held {
             version: self.version_of(entry_id),
             value: self.table.value(entry_id),
             context: context.map_or(0, |context| context.replaced.len()),
-            copy_of: copy_of.map(|copy| {
-                let (origin, seq) = self.global_dot(copy.original);
-                (Version { origin, seq }, copy.times)
-            }),
+            copy_of,
         }
     }
 
@@ -237,8 +245,10 @@ impl Store {
         Version { origin, seq }
     }
 
-    /// Builds a version vector. For each origin, `dots_of` selects its dots, and `final_dots_of`
-    /// the dots with which it was closed, if any.
+    /// Builds a version vector, which lists the dots of open and of closed origins separately.
+    ///
+    /// For each origin, `dots_of` selects the dots to list. `final_dots_of` selects the dots with
+    /// which the origin was closed, if it was.
     fn vector_of(
         &self,
         dots_of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,
@@ -247,15 +257,15 @@ impl Store {
         let mut vector = Vector::default();
         for (&origin, &slot) in &self.slots {
             let state = &self.origins[usize::from(slot)];
-            let seen = dots_of(state);
+            let dots = dots_of(state);
 
-            // The origin is closed, unless a dot outside the final set has reopened it.
-            if let Some(all) = final_dots_of(state)
-                && all.covers(seen)
+            // An origin stays closed only while all its dots are among the final ones.
+            if let Some(final_dots) = final_dots_of(state)
+                && final_dots.covers(dots)
             {
-                vector.retired.push((origin, all.clone()));
-            } else if seen.last() > 0 {
-                vector.seen.push((origin, seen.clone()));
+                vector.retired.push((origin, final_dots.clone()));
+            } else if !dots.is_empty() {
+                vector.seen.push((origin, dots.clone()));
             }
         }
         vector

@@ -4,12 +4,16 @@
 //! all its writes were seen (`PREFIX`), the superseded dots above that number (`GONE`), how far it was
 //! garbage-collected (`FLOOR`), its dots when it was closed (`RETIRED`), and whether this node wrote under it
 //! (`OWN`). This module does not know about transactions.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A
+//! *closed* origin has no writer and no entries left.
 
 use base::Origin;
 use base::wire::{Reader, Writer};
 
+use crate::merge::Insertion;
 use crate::message::{DecodeError, SEQ_MAX, Sent, get_entry, get_seen, put_entry, put_seen};
-use crate::{ConfigError, Record, Seen, Store};
+use crate::{ConfigError, Dot, Record, Seen, Store};
 
 const ENTRY: u8 = b'e';
 const PREFIX: u8 = b'v';
@@ -18,8 +22,13 @@ const FLOOR: u8 = b'f';
 const RETIRED: u8 = b't';
 const OWN: u8 = b'o';
 
-/// A record's key and value.
-type KeyValue = (Vec<u8>, Vec<u8>);
+/// A record that stores `content` under `key`.
+const fn with_content(key: Vec<u8>, content: Vec<u8>) -> Record {
+    Record {
+        key,
+        content: Some(content),
+    }
+}
 
 fn record_key(kind: u8, origin: Origin) -> Vec<u8> {
     [&[kind][..], &origin.0.to_be_bytes()].concat()
@@ -29,14 +38,14 @@ pub(crate) fn entry_key(origin: Origin, seq: u64) -> Vec<u8> {
     [&record_key(ENTRY, origin)[..], &seq.to_be_bytes()].concat()
 }
 
-pub(crate) fn entry(origin: Origin, sent: &Sent) -> KeyValue {
+pub(crate) fn entry(origin: Origin, sent: &Sent) -> Record {
     let mut writer = Writer::new();
     put_entry(&mut writer, sent);
-    (entry_key(origin, sent.seq), writer.finish())
+    with_content(entry_key(origin, sent.seq), writer.finish())
 }
 
-pub(crate) fn prefix(origin: Origin, seq: u64) -> KeyValue {
-    (record_key(PREFIX, origin), number(seq))
+pub(crate) fn prefix(origin: Origin, seq: u64) -> Record {
+    with_content(record_key(PREFIX, origin), number(seq))
 }
 
 pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
@@ -44,28 +53,28 @@ pub(crate) fn prefix_key(origin: Origin) -> Vec<u8> {
 }
 
 /// Encodes an origin's `GONE` record: the seen dots that follow a gap in its sequence and have no entry.
-pub(crate) fn gone(origin: Origin, seen: &Seen) -> KeyValue {
+pub(crate) fn gone(origin: Origin, seen: &Seen) -> Record {
     let mut writer = Writer::new();
     writer.number(seen.beyond().len() as u64);
     for &(first, last) in seen.beyond() {
         writer.number(first);
         writer.number(last);
     }
-    (record_key(GONE, origin), writer.finish())
+    with_content(record_key(GONE, origin), writer.finish())
 }
 
 pub(crate) fn gone_key(origin: Origin) -> Vec<u8> {
     record_key(GONE, origin)
 }
 
-pub(crate) fn floor(origin: Origin, seq: u64) -> KeyValue {
-    (record_key(FLOOR, origin), number(seq))
+pub(crate) fn floor(origin: Origin, seq: u64) -> Record {
+    with_content(record_key(FLOOR, origin), number(seq))
 }
 
-pub(crate) fn retired(origin: Origin, seen: &Seen) -> KeyValue {
+pub(crate) fn retired(origin: Origin, seen: &Seen) -> Record {
     let mut writer = Writer::new();
     put_seen(&mut writer, seen);
-    (record_key(RETIRED, origin), writer.finish())
+    with_content(record_key(RETIRED, origin), writer.finish())
 }
 
 /// The keys of all of an origin's records except its entries.
@@ -73,8 +82,8 @@ pub(crate) fn keys_of(origin: Origin) -> [Vec<u8>; 5] {
     [PREFIX, GONE, FLOOR, RETIRED, OWN].map(|kind| record_key(kind, origin))
 }
 
-pub(crate) fn own(origin: Origin) -> KeyValue {
-    (record_key(OWN, origin), Vec::new())
+pub(crate) fn own(origin: Origin) -> Record {
+    with_content(record_key(OWN, origin), Vec::new())
 }
 
 fn number(n: u64) -> Vec<u8> {
@@ -94,10 +103,15 @@ struct DecodedKey {
 /// The decoded content of a record.
 enum Decoded {
     Entry(Sent),
+    /// This node has written under the origin.
     Own,
+    /// The origin was closed with these dots.
     Retired(Seen),
+    /// All writes up to this sequence number have been seen.
     Prefix(u64),
+    /// These inclusive ranges beyond the prefix have been seen too, but may have no entries.
     Gone(Vec<(u64, u64)>),
+    /// Garbage has been collected up to this sequence number.
     Floor(u64),
 }
 
@@ -137,7 +151,7 @@ impl Record {
 }
 
 impl Store {
-    /// Restores the store from its disk records.
+    /// Rebuilds the entries and the state of each origin from the disk records.
     pub(crate) fn restore(&mut self, records: Vec<Record>) -> Result<(), ConfigError> {
         // Restore the state of all origins first, and then the entries.
         let mut entries = Vec::new();
@@ -165,23 +179,24 @@ impl Store {
         let slot = self.slot(origin);
         let state = &mut self.origins[usize::from(slot)];
         match decoded {
+            // Entries are restored by `restore_entry`.
             Decoded::Entry(_) => {}
             Decoded::Own => {
                 // Every process writes under a new origin, so this one has no writer any more.
                 state.was_mine = true;
                 state.should_close = true;
             }
-            Decoded::Retired(seen) => {
-                state.seen.join(&seen);
-                state.final_dots = Some(seen.clone());
-                state.durable_final_dots = Some(seen);
+            Decoded::Retired(final_dots) => {
+                state.seen.join(&final_dots);
+                state.final_dots = Some(final_dots.clone());
+                state.durable_final_dots = Some(final_dots);
             }
             Decoded::Prefix(prefix) => {
                 state.seen.join(&Seen::up_to(prefix));
                 state.saved_prefix = prefix;
             }
-            Decoded::Gone(spans) => {
-                for (first, last) in spans {
+            Decoded::Gone(ranges) => {
+                for (first, last) in ranges {
                     state.entryless.add(first, last);
                     state.seen.add(first, last);
                 }
@@ -191,19 +206,24 @@ impl Store {
         }
     }
 
+    /// Inserts an entry from the disk into the table, and marks its dot as seen.
     fn restore_entry(&mut self, origin: Origin, sent: &Sent) {
         let slot = self.slot(origin);
+        let seq = sent.seq;
         let context = self.context_of(sent);
-        self.origins[usize::from(slot)].seen.add(sent.seq, sent.seq);
+        self.origins[usize::from(slot)].seen.add(seq, seq);
 
-        if !self.insert_entry(slot, sent.seq, &sent.key, sent.value.as_deref(), context) {
-            // The loaded entry is superseded, so delete its record. Such records exist because a
-            // local write reaches the disk before the entry that it supersedes is deleted.
-            self.batch.records.insert(entry_key(origin, sent.seq), None);
+        let dot = Dot { slot, seq };
+        let insertion = self.insert_entry(dot, &sent.key, sent.value.as_deref(), context);
+        if insertion == Insertion::Superseded {
+            // Delete the entry's record. Such records exist because a local write reaches the disk
+            // before the entry that it supersedes is deleted.
+            self.batch.delete(entry_key(origin, seq));
         }
     }
 }
 
+/// Decodes a record's key: its kind, its origin and, for an entry, the sequence number.
 fn parse_key(key: &[u8]) -> Result<DecodedKey, DecodeError> {
     let mut reader = Reader::new(key);
     let kind = reader.raw(1)?[0];

@@ -8,16 +8,21 @@
 //!
 //! A reset can affect millions of entries, so it is applied in slices. Peers and the disk still see a single
 //! step, because the store ignores messages and holds its writes until the last slice.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A *marker* is the sender's version vector and state of garbage
+//! collection, which end a sync.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use base::{Duration, NodeId, Origin};
 
+use crate::batch::DotRange;
 use crate::claims::Claims;
 use crate::exchange::{Entries, Parts};
 use crate::message::{Live, Marker, Sent};
 use crate::table::EntryId;
-use crate::{FlushId, Record, Seen, Slot, Store, record};
+use crate::{Dot, Record, Seen, Slot, Store, record};
 
 /// The maximum number of entries that one slice of a full resync merges, drops or reports as changed.
 pub(crate) const SLICE: usize = 4_096;
@@ -41,6 +46,13 @@ pub(crate) struct Reset {
     records: Vec<Record>,
 }
 
+/// Whether a step of a reset has work left for another slice.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Progress {
+    Finished,
+    Unfinished,
+}
+
 /// The dots that the sender of a full resync has seen, and the dots of the entries that it currently holds.
 #[derive(Clone, Debug)]
 struct SenderDots {
@@ -50,14 +62,15 @@ struct SenderDots {
 }
 
 impl SenderDots {
-    fn has_seen(&self, dot: (Slot, u64)) -> bool {
-        let (slot, seq) = dot;
-        self.seen.get(&slot).is_some_and(|seen| seen.has(seq))
+    fn has_seen(&self, dot: Dot) -> bool {
+        self.seen
+            .get(&dot.slot)
+            .is_some_and(|seen| seen.has(dot.seq))
     }
 
     /// Whether the sender knows that the entry `dot` is superseded: it has seen the entry but no longer holds
     /// it. For an entry that was moved from another origin, the same test also applies to its `original`.
-    fn has_superseded(&self, dot: (Slot, u64), original: Option<(Slot, u64)>) -> bool {
+    fn has_superseded(&self, dot: Dot, original: Option<Dot>) -> bool {
         if is_listed(&self.entries, dot) {
             return false;
         }
@@ -66,7 +79,7 @@ impl SenderDots {
     }
 
     /// Whether the sender has seen the write `original`, but holds neither it nor a copy of it.
-    fn has_superseded_original(&self, original: (Slot, u64)) -> bool {
+    fn has_superseded_original(&self, original: Dot) -> bool {
         self.has_seen(original)
             && !is_listed(&self.originals, original)
             && !is_listed(&self.entries, original)
@@ -74,11 +87,10 @@ impl SenderDots {
 }
 
 /// Whether a dot is in `lists`, which has the sorted sequence numbers of each origin.
-fn is_listed(lists: &BTreeMap<Slot, Vec<u64>>, dot: (Slot, u64)) -> bool {
-    let (slot, seq) = dot;
+fn is_listed(lists: &BTreeMap<Slot, Vec<u64>>, dot: Dot) -> bool {
     lists
-        .get(&slot)
-        .is_some_and(|seqs| seqs.binary_search(&seq).is_ok())
+        .get(&dot.slot)
+        .is_some_and(|seqs| seqs.binary_search(&dot.seq).is_ok())
 }
 
 impl Store {
@@ -96,7 +108,10 @@ impl Store {
         }
     }
 
-    /// Starts to apply a full resync. If it fits in one slice, it is complete when this function returns.
+    /// Starts to apply a full resync from the peer `from`. If it fits in one slice, it is complete
+    /// when this function returns.
+    ///
+    /// `entries` are those that this node lacked, and `live` lists the dots of all the peer's entries.
     pub(crate) fn start_reset(
         &mut self,
         from: NodeId,
@@ -105,12 +120,15 @@ impl Store {
         live: Live,
         parts: Parts,
     ) {
-        let count = entries.iter().map(|(_, group)| group.len()).sum();
         let sender = SenderDots {
             seen: self.peer_vector_of(&marker.vector).seen,
             entries: self.lists_by_slot(live.entries),
             originals: self.lists_by_slot(live.originals),
         };
+
+        // Expect one disk record per received entry, and some for dropped entries.
+        let entry_count = entries.iter().map(|(_, group)| group.len()).sum();
+        let records = Vec::with_capacity(entry_count + SLICE.min(entry_count));
 
         self.continue_reset(Box::new(Reset {
             from,
@@ -119,25 +137,28 @@ impl Store {
             unmerged: entries.into(),
             sender,
             compared_up_to: 0,
-            records: Vec::with_capacity(count + SLICE.min(count)),
+            records,
         }));
     }
 
-    /// Applies the next slice of a reset.
+    /// Applies the next slice of a reset. Superseded entries are dropped only after all received
+    /// entries have been merged.
     pub(crate) fn continue_reset(&mut self, mut reset: Box<Reset>) {
-        // Entries are dropped only after all received entries have been merged.
-        let is_finished = self.merge_slice(&mut reset) && self.drop_slice(&mut reset);
-        if is_finished {
-            self.commit_reset(*reset);
-        } else {
-            self.pause_reset(reset);
+        let mut progress = self.merge_slice(&mut reset);
+        if progress == Progress::Finished {
+            progress = self.drop_slice(&mut reset);
+        }
+
+        match progress {
+            Progress::Finished => self.commit_reset(*reset),
+            Progress::Unfinished => self.pause_reset(reset),
         }
     }
 
     /// Adopts the sender's version vector, and writes all slices to the disk in one transaction.
     fn commit_reset(&mut self, reset: Reset) {
         self.counters.resets += 1;
-        let had_several_slices = self.reset_flush == Some(FlushId(self.last_flush + 1));
+        let had_several_slices = self.reset_flush == Some(self.next_flush());
         self.batch.is_bulk |= had_several_slices;
         self.complete_exchange(reset.from, reset.marker);
         self.submit_batch(reset.records);
@@ -147,23 +168,28 @@ impl Store {
     fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
 
-        // The batch grows with each slice, so trim two of its lists to save memory. `new_dots` does
-        // not need the sender's dots, because the last slice adds the sender's whole version vector.
-        self.batch.new_dots.retain(|&(slot, first, last)| {
-            let is_dot_of_sender = first == last && reset.sender.has_seen((slot, first));
-            !is_dot_of_sender
-        });
-        // `fresh` lists the entries to push, but the entries of a large sync are never pushed. Keep
-        // one anyway, because a non-empty list makes this node prompt its peers to sync.
+        // The batch grows with each slice, so trim it to save memory. It need not list the dots that
+        // the sender has seen, because the last slice adds the sender's whole version vector.
+        self.batch
+            .new_dots
+            .retain(|&DotRange { slot, first, last }| {
+                let is_single_dot = first == last;
+                let is_added_later =
+                    is_single_dot && reset.sender.has_seen(Dot { slot, seq: first });
+                !is_added_later
+            });
+
+        // The new entries of a large sync are never pushed. Keep one of them anyway, because a
+        // non-empty list makes this node prompt its peers to sync.
         self.batch.new_entries.truncate(1);
 
-        self.reset_flush = Some(FlushId(self.last_flush + 1));
+        self.reset_flush = Some(self.next_flush());
         self.reset = Some(reset);
         self.next_slice_at = self.now + PAUSE;
     }
 
-    /// Merges some of the received entries. Returns whether none is left.
-    fn merge_slice(&mut self, reset: &mut Reset) -> bool {
+    /// Merges about [`SLICE`] of the received entries.
+    fn merge_slice(&mut self, reset: &mut Reset) -> Progress {
         let mut slice = Vec::new();
         let mut count = 0;
         while count < SLICE
@@ -174,23 +200,25 @@ impl Store {
         }
 
         self.merge_part(reset.from, &slice, reset.parts);
-        reset.unmerged.is_empty()
+        if reset.unmerged.is_empty() {
+            Progress::Finished
+        } else {
+            Progress::Unfinished
+        }
     }
 
-    /// Drops some of the entries that the sender has superseded. Returns whether none is left.
-    fn drop_slice(&mut self, reset: &mut Reset) -> bool {
-        let end = reset
-            .compared_up_to
-            .saturating_add(COMPARED_MAX)
-            .min(self.table.end());
+    /// Compares the next stretch of the local table with the sender's entries, and drops up to
+    /// [`SLICE`] entries that the sender knows to be superseded.
+    fn drop_slice(&mut self, reset: &mut Reset) -> Progress {
+        let start = reset.compared_up_to;
+        let end = start.saturating_add(COMPARED_MAX).min(self.table.end());
         let is_superseded = |&entry_id: &EntryId| {
-            reset
-                .sender
-                .has_superseded(self.table.dot(entry_id), self.original_of(entry_id))
+            let dot = self.table.dot(entry_id);
+            reset.sender.has_superseded(dot, self.original_of(entry_id))
         };
 
         // Look for one entry more than a slice drops. If it exists, the next slice resumes there.
-        let candidates = self.table.within(reset.compared_up_to..end);
+        let candidates = self.table.within(start..end);
         let mut superseded: Vec<EntryId> =
             candidates.filter(is_superseded).take(SLICE + 1).collect();
         let resume_at = superseded.get(SLICE).copied();
@@ -200,7 +228,12 @@ impl Store {
         for entry_id in superseded {
             self.drop_entry(entry_id);
         }
-        reset.compared_up_to == self.table.end()
+
+        if reset.compared_up_to == self.table.end() {
+            Progress::Finished
+        } else {
+            Progress::Unfinished
+        }
     }
 
     /// The dots of all current entries. The receiver of a reset uses them to find what it must drop.
@@ -211,6 +244,7 @@ impl Store {
         }
     }
 
+    /// The sequence numbers of each origin's entries, in ascending order.
     fn live_entries(&self) -> Vec<(Origin, Vec<u64>)> {
         let mut lists = Vec::new();
         for (slot, state) in (0..).zip(&self.origins) {
@@ -225,6 +259,7 @@ impl Store {
         lists
     }
 
+    /// The dots of the originals of all entries that are copies, grouped by origin and sorted.
     fn live_originals(&self) -> Vec<(Origin, Vec<u64>)> {
         let mut lists: BTreeMap<Origin, Vec<u64>> = BTreeMap::new();
         for copy in self.contexts.values().filter_map(|context| context.copy_of) {
@@ -235,51 +270,59 @@ impl Store {
         lists.into_iter().collect()
     }
 
-    /// Finishes a sync whose parts have all arrived, by adopting the sender's version vector.
+    /// Finishes a sync whose parts have all arrived. This node now has everything that the sender had,
+    /// so it adopts the sender's version vector and its progress of garbage collection.
     pub(crate) fn complete_exchange(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
 
         let peer_vector = self.peer_vector_of(&marker.vector);
-        for (&slot, theirs) in &peer_vector.seen {
-            self.adopt_dots(slot, theirs);
-        }
-        if self.batch.new_dots.is_empty()
-            && let Some(&slot) = peer_vector.seen.keys().next()
-        {
-            // The sync brought no new dots. Add an empty range (1 to 0) to force a disk transaction, so that
-            // work that waits for the sync's transaction proceeds as usual.
-            self.batch.new_dots.push((slot, 1, 0));
+        for (&slot, peer_dots) in &peer_vector.seen {
+            self.adopt_dots(slot, peer_dots);
         }
 
-        // This node now holds entries from which the sender has collected metadata, so it adopts
-        // the sender's progress of garbage collection too.
+        // Force a disk transaction even if the sync brought no new dots, so that work that waits for
+        // the sync's transaction proceeds as usual. An empty range of any origin does that.
+        if self.batch.new_dots.is_empty()
+            && let Some(&any_slot) = peer_vector.seen.keys().next()
+        {
+            self.batch.new_dots.push(DotRange::empty(any_slot));
+        }
+
+        // The received entries lack whatever the sender has garbage-collected, so the same now counts
+        // as collected here.
         for (origin, floor) in marker.floors {
             self.raise_gc_floor(origin, floor);
         }
-        for (origin, all) in marker.vector.retired {
-            self.adopt_closed_origin(origin, all);
+        for (origin, final_dots) in marker.vector.retired {
+            self.adopt_closed_origin(origin, final_dots);
         }
 
+        // A marker is sent only once its dots are on the sender's disk.
         let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
         self.set_peer_claims(from, claims);
         self.mark_synced(from);
     }
 
-    /// Adds the dots of one origin that a peer has seen to those seen here.
-    fn adopt_dots(&mut self, slot: Slot, theirs: &Seen) {
+    /// Marks the dots of one origin that a peer has seen as seen here too, and saves them.
+    fn adopt_dots(&mut self, slot: Slot, peer_dots: &Seen) {
+        // Fast path: for most origins, the dots are already seen and saved.
         let state = &mut self.origins[usize::from(slot)];
         let prefix = state.seen.prefix();
-        if theirs.last() <= prefix && state.saved_prefix >= prefix {
-            // Fast path: most origins have nothing new.
+        let has_seen_all = peer_dots.last() <= prefix;
+        let is_saved = state.saved_prefix >= prefix;
+        if has_seen_all && is_saved {
             return;
         }
 
-        state.seen.join(theirs);
+        state.seen.join(peer_dots);
         self.invalidate_gc_state_if_closed(slot);
-        let ranges = [(1, theirs.prefix())];
-        for &(first, last) in ranges.iter().chain(theirs.beyond()) {
-            self.batch.new_dots.push((slot, first, last));
-            self.add_entryless_dots(slot, first, last);
+
+        // Superseded writes are not sent, so any of these dots may have no entry here.
+        let prefix_range = [(1, peer_dots.prefix())];
+        for &(first, last) in prefix_range.iter().chain(peer_dots.beyond()) {
+            let range = DotRange { slot, first, last };
+            self.batch.new_dots.push(range);
+            self.add_entryless_dots(range);
         }
     }
 
@@ -299,8 +342,7 @@ impl Store {
         if floor > state.gc_floor {
             state.gc_floor = floor;
             self.gc_state = None;
-            let (record_key, content) = record::floor(origin, floor);
-            self.batch.records.insert(record_key, Some(content));
+            self.batch.put(record::floor(origin, floor));
         }
     }
 }

@@ -4,6 +4,9 @@
 //! its node is gone for good, its entries are *moved*: written again under a live origin, as copies.
 //! An origin without a writer and without entries is *closed*: its set of dots is recorded as final.
 //! A write outside that set, which an unreachable node may still hold, reopens the origin.
+//!
+//! A *dot* identifies a write by its origin and a sequence number. A *slot* is an origin's local
+//! index.
 
 use base::{NodeId, Origin};
 
@@ -21,43 +24,62 @@ impl Store {
             return;
         }
         let slot = self.slot(origin);
-        if Some(slot) != self.own_slot {
+        if !self.is_own(slot) {
             let state = &mut self.origins[usize::from(slot)];
             state.should_close = true;
             state.should_move_entries = true;
         }
     }
 
-    /// Rewrites the entries of retired origins under this process's origin, and closes the empty origins.
+    /// Advances the retirement of each origin that is due for it: moves its entries to this process's
+    /// origin or, once it has none, closes it.
     pub(crate) fn retire_origins(&mut self) {
         for index in 0..self.origins.len() {
             let slot = Slot::try_from(index).expect("a slot is an index");
-            let state = &self.origins[index];
-            if Some(slot) == self.own_slot || state.is_closed() {
-                continue;
-            }
-
-            // The origin is not closed now. If it once was, a late write has reopened it.
-            let is_reopened = state.final_dots.is_some();
-            if !state.should_close && !is_reopened {
+            if !self.is_retiring(slot) {
                 continue;
             }
 
             let has_entries = self.table.count_of(slot) > 0;
-            if has_entries && self.is_up_to_date() {
-                // To avoid duplicate work, only the origin's former writer or the live node with the
-                // lowest id moves the entries. No harm results if several nodes move the same entry.
-                let has_lowest_id = self.live.iter().all(|id| *id > self.config.me);
-                let is_responsible = state.was_mine || has_lowest_id;
-                let needs_move = state.should_move_entries || is_reopened;
-                if needs_move && is_responsible {
+            if has_entries {
+                if self.should_move_entries_of(slot) {
                     self.move_entries(slot);
                 }
-            } else if !has_entries && self.may_close(slot) {
-                let final_dots = state.seen.clone();
+            } else if self.may_close(slot) {
+                let final_dots = self.origins[index].seen.clone();
                 self.close(slot, final_dots);
             }
         }
+    }
+
+    /// Whether an origin is open, but should be closed.
+    fn is_retiring(&self, slot: Slot) -> bool {
+        let state = &self.origins[usize::from(slot)];
+        if self.is_own(slot) || state.is_closed() {
+            return false;
+        }
+
+        // An open origin has final dots only if a late write has reopened it.
+        let is_reopened = state.final_dots.is_some();
+        state.should_close || is_reopened
+    }
+
+    /// Whether this node should now move the entries of an origin that is retiring.
+    fn should_move_entries_of(&self, slot: Slot) -> bool {
+        // A node that is behind might copy an entry that a peer has already superseded.
+        if !self.is_up_to_date() {
+            return false;
+        }
+
+        let state = &self.origins[usize::from(slot)];
+        let is_reopened = state.final_dots.is_some();
+        let needs_move = state.should_move_entries || is_reopened;
+
+        // To avoid duplicate work, only the origin's former writer or the live node with the lowest id
+        // moves the entries. No harm results if several nodes move the same entry.
+        let has_lowest_id = self.live.iter().all(|id| *id > self.config.me);
+        let is_responsible = state.was_mine || has_lowest_id;
+        needs_move && is_responsible
     }
 
     /// Whether this node has caught up with every peer in `gc_peers`, and so knows which entries those peers
@@ -70,15 +92,15 @@ impl Store {
         has_frontier && self.gc_peers.iter().all(is_synced)
     }
 
-    /// Copies up to [`COPIES_MAX`] entries of an origin to this process's origin.
+    /// Copies up to [`COPIES_MAX`] entries of an origin to this process's origin. Each copy supersedes
+    /// its original, so the old origin empties.
     fn move_entries(&mut self, slot: Slot) {
-        // Skip tombstones, because garbage collection removes them. A tombstone after a gap in the
-        // origin's sequence numbers cannot be collected under that origin, so move it like any
-        // other entry.
-        let prefix = self.origins[usize::from(slot)].seen.prefix();
+        // Tombstones are left to garbage collection. It stops at the first gap in the origin's sequence
+        // numbers, however, so the tombstones after a gap are moved like any other entry.
+        let last_before_gap = self.origins[usize::from(slot)].seen.prefix();
         let needs_move = |&entry_id: &EntryId| {
             let has_value = self.table.value(entry_id).is_some();
-            has_value || self.table.seq(entry_id) > prefix
+            has_value || self.table.seq(entry_id) > last_before_gap
         };
         let entries: Vec<EntryId> = self
             .table
@@ -94,98 +116,104 @@ impl Store {
         }
     }
 
-    /// Whether an entry may be copied to this process's origin. Returns false if that origin has a concurrent
-    /// entry for the key, because the copy would supersede the concurrent entry. Also returns false if a
-    /// write to the key is waiting for the disk, because that write might already copy or replace the entry.
+    /// Whether an entry may be copied to this process's origin now.
     fn may_copy(&self, entry_id: EntryId) -> bool {
         let key = &self.table.key(entry_id).whole();
-        let is_mine = |other: EntryId| {
-            let (slot, _) = self.table.dot(other);
-            Some(slot) == self.own_slot
-        };
-        !self.table.under(key).any(is_mine) && !self.staged.has(key)
+
+        // The copy would supersede a concurrent entry that this process's origin has under the key.
+        let is_own_entry = |sibling: EntryId| self.is_own(self.table.dot(sibling).slot);
+        if self.table.under(key).any(is_own_entry) {
+            return false;
+        }
+
+        // A write to the key that is waiting for the disk might already copy or replace the entry.
+        !self.staged.has(key)
     }
 
-    /// Whether an origin may be closed (marked as finished). That requires this node and every peer in
-    /// `gc_peers` to have exactly the same writes of the origin on disk.
+    /// Whether an origin may be closed. That requires this node and every peer that garbage collection
+    /// waits for to have exactly the same writes of the origin on disk.
     fn may_close(&self, slot: Slot) -> bool {
-        let state = &self.origins[usize::from(slot)];
         if Defect::RetireEarly.is_in(self.config.defect) {
             return true;
         }
 
+        let state = &self.origins[usize::from(slot)];
+        let is_all_on_disk = state.seen == state.durable;
         let has_same_dots = |id: &NodeId| {
-            let claimed = self.peers.get(id).and_then(|peer| peer.claims.get(slot));
-            claimed.is_some_and(|claimed| claimed == state.durable)
+            let peer_dots = self.peers.get(id).and_then(|peer| peer.claims.get(slot));
+            peer_dots.as_ref() == Some(&state.durable)
         };
-        self.is_up_to_date()
-            && state.seen == state.durable
-            && self.gc_peers.iter().all(has_same_dots)
+        is_all_on_disk && self.is_up_to_date() && self.gc_peers.iter().all(has_same_dots)
     }
 
-    /// Closes an origin that has no writer and no entries left.
+    /// Closes an origin: records in memory and on disk that `final_dots` are all its writes.
     fn close(&mut self, slot: Slot, final_dots: Seen) {
         let state = &mut self.origins[usize::from(slot)];
         let origin = state.origin;
         self.batch.closed.push((slot, final_dots.clone()));
-        let (record_key, content) = record::retired(origin, &final_dots);
-        self.batch.records.insert(record_key, Some(content));
+        self.batch.put(record::retired(origin, &final_dots));
         state.final_dots = Some(final_dots);
+
+        // The cached state of garbage collection has a hash of the closed origins.
         self.gc_state = None;
 
+        // If the final dots came from a peer, this node may have seen further ones, and the origin
+        // stays open. Otherwise the new record replaces the origin's other records of seen dots.
         if state.is_closed() {
-            // The new record lists the seen dots, so it replaces the origin's other records of dots.
             state.entryless = Seen::default();
             state.is_entryless_saved = true;
-            self.batch.records.insert(record::gone_key(origin), None);
-            self.batch.records.insert(record::prefix_key(origin), None);
+            self.batch.delete(record::gone_key(origin));
+            self.batch.delete(record::prefix_key(origin));
         }
 
+        // A store that never had a peer cannot be sent the origin's writes again, so it needs no record
+        // of the origin at all.
         if self.config.is_sole {
-            // This store never had a peer that could resend the origin's writes, so delete all its records.
-            let deletions = record::keys_of(origin).map(|record_key| (record_key, None));
-            self.batch.records.extend(deletions);
+            for record_key in record::keys_of(origin) {
+                self.batch.delete(record_key);
+            }
         }
     }
 
-    /// Closes an origin (marks it as finished) after a complete sync with a peer that has closed it. `final_dots`
-    /// holds the origin's dots on that peer. If this node has entries with other dots, it later moves them to
-    /// a live origin and closes the old origin again.
+    /// Closes an origin after a complete sync with a peer that has closed it with `final_dots`.
+    ///
+    /// If this node has entries of the origin with other dots, it later moves them to a live origin
+    /// and closes the old origin again.
     pub(crate) fn adopt_closed_origin(&mut self, origin: Origin, mut final_dots: Seen) {
         let slot = self.slot(origin);
-        let state = &mut self.origins[usize::from(slot)];
-        let is_adopted = state
-            .final_dots
-            .as_ref()
-            .is_some_and(|retired| retired.covers(&final_dots));
-        if is_adopted {
-            return;
+        if let Some(local_final_dots) = &self.origins[usize::from(slot)].final_dots {
+            let is_already_adopted = local_final_dots.covers(&final_dots);
+            if is_already_adopted {
+                return;
+            }
+            final_dots.join(local_final_dots);
         }
 
-        if Some(slot) == self.own_slot {
+        if self.is_own(slot) {
             if !self.staged.is_empty() {
                 // Local writes under this origin are waiting for the disk, so close it in a later sync.
                 return;
             }
-            // A peer has marked this node's origin as finished, so the next write must use a new origin.
-            self.own_slot = None;
-            state.was_mine = true;
-            self.last_seq = 0;
-            self.unconfirmed.clear();
+            self.give_up_own_origin(slot);
         }
 
-        if let Some(retired) = &state.final_dots {
-            final_dots.join(retired);
-        }
-        state.seen.join(&final_dots);
-        self.gc_state = None;
+        self.origins[usize::from(slot)].seen.join(&final_dots);
 
-        // A closed origin has no entries, so those with these dots were moved or superseded.
+        // A closed origin has no entries, so those with its final dots were moved or superseded.
         for entry_id in self.table.of_origin(slot).collect::<Vec<_>>() {
             if final_dots.has(self.table.seq(entry_id)) {
                 self.drop_entry(entry_id);
             }
         }
         self.close(slot, final_dots);
+    }
+
+    /// Stops writing under the origin at `slot`, which a peer has closed. The next local write creates
+    /// a new origin.
+    fn give_up_own_origin(&mut self, slot: Slot) {
+        self.origins[usize::from(slot)].was_mine = true;
+        self.own_slot = None;
+        self.last_seq = 0;
+        self.unconfirmed.clear();
     }
 }

@@ -19,8 +19,9 @@ impl Store {
     #[must_use]
     pub fn rewritten(&self, origin: Origin, edit: impl Fn(&[u8], &[u8]) -> Vec<u8>) -> Vec<Record> {
         let mut last_seqs = BTreeMap::<Origin, u64>::new();
-        let mut pairs = Vec::new();
+        let mut records = Vec::new();
         for (key, siblings) in self.live_values() {
+            // A key's first value goes to `origin`, its second to `origin + 1`, and so on.
             for (offset, value) in (0..).zip(siblings.into_values()) {
                 let writer = Origin(origin.0.wrapping_add(offset));
                 let seq = last_seqs.entry(writer).or_default();
@@ -33,22 +34,19 @@ impl Store {
                     over: Vec::new(),
                     copy_of: None,
                 };
-                pairs.push(record::entry(writer, &entry));
+                records.push(record::entry(writer, &entry));
             }
         }
 
+        // Record that all writes of the new origins have been seen, and that this node made them.
         for (writer, seq) in last_seqs {
-            pairs.push(record::prefix(writer, seq));
-            pairs.push(record::own(writer));
+            records.push(record::prefix(writer, seq));
+            records.push(record::own(writer));
         }
-
-        let records = pairs.into_iter().map(|(key, content)| Record {
-            key,
-            content: Some(content),
-        });
-        records.collect()
+        records
     }
 
+    /// Each key's concurrent values (siblings), by version. Tombstones are left out.
     fn live_values(&self) -> BTreeMap<Vec<u8>, BTreeMap<Version, &[u8]>> {
         let mut values = BTreeMap::<_, BTreeMap<_, _>>::new();
         for (key, held) in self.iter() {
@@ -80,9 +78,7 @@ mod tests {
             over: over.iter().map(|other| (Origin(*other), 1)).collect(),
             copy_of: None,
         };
-        let (key, content) = record::entry(Origin(origin), &entry);
-        let content = Some(content);
-        Record { key, content }
+        record::entry(Origin(origin), &entry)
     }
 
     #[test]

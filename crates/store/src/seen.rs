@@ -69,6 +69,11 @@ impl Seen {
         self.beyond.last().map_or(self.prefix, |&(_, last)| last)
     }
 
+    /// Whether no number is seen.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.last() == 0
+    }
+
     /// Whether a number is seen.
     #[must_use]
     pub fn has(&self, seq: u64) -> bool {
@@ -95,25 +100,32 @@ impl Seen {
         self.range_around(first).is_some_and(|(_, end)| last <= end)
     }
 
-    /// Adds the numbers from `first` to `last`.
+    /// Adds the numbers from `first` to `last`, inclusive. Does nothing if `first > last`.
     pub fn add(&mut self, first: u64, last: u64) {
         if first > last {
             return;
         }
-        if first <= self.prefix.saturating_add(1) {
+
+        let touches_prefix = first <= self.prefix.saturating_add(1);
+        if touches_prefix {
             self.prefix = self.prefix.max(last);
             self.extend_prefix();
-            return;
+        } else {
+            self.add_beyond_prefix(first, last);
         }
+    }
 
-        // The ranges at `from..until` overlap or touch the new one.
+    /// Inserts a range into `beyond`, and merges it with the ranges that it overlaps or touches.
+    fn add_beyond_prefix(&mut self, first: u64, last: u64) {
+        // Find the indexes `from..until` of those ranges.
         let from = self
             .beyond
             .partition_point(|&(_, end)| end.saturating_add(1) < first);
         let until = self
             .beyond
             .partition_point(|&(start, _)| start <= last.saturating_add(1));
-        if from == until {
+        let touches_none = from == until;
+        if touches_none {
             self.beyond.insert(from, (first, last));
             return;
         }

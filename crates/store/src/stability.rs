@@ -23,6 +23,10 @@
 //! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
 //! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
 //! resync (`Store::needs_reset`), in which it drops the value (`reset.rs`).
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. An entry's *causal context* lists the writes that it replaces. A
+//! *closed* origin has no writer and no entries left (`retire.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -32,7 +36,7 @@ use base::{Duration, NodeId, Time};
 use crate::claims::Claims;
 use crate::exchange::Peer;
 use crate::table::{EntryId, EntryRef};
-use crate::{OriginState, Seen, Slot, Store};
+use crate::{Dot, OriginState, Seen, Slot, Store};
 
 /// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
@@ -40,6 +44,14 @@ pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 const TOMBSTONE_AGE_MAX: Duration = Duration::from_hours(1);
 /// The maximum number of entries that one sweep (round of garbage collection) examines.
 const SWEEP_ENTRIES_MAX: usize = 4_000;
+
+/// An entry that awaits garbage collection: a tombstone, or an entry with a causal context.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Uncollected {
+    pub(crate) entry_id: EntryId,
+    /// When the entry began to wait.
+    pub(crate) since: Time,
+}
 
 /// A planned garbage collection. `stable` lists entries that all peers have on disk. Their tombstones and
 /// causal contexts are collected once this node has the peers' writes in `required_dots` on its own disk.
@@ -67,20 +79,23 @@ impl Store {
         self.retire_origins();
     }
 
-    /// For each origin, computes `stable`: the sequence number up to which this node and all peers in
-    /// `gc_peers` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
-    /// at most once per round of garbage collection.
+    /// Computes each origin's `stable_prefix`: the sequence number up to which this node and all
+    /// `gc_peers` have its writes on disk. Also records the `laggard`, the node that is furthest behind.
+    ///
+    /// This costs O(peers × origins), so it runs on demand, and at most once per sweep.
     fn compute_stable_prefixes(&mut self) {
         if self.has_stable_prefixes {
             return;
         }
         self.has_stable_prefixes = true;
 
-        // Start with what this node has on disk, and lower it to the peer that is furthest behind.
+        // Start with what this node has on disk.
         for state in &mut self.origins {
             state.stable_prefix = state.durable.prefix();
             state.laggard = self.config.me;
         }
+
+        // Lower it to what each peer has. A peer that has reported nothing counts as having nothing.
         for id in &self.gc_peers {
             let claims = self.peers.get(id).map(|peer| &peer.claims);
             for (slot, state) in (0..).zip(&mut self.origins) {
@@ -95,30 +110,31 @@ impl Store {
 
     /// Whether this node and every peer that garbage collection waits for have a write on disk,
     /// along with all earlier writes of its origin. Every write of a closed origin counts as stable.
-    fn is_stable(&mut self, dot: (Slot, u64)) -> bool {
-        let (slot, seq) = dot;
-        let state = &self.origins[usize::from(slot)];
+    fn is_stable(&mut self, dot: Dot) -> bool {
+        let state = &self.origins[usize::from(dot.slot)];
         if state.is_closed() {
             return true;
         }
 
-        // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers.
-        // That peer usually lacks the write, in which case no new scan is needed.
-        if !self.has_stable_prefixes {
-            let is_missing_here = state.durable.prefix() < seq;
-            if is_missing_here || self.lags(state.laggard, slot, seq) {
+        // Try to avoid a scan of all peers. The node that was furthest behind in the last scan usually
+        // still lacks the write.
+        let needs_scan = !self.has_stable_prefixes;
+        if needs_scan {
+            let is_missing_here = state.durable.prefix() < dot.seq;
+            if is_missing_here || self.lags_behind(state.laggard, dot) {
                 return false;
             }
+            self.compute_stable_prefixes();
         }
 
-        self.compute_stable_prefixes();
-        self.origins[usize::from(slot)].stable_prefix >= seq
+        dot.seq <= self.origins[usize::from(dot.slot)].stable_prefix
     }
 
-    /// Whether garbage collection waits for peer `id`, and that peer lacks a write of the origin up to `seq`.
-    fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
-        let prefix = |peer: &Peer| peer.claims.prefix(slot);
-        self.gc_peers.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
+    /// Whether garbage collection waits for peer `id`, and that peer lacks the write `dot` or an earlier
+    /// one of its origin.
+    fn lags_behind(&self, id: NodeId, dot: Dot) -> bool {
+        let prefix = |peer: &Peer| peer.claims.prefix(dot.slot);
+        self.gc_peers.contains(&id) && self.peers.get(&id).map_or(0, prefix) < dot.seq
     }
 
     /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
@@ -137,10 +153,12 @@ impl Store {
         false
     }
 
-    /// Garbage-collects tombstones and causal contexts in two steps. The first selects the entries that all
-    /// peers have. The second collects them, once this node has every write that the peers had at the first
-    /// step. The wait is needed because a peer may have moved an entry to its own origin before it saw the
-    /// entry's delete. The tombstone must be here when that copy arrives, to supersede the copy.
+    /// Garbage-collects tombstones and causal contexts, in two steps that take separate sweeps.
+    ///
+    /// The first step selects the entries that all peers have, as a [`Barrier`]. The second collects
+    /// them, once this node has every write that the peers had at the first step. The wait is needed
+    /// because a peer may have copied an entry to its own origin before it saw the entry's delete. The
+    /// tombstone must still be here when that copy arrives, to supersede it.
     fn collect_garbage(&mut self) {
         // Finish the collection that an earlier sweep planned.
         if let Some(barrier) = self.take_passed_barrier() {
@@ -151,12 +169,11 @@ impl Store {
 
         self.collect_overdue();
 
-        // Plan the next collection. A barrier that waits for writes that all peers have lost would
-        // never be passed, so replace it.
-        let needs_barrier = self
-            .barrier
-            .as_ref()
-            .is_none_or(|barrier| self.is_unpassable(barrier));
+        // Plan the next collection, unless one is still waiting and can succeed.
+        let needs_barrier = match &self.barrier {
+            Some(barrier) => self.is_unpassable(barrier),
+            None => true,
+        };
         if needs_barrier {
             self.barrier = self.plan_barrier();
         }
@@ -168,11 +185,11 @@ impl Store {
         if !self.staged.is_empty() {
             return None;
         }
+
         self.barrier.take_if(|barrier| {
-            barrier.required_dots.iter().all(|(&slot, required_dots)| {
-                self.origins[usize::from(slot)]
-                    .durable
-                    .covers(required_dots)
+            barrier.required_dots.iter().all(|(&slot, required)| {
+                let on_disk = &self.origins[usize::from(slot)].durable;
+                on_disk.covers(required)
             })
         })
     }
@@ -180,21 +197,18 @@ impl Store {
     /// Collects tombstones older than [`TOMBSTONE_AGE_MAX`], whether or not they are stable. An equally
     /// old entry with a value loses its causal context only if it is stable.
     fn collect_overdue(&mut self) {
-        let is_overdue = |since| self.now.since(since) > TOMBSTONE_AGE_MAX;
-        if !is_overdue(Time::ZERO) {
-            // The process has run for less than `TOMBSTONE_AGE_MAX`, so nothing can be overdue.
+        let is_overdue = |since: Time| self.now.since(since) > TOMBSTONE_AGE_MAX;
+        let process_start = Time::ZERO;
+        if !is_overdue(process_start) {
+            // No entry has waited for longer than the process has run, so skip the scan.
             return;
         }
 
         let overdue: Vec<EntryRef> = self
             .uncollected
             .iter()
-            .filter(|&(_, &(_, since))| is_overdue(since))
-            .map(|(&(slot, seq), &(entry_id, _))| EntryRef {
-                entry_id,
-                slot,
-                seq,
-            })
+            .filter(|(_, waiting)| is_overdue(waiting.since))
+            .map(|(&dot, waiting)| EntryRef::new(waiting.entry_id, dot))
             .take(SWEEP_ENTRIES_MAX)
             .collect();
         for entry in overdue {
@@ -240,96 +254,103 @@ impl Store {
         })
     }
 
-    /// The entries that await collection and that all peers have on disk, in dot order. Skips an origin if
-    /// some peer lacks the origin's oldest waiting entry.
+    /// Returns up to [`SWEEP_ENTRIES_MAX`] entries that await collection and that all peers have on
+    /// disk, in the order of their dots.
     fn stable_uncollected(&mut self) -> Vec<EntryRef> {
-        let mut stable = Vec::new();
         // Fast path: while a peer has reported nothing, only writes of closed origins are stable.
         if self.has_peer_without_claims() && !self.origins.iter().any(OriginState::is_closed) {
-            return stable;
+            return Vec::new();
         }
 
-        // `waiting` is sorted by origin, so each iteration jumps to the next origin that has entries.
-        let mut next_slot = Some(0);
-        while let Some(from_slot) = next_slot {
-            let Some((&(slot, oldest), _)) = self.uncollected.range((from_slot, 0)..).next() else {
-                break;
-            };
-            next_slot = slot.checked_add(1);
-            if !self.is_stable((slot, oldest)) {
-                continue;
+        // Visit each origin that has waiting entries. If its oldest one is not stable, none is.
+        let mut stable = Vec::new();
+        let mut next_origin_oldest = self.uncollected.keys().next().copied();
+        while let Some(oldest) = next_origin_oldest {
+            if self.is_stable(oldest) {
+                stable.extend(self.stable_entries_from(oldest));
             }
-
-            let state = &self.origins[usize::from(slot)];
-            let last_stable = if state.is_closed() {
-                u64::MAX
-            } else {
-                state.stable_prefix
-            };
-            let entries = self.uncollected.range((slot, oldest)..=(slot, last_stable));
-            for (&(_, seq), &(entry_id, _)) in entries.take(SWEEP_ENTRIES_MAX) {
-                stable.push(EntryRef {
-                    entry_id,
-                    slot,
-                    seq,
-                });
-            }
+            next_origin_oldest = self.oldest_uncollected_after(oldest.slot);
         }
 
         stable.truncate(SWEEP_ENTRIES_MAX);
         stable
     }
 
+    /// The dot of the oldest waiting entry in the next origin after `slot` that has any.
+    fn oldest_uncollected_after(&self, slot: Slot) -> Option<Dot> {
+        let start = Dot {
+            slot: slot.checked_add(1)?,
+            seq: 0,
+        };
+        self.uncollected.range(start..).next().map(|(&dot, _)| dot)
+    }
+
+    /// The stable entries of one origin that await collection, starting at `oldest`, for which
+    /// [`Self::is_stable`] must have returned true in this sweep.
+    fn stable_entries_from(&self, oldest: Dot) -> impl Iterator<Item = EntryRef> {
+        let state = &self.origins[usize::from(oldest.slot)];
+        // Every write of a closed origin is stable.
+        let seq = if state.is_closed() {
+            u64::MAX
+        } else {
+            state.stable_prefix
+        };
+        let last_stable = Dot { seq, ..oldest };
+
+        self.uncollected
+            .range(oldest..=last_stable)
+            .map(|(&dot, waiting)| EntryRef::new(waiting.entry_id, dot))
+            .take(SWEEP_ENTRIES_MAX)
+    }
+
     /// Returns the dots that this node must have before it collects garbage. These are the dots on the disks
     /// of the peers in `gc_peers`, for each origin on which a peer is ahead of this node.
     fn dots_missing_here(&self) -> BTreeMap<Slot, Seen> {
-        let mut required_dots: BTreeMap<Slot, Seen> = BTreeMap::new();
+        let mut required: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut previous: Option<&Claims> = None;
         for peer in self.gc_peer_states() {
             // Peers that are in sync share one copy of their claims, which needs only one scan.
             let claims = &peer.claims;
-            let is_repeated = previous.is_some_and(|previous| previous.is_shared_with(claims));
+            let is_same_as_previous =
+                previous.is_some_and(|previous| previous.is_shared_with(claims));
             previous = Some(claims);
-            if is_repeated {
+            if is_same_as_previous {
                 continue;
             }
 
-            for (slot, state) in (0..).zip(&self.origins).take(claims.end()) {
-                if let Some(claimed) = claims.get(slot)
-                    && !state.durable.covers(&claimed)
-                {
-                    required_dots.entry(slot).or_default().join(&claimed);
+            for (slot, state) in (0..).zip(&self.origins).take(claims.slot_count()) {
+                let Some(peer_dots) = claims.get(slot) else {
+                    continue;
+                };
+                let is_peer_ahead = !state.durable.covers(&peer_dots);
+                if is_peer_ahead {
+                    required.entry(slot).or_default().join(&peer_dots);
                 }
             }
         }
-        required_dots
+        required
     }
 
     /// Collects an entry's causal context, and the entry itself if it is a tombstone. If the context
     /// is still needed, the entry stays in `waiting` for a later sweep.
     fn collect_metadata(&mut self, entry: EntryRef, trigger: Trigger) {
-        let EntryRef {
-            entry_id,
-            slot,
-            seq,
-        } = entry;
-        if !self.table.holds(entry_id, slot, seq) {
+        let EntryRef { entry_id, dot } = entry;
+        if !self.table.holds(entry_id, dot) {
             // The entry was removed after it was selected.
             return;
         }
         let is_tombstone = self.table.value(entry_id).is_none();
 
-        let replaced = self
-            .contexts
-            .get(&entry_id)
-            .map_or_else(Vec::new, |context| context.replaced.clone());
+        let context = self.contexts.get(&entry_id);
+        let replaced = context.map_or_else(Vec::new, |context| context.replaced.clone());
         if !replaced.is_empty() {
             // Keep the context until all peers have both this write and the writes that it replaces.
             // Otherwise a replaced write could still arrive and look new.
             let are_all_stable =
-                self.is_stable((slot, seq)) && replaced.iter().all(|&dot| self.is_stable(dot));
+                self.is_stable(dot) && replaced.iter().all(|&other| self.is_stable(other));
             let is_overdue_tombstone = is_tombstone && trigger == Trigger::Overdue;
-            if !are_all_stable && !is_overdue_tombstone {
+            let may_collect = are_all_stable || is_overdue_tombstone;
+            if !may_collect {
                 return;
             }
             self.collect_context(entry, &replaced);
@@ -338,34 +359,34 @@ impl Store {
         if is_tombstone {
             self.collect_tombstone(entry);
         } else {
-            self.uncollected.remove(&(slot, seq));
+            self.uncollected.remove(&dot);
         }
     }
 
     /// Removes an entry's list of `replaced` writes from memory and from the disk.
-    fn collect_context(&mut self, entry: EntryRef, replaced: &[(Slot, u64)]) {
+    fn collect_context(&mut self, entry: EntryRef, replaced: &[Dot]) {
         self.clear_context(entry.entry_id);
         self.save_entry(entry.entry_id);
-        self.mark_collected(entry.slot, entry.seq);
+        self.mark_collected(entry.dot);
 
         // The context is gone, so a node that never saw the replaced writes would accept them as
         // new. Mark those writes as garbage-collected too, so that such a node gets a full resync.
-        for &(slot, seq) in replaced {
-            self.mark_collected(slot, seq);
+        for &dot in replaced {
+            self.mark_collected(dot);
         }
     }
 
     /// Removes a tombstone from memory and from the disk. It does so even if the key has a
     /// concurrent write, because a delete never supersedes such a write.
     fn collect_tombstone(&mut self, tombstone: EntryRef) {
-        self.mark_collected(tombstone.slot, tombstone.seq);
+        self.mark_collected(tombstone.dot);
         self.drop_entry(tombstone.entry_id);
     }
 
-    /// Raises an origin's floor to `seq`, so that a peer that lacks this write gets a full resync.
-    fn mark_collected(&mut self, slot: Slot, seq: u64) {
-        let origin = self.origins[usize::from(slot)].origin;
-        self.raise_gc_floor(origin, seq);
+    /// Raises the floor of a write's origin to that write, so that a peer that lacks it gets a full
+    /// resync.
+    fn mark_collected(&mut self, dot: Dot) {
+        self.raise_gc_floor(self.origin_of(dot.slot), dot.seq);
     }
 
     /// Clears the list of writes that an entry replaces. If the entry was moved from another origin, keeps
@@ -458,7 +479,11 @@ mod tests {
                     let slot = Slot::try_from(rng.below(ORIGINS)).expect("small");
                     let seq = 1 + rng.below(9);
                     let least = least(&store, slot);
-                    assert_eq!(store.is_stable((slot, seq)), seq <= least, "seed {seed}");
+                    assert_eq!(
+                        store.is_stable(Dot { slot, seq }),
+                        seq <= least,
+                        "seed {seed}"
+                    );
                     assert!(!has_peer_without_claims || least == 0, "seed {seed}");
                 }
             }

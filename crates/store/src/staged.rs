@@ -12,9 +12,9 @@ use crate::write::Staged;
 pub(crate) struct StagedWrites {
     queue: VecDeque<Staged>,
     /// The number of staged writes per key.
-    keys: BTreeMap<Vec<u8>, u32>,
+    count_by_key: BTreeMap<Vec<u8>, u32>,
     /// The number of staged writes that move an existing entry to this process's origin.
-    copies: usize,
+    copy_count: usize,
 }
 
 impl StagedWrites {
@@ -23,30 +23,34 @@ impl StagedWrites {
     }
 
     pub(crate) fn push(&mut self, staged: Staged) {
-        *self.keys.entry(staged.key.clone()).or_default() += 1;
-        self.copies += usize::from(staged.context.copy_of.is_some());
+        *self.count_by_key.entry(staged.key.clone()).or_default() += 1;
+        self.copy_count += usize::from(staged.context.copy_of.is_some());
         self.queue.push_back(staged);
     }
 
-    /// Removes the first write if it is `due`.
-    pub(crate) fn pop_if(&mut self, due: impl FnOnce(&Staged) -> bool) -> Option<Staged> {
-        let first = self.queue.pop_front_if(|staged| due(staged))?;
+    /// Removes and returns the oldest write, if `is_due` accepts it.
+    pub(crate) fn pop_if(&mut self, is_due: impl FnOnce(&Staged) -> bool) -> Option<Staged> {
+        let first = self.queue.pop_front_if(|staged| is_due(staged))?;
 
-        self.copies -= usize::from(first.context.copy_of.is_some());
-        let count = self.keys.get_mut(&first.key).expect("it was counted");
+        self.copy_count -= usize::from(first.context.copy_of.is_some());
+        let count = self
+            .count_by_key
+            .get_mut(&first.key)
+            .expect("it was counted");
         *count -= 1;
         if *count == 0 {
-            self.keys.remove(&first.key);
+            self.count_by_key.remove(&first.key);
         }
 
         if self.queue.is_empty() {
+            // Release the memory that a bulk write left in the queue.
             self.queue.shrink_to(64);
         }
         Some(first)
     }
 
     pub(crate) fn has(&self, key: &[u8]) -> bool {
-        self.keys.contains_key(key)
+        self.count_by_key.contains_key(key)
     }
 
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = &Staged> {
@@ -60,7 +64,7 @@ impl StagedWrites {
 
     /// Whether any staged write moves an existing entry to this process's origin.
     pub(crate) const fn has_copies(&self) -> bool {
-        self.copies > 0
+        self.copy_count > 0
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Staged> {
@@ -71,13 +75,13 @@ impl StagedWrites {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::FlushId;
     use crate::merge::{Context, Copied};
+    use crate::{Dot, FlushId};
     use base::Rng;
 
     fn staged(seq: u64, key: u8, is_copy: bool) -> Staged {
         let copy_of = is_copy.then_some(Copied {
-            original: (1, seq),
+            original: Dot { slot: 1, seq },
             times: 1,
         });
         Staged {

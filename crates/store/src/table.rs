@@ -5,6 +5,9 @@
 //! again. The entries of each key form a linked list. The entries of each origin form another, ordered by
 //! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
 //! is superseded.
+//!
+//! An entry is identified by its *dot*: its origin, given as a local index (`Slot`), and its
+//! sequence number within that origin.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -12,11 +15,11 @@ use std::sync::Arc;
 
 use base::hash64;
 
-use crate::Slot;
+use crate::{Dot, Slot};
 
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
-/// The bit of `Entry::key_len` that marks a tombstone.
+/// The bit of `Entry::key_len_and_flag` that marks a tombstone.
 const DELETED: u16 = 1 << 15;
 /// How many offsets at the start of a value are searched for its key, to avoid storing the key twice.
 const SEARCH_OFFSETS: usize = 16;
@@ -37,8 +40,13 @@ impl EntryId {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EntryRef {
     pub(crate) entry_id: EntryId,
-    pub(crate) slot: Slot,
-    pub(crate) seq: u64,
+    pub(crate) dot: Dot,
+}
+
+impl EntryRef {
+    pub(crate) const fn new(entry_id: EntryId, dot: Dot) -> Self {
+        Self { entry_id, dot }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -77,7 +85,7 @@ struct Entry {
     seq: u64,
     content: Content,
     /// The key's length, combined with the [`DELETED`] bit. It is 0 in a free entry.
-    key_len: u16,
+    key_len_and_flag: u16,
     origin: Slot,
     /// The next entry under the same key, or the next one in the free list.
     next: u32,
@@ -86,11 +94,27 @@ struct Entry {
     newer: u32,
 }
 
-/// The ends and length of one origin's linked list of entries. `hint` is the entry that was inserted last.
+impl Entry {
+    fn key_len(&self) -> usize {
+        usize::from(self.key_len_and_flag & !DELETED)
+    }
+
+    const fn is_tombstone(&self) -> bool {
+        self.key_len_and_flag & DELETED != 0
+    }
+
+    /// Whether the entry holds a write. Keys are never empty, so length 0 marks a free entry.
+    const fn is_in_use(&self) -> bool {
+        self.key_len_and_flag != 0
+    }
+}
+
+/// The ends and length of one origin's linked list of entries.
 #[derive(Clone, Copy, Debug)]
 struct List {
     oldest: u32,
     newest: u32,
+    /// The entry that was inserted last, or a neighbour of it. The next insertion searches from here.
     hint: u32,
     len: u32,
 }
@@ -106,6 +130,7 @@ const EMPTY_LIST: List = List {
 /// keys, each of which would be a cache miss.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
+    /// The first entry under the key, or [`NONE`] if the bucket is empty.
     first: u32,
     hash: u32,
 }
@@ -123,7 +148,7 @@ pub(crate) struct Table {
     /// The first entry in the free list.
     first_free: u32,
     /// The number of entries in use.
-    live: usize,
+    len: usize,
     /// A hash table with open addressing, which maps each key to its first entry.
     index: Vec<Bucket>,
     /// The number of distinct keys, which is the number of occupied buckets.
@@ -143,7 +168,7 @@ impl Table {
             entries: Vec::new(),
             allocated: 0,
             first_free: NONE,
-            live: 0,
+            len: 0,
             index: vec![EMPTY_BUCKET; 16],
             key_count: 0,
             lists: Vec::new(),
@@ -151,12 +176,13 @@ impl Table {
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.live
+        self.len
     }
 
+    /// An entry's key, which may be stored in two slices.
     pub(crate) fn key(&self, id: EntryId) -> KeyRef<'_> {
         let entry = self.entry(id.0);
-        let len = usize::from(entry.key_len & !DELETED);
+        let len = entry.key_len();
         let (head, tail): (&[u8], &[u8]) = match &entry.content {
             Content::Own(bytes) => (&bytes[..len], &[]),
             Content::Shared(bytes) => (&bytes[..len], &[]),
@@ -171,38 +197,44 @@ impl Table {
     /// The value; `None` for a delete.
     pub(crate) fn value(&self, id: EntryId) -> Option<&[u8]> {
         let entry = self.entry(id.0);
-        let key_len = usize::from(entry.key_len & !DELETED);
-        (entry.key_len & DELETED == 0).then(|| match &entry.content {
+        let key_len = entry.key_len();
+        (!entry.is_tombstone()).then(|| match &entry.content {
             Content::Own(bytes) => &bytes[key_len..],
             Content::Shared(bytes) => &bytes[key_len..],
             Content::Inside(value, ..) => value,
         })
     }
 
-    /// Shares an entry's bytes with a reader, and returns them with the offset of the value.
+    /// Returns a shared buffer with an entry's value, and the offset of the value in it. The first
+    /// call moves the entry's bytes into that buffer, so that they are in memory only once.
     pub(crate) fn share(&mut self, id: EntryId) -> (Arc<[u8]>, usize) {
         let entry = self.entry_mut(id.0);
-        let key_len = usize::from(entry.key_len & !DELETED);
+        let key_len = entry.key_len();
         if let Content::Own(bytes) = &entry.content {
+            // Many values repeat their key, except for its first byte. In that case, keep only the
+            // value and that byte.
             let (key, value) = bytes.split_at(key_len);
-            // Keys are never empty. If the value repeats the rest of the key, keep only the value.
-            entry.content = match find_within(value, &key[1..]) {
-                Some(offset) => Content::Inside(value.into(), key[0], offset),
+            let (&first_byte, rest_of_key) = key.split_first().expect("keys are never empty");
+            entry.content = match find_within(value, rest_of_key) {
+                Some(offset) => Content::Inside(value.into(), first_byte, offset),
                 None => Content::Shared(bytes[..].into()),
             };
         }
 
         match &entry.content {
-            Content::Shared(bytes) => (Arc::clone(bytes), key_len),
+            Content::Shared(key_and_value) => (Arc::clone(key_and_value), key_len),
             Content::Inside(value, ..) => (Arc::clone(value), 0),
             Content::Own(_) => unreachable!("it was just shared"),
         }
     }
 
     /// The entry's origin and sequence number.
-    pub(crate) fn dot(&self, id: EntryId) -> (u16, u64) {
+    pub(crate) fn dot(&self, id: EntryId) -> Dot {
         let entry = self.entry(id.0);
-        (entry.origin, entry.seq)
+        Dot {
+            slot: entry.origin,
+            seq: entry.seq,
+        }
     }
 
     /// The entry's sequence number.
@@ -236,11 +268,11 @@ impl Table {
             .unwrap_or(EMPTY_LIST)
     }
 
-    /// Whether `id` holds the write with this origin and sequence number. Use this to validate a saved index,
-    /// because the table reuses the indexes of removed entries.
-    pub(crate) fn holds(&self, id: EntryId, origin: Slot, seq: u64) -> bool {
+    /// Whether `id` holds the write `dot`. Use this to validate a saved index, because the table
+    /// reuses the indexes of removed entries.
+    pub(crate) fn holds(&self, id: EntryId, dot: Dot) -> bool {
         let entry = self.entry(id.0);
-        entry.key_len != 0 && entry.origin == origin && entry.seq == seq
+        entry.is_in_use() && entry.origin == dot.slot && entry.seq == dot.seq
     }
 
     /// Live entries of an origin, newest first.
@@ -248,23 +280,24 @@ impl Table {
         self.walk(self.list(origin).newest, |entry| entry.older)
     }
 
-    /// The entries of an origin with sequence number `first` or higher, oldest first. The search starts at
-    /// the hint `near`, or at the newest entry if `near` no longer belongs to the origin.
+    /// The entries of an origin with sequence number `first` or higher, oldest first. `hint` may name
+    /// an entry near the first of them, which shortens the search.
     pub(crate) fn since(
         &self,
         origin: Slot,
         first: u64,
-        near: Option<EntryId>,
+        hint: Option<EntryId>,
     ) -> impl Iterator<Item = EntryId> {
         let list = self.list(origin);
         let is_wanted = |id: u32| id != NONE && self.entry(id).seq >= first;
 
         // The hinted entry may have been removed, or reused for another origin.
-        let valid_hint = near.filter(|&id| self.holds(id, origin, self.seq(id)));
-        let hint = valid_hint.map_or(NONE, EntryId::position);
+        let is_of_origin =
+            |&id: &u32| self.entry(id).is_in_use() && self.entry(id).origin == origin;
+        let hint = hint.map(EntryId::position).filter(is_of_origin);
 
         // Start at any wanted entry, and walk back to the oldest wanted one.
-        let candidates = [list.oldest, hint, list.newest];
+        let candidates = [list.oldest, hint.unwrap_or(NONE), list.newest];
         let mut start = candidates
             .into_iter()
             .find(|&id| is_wanted(id))
@@ -294,11 +327,12 @@ impl Table {
     /// The entries at these positions. An entry keeps its position until it is removed.
     pub(crate) fn within(&self, positions: Range<u32>) -> impl Iterator<Item = EntryId> {
         positions
-            .filter(|&id| self.entry(id).key_len != 0)
+            .filter(|&id| self.entry(id).is_in_use())
             .map(EntryId)
     }
 
-    /// Inserts an entry, whose dot must not be in the table yet.
+    /// Inserts an entry into the lists of its key and of its origin, and returns its index. A
+    /// `value` of `None` is a tombstone. The entry's dot must not be in the table yet.
     pub(crate) fn insert(
         &mut self,
         origin: Slot,
@@ -308,11 +342,11 @@ impl Table {
     ) -> EntryId {
         // Keep the index at most three quarters full.
         if (self.key_count + 1) * 4 > self.index.len() * 3 {
-            self.grow();
+            self.grow_index();
         }
 
-        let flag = if value.is_none() { DELETED } else { 0 };
-        let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes") | flag;
+        let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes");
+        let tombstone_flag = if value.is_none() { DELETED } else { 0 };
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
 
         // The new entry becomes the head of its key's list.
@@ -321,7 +355,7 @@ impl Table {
         let id = self.allocate(Entry {
             seq,
             content: Content::Own(bytes),
-            key_len,
+            key_len_and_flag: key_len | tombstone_flag,
             origin,
             next,
             older: NONE,
@@ -329,18 +363,20 @@ impl Table {
         });
 
         let is_new_key = next == NONE;
-        self.key_count += usize::from(is_new_key);
+        if is_new_key {
+            self.key_count += 1;
+        }
         self.index[bucket_index] = Bucket { first: id, hash };
-        self.live += 1;
-        self.link(id);
+        self.len += 1;
+        self.link_to_origin(id);
         EntryId(id)
     }
 
     pub(crate) fn remove(&mut self, id: EntryId) {
-        self.unlink(id.0);
+        self.unlink_from_origin(id.0);
         self.remove_from_index(id.0);
         self.release(id.0);
-        self.live -= 1;
+        self.len -= 1;
     }
 
     /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
@@ -356,6 +392,7 @@ impl Table {
                 self.close_gap(bucket_index);
             }
         } else {
+            // Find the entry before `id` in the key's list, and let it skip `id`.
             let mut before = head;
             while self.entry(before).next != id {
                 before = self.entry(before).next;
@@ -370,7 +407,7 @@ impl Table {
         let entry = self.entry_mut(id);
         entry.content = Content::Own(Box::default());
         // Keys are never empty, so length 0 marks a free entry.
-        entry.key_len = 0;
+        entry.key_len_and_flag = 0;
         entry.next = next_free;
         self.first_free = id;
     }
@@ -386,6 +423,7 @@ impl Table {
     /// Stores an entry in a free position, or else at the end, and returns that position.
     fn allocate(&mut self, entry: Entry) -> u32 {
         if self.first_free != NONE {
+            // Free entries form a list through their `next` fields.
             let id = self.first_free;
             self.first_free = self.entry(id).next;
             *self.entry_mut(id) = entry;
@@ -394,7 +432,8 @@ impl Table {
 
         let id = self.allocated;
         assert!(id < NONE, "four billion entries");
-        if id.is_multiple_of(BLOCK) {
+        let starts_block = id.is_multiple_of(BLOCK);
+        if starts_block {
             self.entries.push(Vec::new());
         }
 
@@ -428,7 +467,7 @@ impl Table {
     /// Whether the entry `id` has this key.
     fn has_key(&self, id: u32, key: &[u8]) -> bool {
         let entry = self.entry(id);
-        if usize::from(entry.key_len & !DELETED) != key.len() {
+        if entry.key_len() != key.len() {
             return false;
         }
 
@@ -442,7 +481,8 @@ impl Table {
         }
     }
 
-    fn grow(&mut self) {
+    /// Doubles the hash index, and inserts all occupied buckets again.
+    fn grow_index(&mut self) {
         let old = std::mem::take(&mut self.index);
         self.index = vec![EMPTY_BUCKET; old.len() * 2];
         let mask = self.index.len() - 1;
@@ -481,7 +521,7 @@ impl Table {
     }
 
     /// Inserts an entry into its origin's list, which is ordered by sequence number.
-    fn link(&mut self, id: u32) {
+    fn link_to_origin(&mut self, id: u32) {
         let Entry { origin, seq, .. } = *self.entry(id);
         let origin = usize::from(origin);
         if self.lists.len() <= origin {
@@ -496,6 +536,7 @@ impl Table {
             self.entry(older).newer
         };
 
+        // Put the entry between its two neighbours. Without a neighbour, it ends the list.
         self.entry_mut(id).older = older;
         self.entry_mut(id).newer = newer;
         if older == NONE {
@@ -538,13 +579,14 @@ impl Table {
     }
 
     /// Removes an entry from its origin's list.
-    fn unlink(&mut self, id: u32) {
+    fn unlink_from_origin(&mut self, id: u32) {
         let Entry {
             origin,
             older,
             newer,
             ..
         } = *self.entry(id);
+        // Link the entry's neighbours to each other.
         if older != NONE {
             self.entry_mut(older).newer = newer;
         }
@@ -552,6 +594,7 @@ impl Table {
             self.entry_mut(newer).older = older;
         }
 
+        // Wherever the list itself refers to the entry, a neighbour takes its place.
         let list = &mut self.lists[usize::from(origin)];
         if list.oldest == id {
             list.oldest = newer;

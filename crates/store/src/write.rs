@@ -1,13 +1,17 @@
 //! Local writes: gives each a dot and a causal context, and applies it once it is on disk.
 //!
 //! Until then, the write is *staged*: it can be neither read nor sent to a peer.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A write's *causal context* lists the writes that it replaces. A
+//! *copy* is an unchanged entry that is moved from a retired origin to this process's.
 
 use base::{Origin, Version, hash64};
 
 use crate::batch::NewEntry;
-use crate::merge::{Context, Copied, add_replaced};
+use crate::merge::{Context, Copied, Insertion};
 use crate::table::EntryId;
-use crate::{Defect, FlushId, KEY_MAX, Output, Slot, Store, VALUE_MAX, record};
+use crate::{Defect, Dot, FlushId, KEY_MAX, Output, Slot, Store, VALUE_MAX, record};
 
 /// A local write that is waiting for the disk.
 #[derive(Clone, Debug)]
@@ -23,15 +27,27 @@ pub(crate) struct Staged {
     pub(crate) is_cancelled: bool,
 }
 
+impl Staged {
+    const fn dot(&self) -> Dot {
+        Dot {
+            slot: self.slot,
+            seq: self.seq,
+        }
+    }
+}
+
 impl Store {
-    /// Writes a value or a tombstone under this process's origin.
+    /// Writes a value under this process's origin, or a tombstone if `value` is `None`. A key or value
+    /// of an invalid length is refused and counted.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        let too_long = value.as_ref().is_some_and(|value| value.len() > VALUE_MAX);
-        if key.is_empty() || key.len() > KEY_MAX || too_long {
+        let is_key_valid = (1..=KEY_MAX).contains(&key.len());
+        let is_value_valid = value.as_ref().map_or(0, Vec::len) <= VALUE_MAX;
+        if !is_key_valid || !is_value_valid {
             self.counters.refused += 1;
             return;
         }
 
+        // Tests inject this bug, which deletes without a tombstone.
         if value.is_none() && Defect::DeletesWithoutDots.is_in(self.config.defect) {
             for entry_id in self.table.under(&key).collect::<Vec<_>>() {
                 self.drop_entry(entry_id);
@@ -54,56 +70,46 @@ impl Store {
     /// Builds the causal context for a copy of an entry. The copy replaces the entry itself, and
     /// all writes that the entry replaced.
     fn context_of_copy(&self, entry_id: EntryId) -> Context {
-        let (slot, seq) = self.table.dot(entry_id);
-        let old = self.contexts.get(&entry_id).cloned().unwrap_or_default();
-        let mut replaced = old.replaced;
-        add_replaced(&mut replaced, slot, seq);
+        let dot = self.table.dot(entry_id);
+        let mut context = self.contexts.get(&entry_id).cloned().unwrap_or_default();
+        context.add_replaced(dot);
 
-        if self.config.is_sole {
-            // This store never had a peer, so it has no concurrent writes. Omit `copy_of`, which only
-            // serves to let a concurrent overwrite of the original entry supersede the copy too.
-            return Context {
-                replaced,
-                copy_of: None,
-            };
-        }
-
-        // A copy of a copy still refers to the first write.
-        let copy = match old.copy_of {
-            Some(earlier) => Copied {
+        context.copy_of = match context.copy_of {
+            // `copy_of` lets a concurrent overwrite of the original supersede the copy too. A store
+            // that never had a peer has no concurrent writes, and so does not need it.
+            _ if self.config.is_sole => None,
+            // A copy of a copy still refers to the first write.
+            Some(earlier) => Some(Copied {
                 original: earlier.original,
                 times: earlier.times + 1,
-            },
-            None => Copied {
-                original: (slot, seq),
+            }),
+            None => Some(Copied {
+                original: dot,
                 times: 1,
-            },
+            }),
         };
-        Context {
-            replaced,
-            copy_of: Some(copy),
-        }
+        context
     }
 
     /// Gives a local write the next dot, and adds it to the pending disk transaction. The write
     /// takes effect in [`Self::apply_staged`], once that transaction is durable.
     fn stage(&mut self, key: Vec<u8>, value: Option<Vec<u8>>, mut context: Context) {
-        let own_slot = self.own_slot_or_new();
-        // A write always supersedes older writes of its own origin, so the context need not list them.
-        context.replaced.retain(|(slot, _)| *slot != own_slot);
+        let slot = self.own_slot_or_new();
         self.last_seq += 1;
         let seq = self.last_seq;
 
-        let sent = self.wire_form(seq, &key, value.as_deref(), &context);
-        let origin = self.origins[usize::from(own_slot)].origin;
-        let (record_key, content) = record::entry(origin, &sent);
-        self.batch.records.insert(record_key, Some(content));
-        let (record_key, content) = record::prefix(origin, seq);
-        self.batch.records.insert(record_key, Some(content));
+        // A write always supersedes older writes of its own origin, so the context need not list them.
+        context.replaced.retain(|dot| dot.slot != slot);
+
+        // Save the entry, and that all writes of this origin up to it have been seen.
+        let origin = self.origin_of(slot);
+        let entry = self.wire_form(seq, &key, value.as_deref(), &context);
+        self.batch.put(record::entry(origin, &entry));
+        self.batch.put(record::prefix(origin, seq));
 
         self.staged.push(Staged {
-            flush: FlushId(self.last_flush + 1),
-            slot: own_slot,
+            flush: self.next_flush(),
+            slot,
             seq,
             key,
             value,
@@ -115,62 +121,65 @@ impl Store {
     /// Builds the causal context for a new write to `key`. It covers the key's current entries, and all
     /// writes that those entries or pending local writes replace.
     fn context_of_new_write(&self, key: &[u8]) -> Context {
-        let mut replaced = Vec::new();
+        let mut context = Context::default();
         for entry_id in self.table.under(key) {
-            let (slot, seq) = self.table.dot(entry_id);
-            add_replaced(&mut replaced, slot, seq);
-            if let Some(context) = self.contexts.get(&entry_id) {
-                // Also list the writes that the old entry replaced. A peer may receive the new write without
-                // ever receiving the old entry.
-                add_all_replaced(&mut replaced, context);
-                // If the old entry was moved from another origin, other nodes may have moved the same
-                // original write too. List the original, so that the new write supersedes all those copies.
-                if let Some(copy) = context.copy_of {
-                    let (original_slot, original_seq) = copy.original;
-                    add_replaced(&mut replaced, original_slot, original_seq);
-                }
+            context.add_replaced(self.table.dot(entry_id));
+            let Some(old_context) = self.contexts.get(&entry_id) else {
+                continue;
+            };
+
+            // Also list the writes that the old entry replaced. A peer may receive the new write
+            // without ever receiving the old entry.
+            context.add_replaced_by(old_context);
+
+            // If the old entry is a copy, other nodes may have copied the same original too. List the
+            // original, so that the new write supersedes all those copies.
+            if let Some(copy) = old_context.copy_of {
+                context.add_replaced(copy.original);
             }
         }
 
         for staged in self.staged.under(key) {
-            add_all_replaced(&mut replaced, &staged.context);
+            context.add_replaced_by(&staged.context);
         }
-        Context {
-            replaced,
-            copy_of: None,
-        }
+        context
     }
 
-    /// This process's origin, created at its first write.
+    /// Returns the slot of this process's origin. If there is none yet, creates the origin, and
+    /// records on disk that it belongs to this node.
     fn own_slot_or_new(&mut self) -> Slot {
-        if let Some(own_slot) = self.own_slot {
-            return own_slot;
+        if let Some(slot) = self.own_slot {
+            return slot;
         }
 
-        // After a restart, use a fresh origin, so that no dot is reused. The old origin's counter on
-        // disk may be too low, because the disk may have been rolled back or copied. Asking peers
-        // would not help, because the only peer with the later writes may be offline.
-        let previous = self.origins.iter().rev().find(|state| state.was_mine);
-        let reuses_origin = Defect::CounterRolledBack.is_in(self.config.defect);
-        let origin = match previous {
-            Some(state) if reuses_origin => {
-                self.last_seq = state.seen.prefix();
-                state.origin
-            }
-            Some(state) => {
-                let fresh = self.origin_after(state.origin);
-                let reason = "restart: the write counter on disk cannot be trusted";
-                self.outputs.push_back(Output::Renamed(fresh, reason));
-                fresh
-            }
-            None => self.config.origin,
-        };
-
+        let origin = self.choose_own_origin();
         let slot = self.slot(origin);
         self.own_slot = Some(slot);
-        let (record_key, content) = record::own(origin);
-        self.batch.records.insert(record_key, Some(content));
+        self.batch.put(record::own(origin));
         slot
+    }
+
+    /// Chooses the origin to write under: the configured one if this node has never written, and
+    /// otherwise a fresh one, which is reported as [`Output::Renamed`].
+    ///
+    /// Continuing an old origin could reuse a dot, because the disk with its counter may have been
+    /// rolled back or copied. Asking peers would not help, because the only peer with the later writes
+    /// may be offline.
+    fn choose_own_origin(&mut self) -> Origin {
+        let Some(previous) = self.origins.iter().rev().find(|state| state.was_mine) else {
+            return self.config.origin;
+        };
+
+        // Tests inject this bug, which continues the old origin.
+        if Defect::CounterRolledBack.is_in(self.config.defect) {
+            self.last_seq = previous.seen.prefix();
+            return previous.origin;
+        }
+
+        let fresh = self.origin_after(previous.origin);
+        let reason = "restart: the write counter on disk cannot be trusted";
+        self.outputs.push_back(Output::Renamed(fresh, reason));
+        fresh
     }
 
     /// Derives the origin that this node writes under after `previous`.
@@ -180,8 +189,8 @@ impl Store {
         Origin(hash64(&bytes))
     }
 
-    /// Cancels each pending write that moves an entry to this node's origin, if that entry has since been
-    /// superseded. If the write stayed on disk, a restart would load it and revive the old value.
+    /// Cancels each staged copy whose original has been superseded since the copy was made. If the
+    /// copy stayed on disk, a restart would load it and revive the old value.
     pub(crate) fn cancel_outdated_copies(&mut self) {
         if !self.staged.has_copies() {
             return;
@@ -189,60 +198,55 @@ impl Store {
 
         // Take the queue out of `self`, so that the loop can borrow both.
         let mut staged = std::mem::take(&mut self.staged);
-        for copy in staged.iter_mut().filter(|write| !write.is_cancelled) {
-            if self.is_outdated_copy(&copy.key, &copy.context) {
-                copy.is_cancelled = true;
-                let origin = self.origins[usize::from(copy.slot)].origin;
-                let record_key = record::entry_key(origin, copy.seq);
-                self.batch.records.insert(record_key, None);
+        for write in staged.iter_mut().filter(|write| !write.is_cancelled) {
+            if self.is_outdated_copy(&write.key, &write.context) {
+                write.is_cancelled = true;
+                self.delete_entry_record(write.dot());
             }
         }
         self.staged = staged;
     }
 
-    /// Applies a local write that has reached the disk.
-    pub(crate) fn apply_staged(&mut self, staged: Staged) {
-        let Staged {
-            slot,
-            seq,
-            key,
-            value,
-            context,
-            is_cancelled,
-            ..
-        } = staged;
+    /// Applies a local write that has reached the disk: makes it readable, queues it for pushing to
+    /// peers, and starts to wait for its confirmation.
+    pub(crate) fn apply_staged(&mut self, write: Staged) {
+        let dot = write.dot();
 
-        // Even a cancelled write claims its dot, so that the origin's sequence has no gap.
-        self.growths += 1;
+        // Even a cancelled write counts as seen, so that the origin's sequence has no gap.
+        self.mark_seen_and_durable(dot);
+        if write.is_cancelled {
+            return;
+        }
+
+        match self.insert_entry(dot, &write.key, write.value.as_deref(), write.context) {
+            Insertion::Inserted(_) => self.enqueue_pushes(&[NewEntry { dot, from: None }]),
+            // A peer's write has superseded this one while it waited for the disk.
+            Insertion::Superseded => self.delete_entry_record(dot),
+        }
+        self.outputs.push_back(Output::Changed(write.key));
+
+        if self.is_own(dot.slot) {
+            self.await_confirmation(dot.seq);
+        }
+    }
+
+    /// Records that the local write `dot` is on disk, so that this node may report it to peers.
+    fn mark_seen_and_durable(&mut self, dot: Dot) {
+        let Dot { slot, seq } = dot;
         let state = &mut self.origins[usize::from(slot)];
         state.seen.add(seq, seq);
         state.durable.add(seq, seq);
         state.saved_prefix = state.saved_prefix.max(seq);
+
+        self.growths += 1;
         self.invalidate_gc_state_if_closed(slot);
         self.invalidate_hash(slot);
-        if is_cancelled {
-            return;
-        }
+    }
 
-        if self.insert_entry(slot, seq, &key, value.as_deref(), context) {
-            self.enqueue_pushes(&[NewEntry {
-                slot,
-                seq,
-                from: None,
-            }]);
-        } else {
-            // The write was superseded while it waited for the disk, so delete its record.
-            let record_key = record::entry_key(self.origins[usize::from(slot)].origin, seq);
-            self.batch.records.insert(record_key, None);
-        }
-        self.outputs.push_back(Output::Changed(key));
-
-        // Only writes under the current origin are confirmed.
-        if Some(slot) != self.own_slot {
-            return;
-        }
-        if self.live.is_empty() {
-            // Without a live peer there is no second disk to wait for.
+    /// Waits for a peer to have the local write `seq` on disk too. Without a live peer there is no
+    /// second disk to wait for, so the write is confirmed at once.
+    fn await_confirmation(&mut self, seq: u64) {
+        if self.is_alone() {
             self.confirm(seq);
         } else {
             self.unconfirmed.insert(seq);
@@ -252,15 +256,8 @@ impl Store {
     /// Reports a write of this process as [`Output::Confirmed`].
     pub(crate) fn confirm(&mut self, seq: u64) {
         let own_slot = self.own_slot.expect("only local writes are confirmed");
-        let origin = self.origins[usize::from(own_slot)].origin;
+        let origin = self.origin_of(own_slot);
         let version = Version { origin, seq };
         self.outputs.push_back(Output::Confirmed(version));
-    }
-}
-
-/// Extends the causal context `replaced` to cover the writes that `context` covers.
-fn add_all_replaced(replaced: &mut Vec<(Slot, u64)>, context: &Context) {
-    for &(slot, seq) in &context.replaced {
-        add_replaced(replaced, slot, seq);
     }
 }

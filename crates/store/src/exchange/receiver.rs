@@ -3,6 +3,10 @@
 //! A peer that has nothing to send does not respond, so a request may stay unanswered. A new request makes
 //! the sender start over, so the receiver first waits for a timeout, which adapts to the peer's latency. This
 //! module does not know how parts are filled.
+//!
+//! An *exchange*, or sync, transfers all entries that this node lacks, in numbered *parts*. The
+//! last part has a *marker* with the sender's version vector. A *reset*, or full resync, is an
+//! exchange after which the receiver also drops the entries that the sender no longer holds.
 
 use std::collections::VecDeque;
 
@@ -143,24 +147,25 @@ impl Requests {
             .is_some_and(|large_sync_flush| large_sync_flush >= flush)
     }
 
-    /// Whether a new exchange may be requested, because no earlier exchange is advancing or awaits a
-    /// response. If the new request also asks for the peer's version vector, at least `TIMEOUT_MIN`
-    /// must have passed since the last request.
+    /// Whether a new exchange may be requested now. A new request makes the sender start over, so it
+    /// must wait for an exchange that is advancing, and for a response that may be on its way.
     fn may_request(&self, now: Time, direction: Direction) -> bool {
         if self.is_advancing(now) {
             return false;
         }
+        let Some(latest) = self.recent.back() else {
+            return true;
+        };
 
-        let pause = if self.is_pending {
+        let min_gap = if self.is_pending {
             self.timeout()
         } else if direction == Direction::Both {
+            // Such a request may prompt one in return, so limit its rate.
             TIMEOUT_MIN
         } else {
             Duration::ZERO
         };
-        self.recent
-            .back()
-            .is_none_or(|latest| now.since(latest.sent_at) >= pause)
+        now.since(latest.sent_at) >= min_gap
     }
 
     /// Whether an exchange is running, and its last part arrived recently.
@@ -178,6 +183,7 @@ impl Requests {
         now.since(running.advanced_at) < patience
     }
 
+    /// Records a request that is being sent, and forgets the oldest if there are too many.
     fn add(&mut self, now: Time, exchange: u32) {
         if self.recent.len() == REQUESTS_MAX {
             self.recent.pop_front();
@@ -190,16 +196,17 @@ impl Requests {
         self.is_pending = true;
     }
 
-    /// Records the arrival of part `number`, and returns the updated state of its exchange, or `None` if the
-    /// part is unexpected. Part 0 creates the state. For later parts, the state is moved out of
-    /// `self.running`.
+    /// Records the arrival of part `number`, and returns the state of its exchange. The caller puts
+    /// that state back into `self.running`, unless the part is the last.
+    ///
+    /// Returns `None` if the part is unrequested, a duplicate or out of order.
     fn advance(&mut self, now: Time, exchange: u32, number: u32) -> Option<Running> {
         let mut running = if number == 0 {
-            let is_expected = self.measure(now, exchange);
-            is_expected.then(|| Running::new(now, exchange))?
+            self.start_exchange(now, exchange)?
         } else {
-            self.running
-                .take_if(|running| running.exchange == exchange && running.next_part == number)?
+            let expects_part =
+                |running: &mut Running| running.exchange == exchange && running.next_part == number;
+            self.running.take_if(expects_part)?
         };
 
         running.next_part = number + 1;
@@ -208,30 +215,34 @@ impl Requests {
         Some(running)
     }
 
-    /// Adapts the timeout when part 0 arrives. Returns false if the part is unrequested or a duplicate.
-    fn measure(&mut self, now: Time, exchange: u32) -> bool {
-        let timeout = self.timeout();
+    /// Handles the first part of an exchange: marks its request as answered, adapts the timeout to how
+    /// long the response took, and returns the state of the new exchange.
+    ///
+    /// Returns `None` if the request is unknown or has already been answered.
+    fn start_exchange(&mut self, now: Time, exchange: u32) -> Option<Running> {
+        let old_timeout = self.timeout();
         if self.is_latest(exchange) {
             self.is_pending = false;
         }
 
         let Some(index) = self.position(exchange) else {
+            // If the list is full, newer requests have probably displaced this one. The response is
+            // then very late, so the timeout is too short.
             if self.recent.len() == REQUESTS_MAX {
-                // The request is no longer in `recent`, so this response is very late. Double the timeout.
-                self.timeout = timeout * 2;
+                self.timeout = old_timeout * 2;
             }
-            return false;
+            return None;
         };
         let request = &mut self.recent[index];
         if request.is_answered {
-            return false;
+            return None;
         }
         request.is_answered = true;
 
         // One fast response shrinks the timeout to no less than a quarter.
         let latency = now.since(request.sent_at);
-        self.timeout = (latency * 2).max(timeout / 4);
-        true
+        self.timeout = (latency * 2).max(old_timeout / 4);
+        Some(Running::new(now, exchange))
     }
 
     /// Removes the request for a completed exchange, and all earlier requests, which are now redundant.
@@ -264,16 +275,16 @@ impl Requests {
 }
 
 impl Store {
-    /// Asks a peer for missing entries by sending this node's version vector, unless an exchange is
-    /// running.
+    /// Asks a peer for the entries that this node lacks, by sending it this node's version vector.
+    /// Does nothing while an earlier exchange makes the request redundant.
     pub(crate) fn request_exchange(&mut self, to: NodeId, direction: Direction) {
-        // Send no request while the entries of a large sync are waiting for the disk. A request lists
-        // only the dots on disk, so the peer would send those entries again.
-        if self.has_other_reset_past(to, 0) || self.is_writing_large_sync() {
+        // A request lists only the dots on disk. While the entries of a large sync are buffered or
+        // being written, the peer would therefore send them all again.
+        if self.has_other_reset_past(to, LARGE_RESET) || self.is_writing_large_sync() {
             return;
         }
 
-        // Give each exchange a random id, so that parts of two exchanges cannot be mistaken for one exchange.
+        // Give each exchange a random id, so that the parts of two exchanges cannot be confused.
         let exchange = u32::try_from(self.rng.word() >> 32).expect("the upper half");
         let requests = &mut self.peers.entry(to).or_default().requests;
         if !requests.may_request(self.now, direction) {
@@ -301,70 +312,73 @@ impl Store {
             .any(|peer| peer.requests.has_completed_since(oldest_pending))
     }
 
-    /// Whether a node other than `peer` is sending a large full resync that is advancing and is past part
-    /// `number`. Callers use this to avoid two full resyncs at once, because each buffers the whole store.
-    fn has_other_reset_past(&self, peer: NodeId, number: u32) -> bool {
+    /// Whether a node other than `peer` is sending a full resync that is advancing, and of which more
+    /// than `part_count` parts have arrived.
+    fn has_other_reset_past(&self, peer: NodeId, part_count: u32) -> bool {
         self.peers
             .iter()
             .filter(|(id, _)| **id != peer)
             .filter_map(|(_, other)| other.requests.running.as_ref())
             .any(|running| {
-                let is_further = running.next_part > number.max(LARGE_RESET);
+                // Only a full resync buffers its entries.
                 let is_reset = !running.buffered.is_empty();
-                is_further && is_reset && self.now.since(running.advanced_at) < GIVE_UP
+                let is_advancing = self.now.since(running.advanced_at) < GIVE_UP;
+                is_reset && is_advancing && running.next_part > part_count
             })
     }
 
     /// Handles one part of an exchange that this node has requested.
     pub(super) fn receive_part(&mut self, from: NodeId, part: Part) {
-        let Part {
-            exchange,
-            number,
-            is_reset,
-            mut entries,
-            mut marker,
-        } = part;
-        if number >= FIRST_PROBE {
-            self.receive_control(from, exchange, number);
+        if part.number >= FIRST_PROBE {
+            self.receive_control(from, part.exchange, part.number);
             return;
         }
 
-        // Abandon an unfinished full resync if one from another peer is further along.
-        let is_redundant = is_reset && marker.is_none() && self.has_other_reset_past(from, number);
+        // Each full resync buffers the whole store, so abandon an unfinished one if a large one from
+        // another peer is further along.
+        let is_unfinished_reset = part.is_reset && part.marker.is_none();
+        let is_redundant =
+            is_unfinished_reset && self.has_other_reset_past(from, part.number.max(LARGE_RESET));
         let requests = &mut self.peers.entry(from).or_default().requests;
         if is_redundant {
             requests.running = None;
             return;
         }
 
-        let Some(mut running) = requests.advance(self.now, exchange, number) else {
-            // The part is out of order, so this sync must not advance the version vector. Merge the
-            // part's entries anyway, unless the sync is a full resync. Merging is safe in an ordinary
-            // sync, because the sender has checked that this node missed no garbage-collected write.
-            if !is_reset && requests.contains(exchange) {
-                self.merge_part(from, &entries, Parts::Several);
-            }
-            return;
-        };
+        if let Some(running) = requests.advance(self.now, part.exchange, part.number) {
+            self.receive_expected_part(from, running, part);
+        } else if !part.is_reset && requests.contains(part.exchange) {
+            // The part is out of order, so it cannot help to complete the exchange. Its entries can be
+            // merged anyway: in an ordinary sync, the sender has checked that this node missed no
+            // garbage-collected write.
+            self.merge_part(from, &part.entries, Parts::Several);
+        }
+    }
 
-        if is_reset {
+    /// Handles the next part of the exchange `running`: merges or buffers its entries, and confirms
+    /// every few parts to the sender.
+    fn receive_expected_part(&mut self, from: NodeId, mut running: Running, mut part: Part) {
+        if part.is_reset {
             // The entries of a full resync may no longer name the writes that they replaced. Buffer
             // them until the last part, which tells this node which of its own entries to drop.
-            running.buffered.append(&mut entries);
-        }
-        if let Some(piece) = marker.take_if(|marker| marker.is_piece()) {
-            running.live.append(piece.live.unwrap_or_default());
-        }
-        if let Some(marker) = marker {
-            self.receive_last_part(from, running, entries, marker);
-            return;
+            running.buffered.append(&mut part.entries);
         }
 
-        let next = running.next_part;
-        requests.running = Some(running);
-        self.merge_part(from, &entries, Parts::Several);
-        if next.is_multiple_of(CONFIRM_EVERY) {
-            self.send(from, Way::Stream, &Message::More(exchange, next));
+        match part.marker {
+            // This is not the final marker, but a piece of the list of the sender's entries.
+            Some(piece) if piece.is_piece() => running.live.append(piece.live.unwrap_or_default()),
+            Some(marker) => {
+                self.receive_last_part(from, running, part.entries, marker);
+                return;
+            }
+            None => {}
+        }
+
+        let next_part = running.next_part;
+        self.peers.entry(from).or_default().requests.running = Some(running);
+        self.merge_part(from, &part.entries, Parts::Several);
+        if next_part.is_multiple_of(CONFIRM_EVERY) {
+            self.send(from, Way::Stream, &Message::More(part.exchange, next_part));
         }
     }
 
@@ -383,14 +397,17 @@ impl Store {
             Parts::One
         };
 
+        let flush = self.next_flush();
         let requests = &mut self.peers.entry(from).or_default().requests;
         requests.finish(running.exchange);
         let is_large = part_count > CONFIRM_EVERY;
         if is_large {
-            requests.large_sync_flush = Some(FlushId(self.last_flush + 1));
+            // New requests must wait until these entries are on disk.
+            requests.large_sync_flush = Some(flush);
         }
 
-        // Only the marker of a full resync lists the sender's entries.
+        // A marker that lists the sender's entries (`live`) ends a full resync, whose entries have
+        // been buffered. Any other marker ends an ordinary sync.
         entries.append(&mut running.buffered);
         if let Some(last_piece) = marker.live.take() {
             running.live.append(last_piece);
@@ -410,7 +427,9 @@ impl Store {
         }
     }
 
-    /// Handles a control message (an empty part): echoes a [`FIRST_PROBE`], or ends the exchange on [`ABORT`].
+    /// Handles a control message, which is an empty part with a special `number`. [`ABORT`] ends
+    /// the running exchange. Any other number is a probe, which a stalled receiver echoes, so that
+    /// the sender can tell whether parts were lost.
     fn receive_control(&mut self, from: NodeId, exchange: u32, number: u32) {
         let requests = &mut self.peers.entry(from).or_default().requests;
         let Some(running) = &requests.running else {
@@ -427,7 +446,8 @@ impl Store {
         }
     }
 
-    /// Merges entries of an exchange, and decides whether the new ones are too many to push.
+    /// Merges entries of an exchange, and decides whether the new ones are too many to push to other
+    /// peers.
     pub(crate) fn merge_part(&mut self, from: NodeId, entries: &Entries, parts: Parts) {
         for (origin, group) in entries {
             for sent in group {
@@ -435,10 +455,10 @@ impl Store {
             }
         }
 
-        let pushed_max = match parts {
-            Parts::One => PUSHED_MAX,
-            Parts::Several => 0,
+        let new_count = self.batch.new_entries.len();
+        self.batch.is_bulk = match parts {
+            Parts::One => new_count > PUSHED_MAX,
+            Parts::Several => new_count > 0,
         };
-        self.batch.is_bulk = self.batch.new_entries.len() > pushed_max;
     }
 }

@@ -4,18 +4,22 @@
 //! A repeated confirmation can mean a lost part or just a slow link. To find out, the sender sends a *probe*,
 //! an empty part that the receiver echoes. Streams keep their order, so an earlier part that is still
 //! unconfirmed after the echo is lost. This module does not know when a peer requests an exchange.
+//!
+//! An *exchange* transfers all entries that the receiver lacks, in numbered *parts*. The final part
+//! has a *marker* with this node's version vector. A *dot* identifies a write by its *origin* (the
+//! writing process) and a sequence number. A *slot* is an origin's local index.
 
 use std::collections::VecDeque;
 
-use base::{NodeId, Origin, Time, Way};
+use base::{NodeId, Time, Way};
 
 use super::pace::Pace;
 use super::{
     ABORT, CONFIRM_EVERY, DeferredMarker, EXPIRY, Entries, FIRST_PROBE, PART_MAX, PeerVector,
 };
-use crate::message::{Live, Marker, Message, Sent, Vector};
+use crate::message::{Live, Marker, Message, Vector};
 use crate::table::{EntryId, EntryRef};
-use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
+use crate::{Defect, Dot, OriginState, Output, Seen, Slot, Store};
 
 /// The maximum number of unconfirmed parts.
 const WINDOW: u32 = 2 * CONFIRM_EVERY;
@@ -31,6 +35,9 @@ const RUN_LENGTH: usize = 64;
 const PART_HEAD_BYTES: usize = 32;
 /// The bytes that are allowed for the header of one origin's group of entries.
 const GROUP_HEAD_BYTES: usize = 12;
+
+/// The size of a part under [`Defect::TruncateAndAdvance`], which is small to provoke the bug.
+const TRUNCATED_PART_BYTES: usize = 120;
 
 /// An outgoing exchange.
 #[derive(Clone, Debug)]
@@ -53,7 +60,7 @@ pub(super) struct Transfer {
     unconfirmed: VecDeque<InFlight>,
     /// Whether the final part, which carries the [`Marker`], has been built.
     has_final_part: bool,
-    /// The number of [`FIRST_PROBE`]s sent to find out whether parts were lost.
+    /// The number of probes sent to find out whether parts were lost.
     probes: u32,
     last_response_at: Time,
     pace: Pace,
@@ -75,6 +82,29 @@ struct BuiltPart {
     is_last: bool,
 }
 
+impl BuiltPart {
+    const fn intermediate(bytes: Vec<u8>) -> Self {
+        Self {
+            bytes,
+            is_last: false,
+        }
+    }
+
+    const fn last(bytes: Vec<u8>) -> Self {
+        Self {
+            bytes,
+            is_last: true,
+        }
+    }
+}
+
+/// The entries that were chosen for one part.
+struct PartContent {
+    entries: Entries,
+    /// The estimated size of the encoded part, in bytes.
+    size: usize,
+}
+
 /// A part that was sent, and is kept until it is confirmed in case it must be resent.
 #[derive(Clone, Debug)]
 struct InFlight {
@@ -88,6 +118,23 @@ struct InFlight {
 }
 
 impl Transfer {
+    fn new(now: Time, exchange: u32, peer_vector: PeerVector) -> Self {
+        Self {
+            exchange,
+            peer_vector,
+            is_reset: false,
+            queue: VecDeque::new(),
+            scans: Vec::new(),
+            tail: VecDeque::new(),
+            confirmed_count: 0,
+            unconfirmed: VecDeque::new(),
+            has_final_part: false,
+            probes: 0,
+            last_response_at: now,
+            pace: Pace::new(),
+        }
+    }
+
     pub(super) fn is_expired(&self, now: Time) -> bool {
         now.since(self.last_response_at) >= EXPIRY
     }
@@ -97,6 +144,7 @@ impl Transfer {
         self.confirmed_count + u32::try_from(self.unconfirmed.len()).expect("at most a window")
     }
 
+    /// Whether another part may be sent before the next confirmation.
     fn is_window_open(&self) -> bool {
         // Send fewer parts until the first confirmation: the link's speed is unknown, and the
         // receiver may still restart the exchange.
@@ -127,30 +175,29 @@ impl Transfer {
     fn final_part(&mut self, number: u32, entries: Entries, marker: Marker) -> BuiltPart {
         let message = self.part(number, entries, Some(marker));
         let bytes = message.encode();
+        if bytes.len() <= PART_MAX {
+            return BuiltPart::last(bytes);
+        }
 
-        // `live` lists the dots of all entries for a full resync. Older releases read it only from
-        // the final part, so split it into separate parts only if that part exceeds `PART_MAX`.
-        if bytes.len() > PART_MAX
-            && let Message::Part {
-                entries,
-                marker: Some(mut marker),
-                ..
-            } = message
-            && let Some(live) = &mut marker.live
-        {
-            // The marker keeps an empty list, which identifies the exchange as a full resync.
-            let live = std::mem::take(live);
-            self.queue_tail(number + 1, &live, *marker);
-            let bytes = self.encode_part(number, entries, None);
-            return BuiltPart {
-                bytes,
-                is_last: false,
-            };
-        }
-        BuiltPart {
-            bytes,
-            is_last: true,
-        }
+        // Take the entries and the marker back out of the message.
+        let Message::Part {
+            entries,
+            marker: Some(mut marker),
+            ..
+        } = message
+        else {
+            unreachable!("the part was just built with a marker");
+        };
+
+        // Only `live`, the list of all entries in a full resync, can be split. That is a last resort,
+        // because older releases read it only from the final part.
+        let Some(live) = &mut marker.live else {
+            return BuiltPart::last(bytes);
+        };
+        // The marker keeps an empty list, which identifies the exchange as a full resync.
+        let live = std::mem::take(live);
+        self.queue_tail(number + 1, &live, *marker);
+        BuiltPart::intermediate(self.encode_part(number, entries, None))
     }
 
     /// Queues the end of a full resync in `tail`, as parts numbered from `first`: the pieces of
@@ -187,79 +234,81 @@ impl Store {
         transfers.map(|transfer| transfer.queue.len()).sum()
     }
 
-    /// Starts to send everything that a peer lacks, in place of any earlier transfer.
+    /// Starts to send a peer everything that its version vector does not cover, in place of any
+    /// earlier transfer.
     pub(super) fn start_transfer(&mut self, to: NodeId, exchange: u32, peer_vector: PeerVector) {
-        let running = &mut self.peers.entry(to).or_default().transfer;
-        if running
+        let current = &mut self.peers.entry(to).or_default().transfer;
+        let is_duplicate_request = current
             .as_ref()
-            .is_some_and(|transfer| transfer.exchange == exchange)
-        {
-            // This exchange is already running, so the request is a duplicate from the network.
+            .is_some_and(|transfer| transfer.exchange == exchange);
+        if is_duplicate_request {
             return;
         }
-        *running = None;
+        *current = None;
 
-        let mut transfer = Box::new(Transfer {
-            exchange,
-            is_reset: self.needs_reset(&peer_vector),
-            peer_vector,
-            queue: VecDeque::new(),
-            scans: Vec::new(),
-            tail: VecDeque::new(),
-            confirmed_count: 0,
-            unconfirmed: VecDeque::new(),
-            has_final_part: false,
-            probes: 0,
-            last_response_at: self.now,
-            pace: Pace::new(),
-        });
+        let mut transfer = Box::new(Transfer::new(self.now, exchange, peer_vector));
+        transfer.is_reset = self.needs_reset(&transfer.peer_vector);
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
 
-        // Keep the transfer's state for resends only if the transfer has several parts. A receiver asks for a
-        // resend only after one part has arrived, and by then a one-part transfer is complete.
-        if transfer.next_number() > 1 {
+        // A transfer of one part needs no state. A receiver asks for a resend only after some part has
+        // arrived, and by then such a transfer is complete.
+        let has_several_parts = transfer.next_number() > 1;
+        if has_several_parts {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Handles the receiver's confirmation of all parts below `next`. If `next` is at least [`FIRST_PROBE`], the
-    /// message is instead the echo of a probe, an empty part that tests whether earlier parts were lost.
+    /// Handles a receiver's [`Message::More`]. It usually confirms all parts below `next`, which lets
+    /// this node send more. If `next` is at least [`FIRST_PROBE`], it is the echo of a probe instead.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
-        let running = &mut self.peers.entry(from).or_default().transfer;
-        let Some(mut transfer) = running.take_if(|transfer| transfer.exchange == exchange) else {
+        // Take the transfer out of the peer's state. It is put back below if it continues.
+        let current = &mut self.peers.entry(from).or_default().transfer;
+        let Some(mut transfer) = current.take_if(|transfer| transfer.exchange == exchange) else {
             self.send_control(from, exchange, ABORT);
             return;
         };
-
-        let is_unfinished_ordinary_sync = !transfer.has_final_part && !transfer.is_reset;
-        if is_unfinished_ordinary_sync && self.needs_reset(&transfer.peer_vector) {
-            // Since the transfer began, this node has garbage-collected writes that the receiver lacks. Abort
-            // the transfer, so that the receiver's next request gets a full resync.
+        if self.must_restart_as_reset(&transfer) {
             self.send_control(from, exchange, ABORT);
             return;
         }
 
         transfer.last_response_at = self.now;
-        if next >= FIRST_PROBE {
+        let is_echo = next >= FIRST_PROBE;
+        if is_echo {
             self.resend_lost(from, &mut transfer, next - FIRST_PROBE);
         } else if next > transfer.confirmed_count {
             transfer.confirm(self.now, next);
             self.fill_window(from, &mut transfer);
         } else {
-            // The confirmation is a repeat, so the receiver has stalled. Send a probe to find out
-            // whether parts were lost. The counter wraps so that no probe is numbered `ABORT`.
-            transfer.probes = (transfer.probes + 1) % (ABORT - FIRST_PROBE);
-            self.send_control(from, exchange, FIRST_PROBE + transfer.probes);
+            // The confirmation is a repeat, so the receiver has stalled.
+            self.send_probe(from, &mut transfer);
         }
 
-        // The transfer is over once all its parts are confirmed.
-        if !transfer.unconfirmed.is_empty() {
+        let awaits_confirmation = !transfer.unconfirmed.is_empty();
+        if awaits_confirmation {
             self.peers.entry(from).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Sends a control message in the form of an empty part, whose `number` is a [`FIRST_PROBE`] or [`ABORT`].
+    /// Whether an ordinary sync cannot continue, because this node has meanwhile garbage-collected
+    /// writes that the receiver lacks. The receiver's next request then gets a full resync.
+    fn must_restart_as_reset(&self, transfer: &Transfer) -> bool {
+        if transfer.is_reset || transfer.has_final_part {
+            return false;
+        }
+        self.needs_reset(&transfer.peer_vector)
+    }
+
+    /// Sends the next probe, whose echo will show whether parts were lost.
+    fn send_probe(&mut self, to: NodeId, transfer: &mut Transfer) {
+        // The counter wraps, so that no probe has the number `ABORT`.
+        transfer.probes = (transfer.probes + 1) % (ABORT - FIRST_PROBE);
+        self.send_control(to, transfer.exchange, FIRST_PROBE + transfer.probes);
+    }
+
+    /// Sends a control message in the form of an empty part, whose `number` is that of a probe, or
+    /// [`ABORT`].
     fn send_control(&mut self, to: NodeId, exchange: u32, number: u32) {
         let part = Message::Part {
             exchange,
@@ -271,19 +320,25 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Handles the receiver's echo of a [`FIRST_PROBE`]. Streams keep their order, so a part that was sent before
-    /// the probe and is unconfirmed has been lost. In that case, resends the unconfirmed parts.
+    /// Handles the receiver's echo of the probe with the number `probe`, and resends the unconfirmed
+    /// parts if one was lost. Streams keep their order, so a part is lost if it was sent before the
+    /// probe and is still unconfirmed.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
-        let first = transfer.unconfirmed.front();
-        if first.is_none_or(|part| part.probes >= probe) {
+        let oldest = transfer.unconfirmed.front();
+        let is_oldest_lost = oldest.is_some_and(|part| part.probes < probe);
+        if !is_oldest_lost {
             return;
         }
 
-        // The final part may not have been sent yet, because it waits for the disk. If so, do not resend it.
-        let is_held =
+        // The final part may not have been sent yet, because it waits for the disk. If so, skip it.
+        let is_final_part_deferred =
             transfer.has_final_part && self.deferred_markers.iter().any(|marker| marker.to == to);
-        let count = transfer.unconfirmed.len() - usize::from(is_held);
-        for part in transfer.unconfirmed.iter_mut().take(count) {
+        let mut sent_count = transfer.unconfirmed.len();
+        if is_final_part_deferred {
+            sent_count -= 1;
+        }
+
+        for part in transfer.unconfirmed.iter_mut().take(sent_count) {
             part.sent_at = self.now;
             part.probes = transfer.probes;
             let send = Output::Send(to, Way::Stream, part.bytes.clone());
@@ -304,25 +359,26 @@ impl Store {
             .any(|(slot, state)| is_below_floor(slot, state))
     }
 
-    /// Queues the oldest entries that the peer lacks and that no earlier call has queued. If a call queues
-    /// nothing, all missing entries have been queued.
+    /// Adds the next entries that the peer lacks to the transfer's queue, oldest first. A call adds
+    /// about [`SCAN_MAX`] at most. If it adds none, all missing entries have been queued.
     fn queue_missing(&self, transfer: &mut Transfer) {
+        // Divide the limit among the origins that have entries left.
         let unfinished = self.unfinished_origins(transfer);
         let limit_per_origin = (SCAN_MAX / unfinished.len().max(1)).max(RUN_LENGTH);
 
-        // This node's own writes go first.
+        // Collect one list per origin. This node's own writes go first.
         let mut lists: VecDeque<Vec<EntryRef>> = VecDeque::new();
-        for (slot, first) in unfinished {
-            let scan = &mut transfer.scans[usize::from(slot)];
-            let found = self.scan_origin(slot, first, limit_per_origin, scan);
-            if Some(slot) == self.own_slot {
+        for first_missing in unfinished {
+            let scan = &mut transfer.scans[usize::from(first_missing.slot)];
+            let found = self.scan_origin(first_missing, limit_per_origin, scan);
+            if self.is_own(first_missing.slot) {
                 lists.push_front(found);
             } else {
                 lists.push_back(found);
             }
         }
 
-        // Interleave the origins, so that none waits behind an origin with many entries.
+        // The origins take turns to add a run of entries, so that none waits behind a large origin.
         let mut turns: VecDeque<_> = lists.iter().map(|list| list.chunks(RUN_LENGTH)).collect();
         while let Some(mut runs) = turns.pop_front() {
             if let Some(run) = runs.next() {
@@ -332,9 +388,10 @@ impl Store {
         }
     }
 
-    /// Returns each origin with dots that the peer lacks and that have not been scanned, together
-    /// with the lowest sequence number among those dots.
-    fn unfinished_origins(&self, transfer: &mut Transfer) -> Vec<(Slot, u64)> {
+    /// For each origin with dots that the peer lacks and that have not been scanned yet, returns the
+    /// lowest such dot. Also marks the dots that the peer has as done in the transfer's scans.
+    fn unfinished_origins(&self, transfer: &mut Transfer) -> Vec<Dot> {
+        // This node may have learned of new origins since the last call.
         transfer.scans.resize(self.origins.len(), Scan::default());
 
         // Both lists are sorted by slot, so one pass pairs them up.
@@ -342,37 +399,35 @@ impl Store {
         let mut unfinished = Vec::new();
         for (slot, state) in (0..).zip(&self.origins) {
             let scan = &mut transfer.scans[usize::from(slot)];
-            if let Some((_, peer_seen)) = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot)
-            {
-                scan.done.join(peer_seen);
+            let listed = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot);
+            if let Some((_, peer_dots)) = listed {
+                scan.done.join(peer_dots);
             }
-            if let Some(first) = state.seen.first_not_in(&scan.done) {
-                unfinished.push((slot, first));
+
+            if let Some(seq) = state.seen.first_not_in(&scan.done) {
+                unfinished.push(Dot { slot, seq });
             }
         }
         unfinished
     }
 
-    /// Returns up to `limit` of an origin's entries that remain to be sent, starting at sequence
-    /// number `first`, and advances `scan` past them.
-    fn scan_origin(&self, slot: Slot, first: u64, limit: usize, scan: &mut Scan) -> Vec<EntryRef> {
+    /// Returns up to `limit` of an origin's entries that remain to be sent, starting at the dot
+    /// `first`, and advances `scan` past them.
+    fn scan_origin(&self, first: Dot, limit: usize, scan: &mut Scan) -> Vec<EntryRef> {
         let mut missing = self
             .table
-            .since(slot, first, scan.resume_at)
-            .map(|entry_id| EntryRef {
-                entry_id,
-                slot,
-                seq: self.table.seq(entry_id),
-            })
-            .filter(|entry| !scan.done.has(entry.seq));
+            .since(first.slot, first.seq, scan.resume_at)
+            .map(|entry_id| EntryRef::new(entry_id, self.table.dot(entry_id)))
+            .filter(|entry| !scan.done.has(entry.dot.seq));
         let found = missing.by_ref().take(limit).collect();
-        let next = missing.next();
+        let first_left_over = missing.next();
         drop(missing);
+        scan.resume_at = first_left_over.map(|entry| entry.entry_id);
 
-        // Every seen dot before the next missing entry is done, including dots without an entry.
-        scan.resume_at = next.map(|entry| entry.entry_id);
-        let done_up_to = next.map_or(u64::MAX, |entry| entry.seq - 1);
-        for (start, end) in self.origins[usize::from(slot)].seen.ranges() {
+        // Mark every seen dot before the first entry that is left over as done, including the dots
+        // without an entry. If no entry is left over, all seen dots are done.
+        let done_up_to = first_left_over.map_or(u64::MAX, |entry| entry.dot.seq - 1);
+        for (start, end) in self.origins[usize::from(first.slot)].seen.ranges() {
             scan.done.add(start, end.min(done_up_to));
         }
         found
@@ -382,13 +437,9 @@ impl Store {
     fn fill_window(&mut self, to: NodeId, transfer: &mut Transfer) {
         while transfer.is_window_open() {
             let number = transfer.next_number();
-            let BuiltPart { bytes, is_last } = match transfer.tail.pop_front() {
-                Some(bytes) => BuiltPart {
-                    bytes,
-                    is_last: transfer.tail.is_empty(),
-                },
-                None => self.next_part(transfer),
-            };
+            let BuiltPart { bytes, is_last } = self.next_part(transfer);
+
+            // Keep a copy until the part is confirmed, in case it must be resent.
             transfer.unconfirmed.push_back(InFlight {
                 bytes: bytes.clone(),
                 size: transfer.pace.size(),
@@ -413,51 +464,47 @@ impl Store {
         }
     }
 
-    /// Builds the next part from the queued entries.
+    /// Builds the next part of a transfer from its queued entries. The part is the final one, and
+    /// carries the marker, if the peer lacks no further entries.
     fn next_part(&self, transfer: &mut Transfer) -> BuiltPart {
+        // If the marker had to be split, the remaining parts are already encoded.
+        if let Some(bytes) = transfer.tail.pop_front() {
+            let is_last = transfer.tail.is_empty();
+            return BuiltPart { bytes, is_last };
+        }
+
         let number = transfer.next_number();
-        let (entries, size) = self.fill_part(transfer, transfer.pace.budget());
+        let PartContent { entries, size } = self.take_part_content(transfer);
         transfer.pace.on_part_filled(number, size);
 
+        // Look for further entries before ending the transfer. The marker will carry the current
+        // version vector, so even the entries that arrived during the transfer must be sent.
         if transfer.queue.is_empty() {
-            // The final part will carry the current version vector, which covers entries that arrived
-            // during the transfer. Queue those entries first.
             self.queue_missing(transfer);
         }
-        let cut = self.cut_short(transfer, &entries);
-        if !transfer.queue.is_empty() {
-            let bytes = transfer.encode_part(number, entries, None);
-            return BuiltPart {
-                bytes,
-                is_last: false,
-            };
-        }
 
-        let marker = self.marker(transfer, cut);
-        transfer.final_part(number, entries, marker)
+        let has_sent_all = transfer.queue.is_empty();
+        if has_sent_all {
+            let marker = self.marker(transfer, self.vector());
+            transfer.final_part(number, entries, marker)
+        } else if Defect::TruncateAndAdvance.is_in(self.config.defect) {
+            self.end_transfer_early(transfer, number, entries)
+        } else {
+            BuiltPart::intermediate(transfer.encode_part(number, entries, None))
+        }
     }
 
-    /// Sends the final part of an exchange. Holds it back until all writes in its version vector are on disk.
+    /// Sends the final part of an exchange, or defers it until all pending changes are on disk. Its
+    /// version vector must not list writes that a crash of this node could still lose.
     fn send_once_durable(&mut self, to: NodeId, way: Way, bytes: Vec<u8>) {
-        let awaited_flush = if self.batch.has_changes() {
-            Some(FlushId(self.last_flush + 1))
+        let last_unwritten = if self.batch.has_changes() {
+            Some(self.next_flush())
         } else {
             self.pending_flushes.back().map(|(flush, _)| *flush)
         };
 
-        // Keep at most two waiting responses per peer: the oldest and this one. If the oldest were
-        // dropped too, a peer that repeats its request faster than the disk writes would never get a
-        // response.
-        let mut waiting_for_peer = 0;
-        self.deferred_markers.retain(|marker| {
-            if marker.to != to {
-                return true;
-            }
-            waiting_for_peer += 1;
-            waiting_for_peer == 1
-        });
-
-        match awaited_flush {
+        self.keep_oldest_deferred_marker(to);
+        match last_unwritten {
             Some(flush) => self.deferred_markers.push_back(DeferredMarker {
                 flush,
                 to,
@@ -468,70 +515,76 @@ impl Store {
         }
     }
 
-    /// Takes entries from the queue until they exceed `budget` bytes. Returns (entries by origin, size).
-    fn fill_part(&self, transfer: &mut Transfer, budget: usize) -> (Entries, usize) {
-        let mut groups = Entries::new();
-        let mut bytes = PART_HEAD_BYTES;
-        while bytes < budget && !self.is_cut(bytes) {
-            let Some(EntryRef {
-                entry_id,
-                slot,
-                seq,
-            }) = transfer.queue.pop_front()
-            else {
-                break;
-            };
-            if !self.table.holds(entry_id, slot, seq) {
+    /// Drops the deferred final parts for `peer`, except the oldest. If that were dropped too, a peer
+    /// that repeats its request faster than the disk writes would never get a response.
+    fn keep_oldest_deferred_marker(&mut self, peer: NodeId) {
+        let mut count_for_peer = 0;
+        self.deferred_markers.retain(|marker| {
+            if marker.to != peer {
+                return true;
+            }
+            count_for_peer += 1;
+            count_for_peer == 1
+        });
+    }
+
+    /// Takes entries from the transfer's queue until they fill a part, and groups them by origin. The
+    /// last entry may exceed the part's budget of bytes.
+    fn take_part_content(&self, transfer: &mut Transfer) -> PartContent {
+        let mut budget = transfer.pace.budget();
+        if Defect::TruncateAndAdvance.is_in(self.config.defect) {
+            budget = budget.min(TRUNCATED_PART_BYTES);
+        }
+
+        let mut entries = Entries::new();
+        let mut size = PART_HEAD_BYTES;
+        while size < budget
+            && let Some(EntryRef { entry_id, dot }) = transfer.queue.pop_front()
+        {
+            if !self.table.holds(entry_id, dot) {
                 // The entry was superseded after it was queued.
                 continue;
             }
 
-            bytes += self.encoded_size(entry_id);
-            let origin = self.origins[usize::from(slot)].origin;
-            match groups.last_mut() {
-                Some((last_origin, group)) if *last_origin == origin => {
-                    group.push(self.wire_entry(entry_id))
-                }
+            size += self.encoded_size(entry_id);
+            let entry = self.wire_entry(entry_id);
+            let origin = self.origin_of(dot.slot);
+            match entries.last_mut() {
+                Some((last_origin, group)) if *last_origin == origin => group.push(entry),
                 _ => {
-                    groups.push((origin, vec![self.wire_entry(entry_id)]));
-                    bytes += GROUP_HEAD_BYTES;
+                    entries.push((origin, vec![entry]));
+                    size += GROUP_HEAD_BYTES;
                 }
             }
         }
-        (groups, bytes)
+        PartContent { entries, size }
     }
 
-    /// Injects [`Defect::TruncateAndAdvance`]: whether a part of this size ends the exchange early.
-    fn is_cut(&self, bytes: usize) -> bool {
-        Defect::TruncateAndAdvance.is_in(self.config.defect) && bytes >= 120
-    }
-
-    /// Injects [`Defect::TruncateAndAdvance`]: returns a version vector that ends at the last entry sent.
-    fn cut_short(
+    /// Injects the bug [`Defect::TruncateAndAdvance`] for tests. Drops the queued entries, and builds a
+    /// final part whose version vector ends at the last of `entries` for each origin.
+    fn end_transfer_early(
         &self,
         transfer: &mut Transfer,
-        entries: &[(Origin, Vec<Sent>)],
-    ) -> Option<Vector> {
-        let is_cut = Defect::TruncateAndAdvance.is_in(self.config.defect);
-        if !is_cut || transfer.queue.is_empty() {
-            return None;
-        }
+        number: u32,
+        entries: Entries,
+    ) -> BuiltPart {
+        transfer.queue.clear();
 
         let mut vector = Vector::default();
-        for (origin, group) in entries {
+        for (origin, group) in &entries {
             let last = group.last().map_or(0, |sent| sent.seq);
             vector.seen.push((*origin, Seen::up_to(last)));
         }
-        transfer.queue.clear();
-        Some(vector)
+        let marker = self.marker(transfer, vector);
+        transfer.final_part(number, entries, marker)
     }
 
-    fn marker(&self, transfer: &Transfer, cut: Option<Vector>) -> Marker {
-        let live = transfer.is_reset.then(|| self.dots_of_entries());
+    /// Builds the marker that ends a transfer. For a full resync, it also lists all current entries.
+    fn marker(&self, transfer: &Transfer, vector: Vector) -> Marker {
         Marker {
-            vector: cut.unwrap_or_else(|| self.vector()),
+            vector,
             floors: self.floors_of(|_| true),
-            live,
+            live: transfer.is_reset.then(|| self.dots_of_entries()),
         }
     }
 }

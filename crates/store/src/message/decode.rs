@@ -39,6 +39,19 @@ pub enum DecodeError {
     },
 }
 
+// The smallest encoded sizes of the elements of lists. They bound the length that a list may claim.
+/// An origin of eight bytes, and one number.
+const ORIGIN_AND_NUMBER_BYTES: usize = 9;
+/// An origin, a prefix and a count of ranges.
+const ORIGIN_AND_SEEN_BYTES: usize = 10;
+/// A sequence number, a head and one byte of key.
+const ENTRY_BYTES: usize = 3;
+const RANGE_BYTES: usize = 2;
+const SEQ_BYTES: usize = 1;
+
+/// The most entries of one origin for which memory is reserved before they have been read.
+const PREALLOCATED_ENTRIES_MAX: usize = 1 << 16;
+
 impl Message {
     /// Reads a message.
     ///
@@ -69,17 +82,18 @@ impl Message {
             kind::SAME => Self::Same(get_word(reader)?),
             kind::VECTOR => Self::Vector {
                 exchange: reader.small("exchange")?,
-                answer: reader.number()? != 0,
+                answer: get_flag(reader)?,
                 vector: get_vector(reader)?,
             },
             kind::PART | kind::PIECE => Self::Part {
                 exchange: reader.small("exchange")?,
                 number: reader.small("part")?,
-                whole: reader.number()? != 0,
+                whole: get_flag(reader)?,
                 entries: get_groups(reader)?,
-                marker: match reader.number()? {
-                    0 => None,
-                    _ => Some(Box::new(get_marker(reader)?)),
+                marker: if get_flag(reader)? {
+                    Some(Box::new(get_marker(reader)?))
+                } else {
+                    None
                 },
             },
             kind::MORE => Self::More(reader.small("exchange")?, reader.small("part")?),
@@ -121,6 +135,11 @@ fn get_word(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     ))
 }
 
+/// Reads a flag, which is encoded as a number.
+fn get_flag(reader: &mut Reader<'_>) -> Result<bool, DecodeError> {
+    Ok(reader.number()? != 0)
+}
+
 /// Reads a sequence number encoded as a delta from `last`.
 fn get_seq_after(reader: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError> {
     let value = last.saturating_add(reader.number()?);
@@ -134,7 +153,8 @@ fn get_seq_after(reader: &mut Reader<'_>, last: u64) -> Result<u64, DecodeError>
     Ok(value)
 }
 
-/// Reads the length of a list whose elements take at least `element_bytes_min` bytes each.
+/// Reads the length of a list, and rejects it if the remaining bytes cannot hold that many elements
+/// of `element_bytes_min` bytes. `what` names the list in the error.
 fn get_count(
     reader: &mut Reader<'_>,
     what: &'static str,
@@ -144,9 +164,11 @@ fn get_count(
     bounded(what, value, reader.left() / element_bytes_min)
 }
 
+/// Reads a set of sequence numbers: a prefix, and the ranges beyond it. Each bound of a range is
+/// encoded as its distance from the previous bound.
 pub(crate) fn get_seen(reader: &mut Reader<'_>) -> Result<Seen, DecodeError> {
     let mut seen = Seen::up_to(get_seq_after(reader, 0)?);
-    let ranges = get_count(reader, "ranges", 2)?;
+    let ranges = get_count(reader, "ranges", RANGE_BYTES)?;
     bounded("ranges", ranges as u64, RANGES_MAX)?;
 
     let mut last = seen.prefix();
@@ -163,7 +185,7 @@ fn get_dots(
     reader: &mut Reader<'_>,
     what: &'static str,
 ) -> Result<Vec<(Origin, u64)>, DecodeError> {
-    let count = get_count(reader, what, 9)?;
+    let count = get_count(reader, what, ORIGIN_AND_NUMBER_BYTES)?;
     let mut pairs = Vec::with_capacity(count);
     for _ in 0..count {
         pairs.push((Origin(get_word(reader)?), get_seq_after(reader, 0)?));
@@ -181,7 +203,7 @@ fn get_origins(
     reader: &mut Reader<'_>,
     what: &'static str,
 ) -> Result<Vec<(Origin, Seen)>, DecodeError> {
-    let count = get_count(reader, what, 10)?;
+    let count = get_count(reader, what, ORIGIN_AND_SEEN_BYTES)?;
     let mut origins = Vec::with_capacity(count);
     for _ in 0..count {
         origins.push((Origin(get_word(reader)?), get_seen(reader)?));
@@ -189,15 +211,19 @@ fn get_origins(
     Ok(origins)
 }
 
+/// Reads the marker that ends a sync: the sender's version vector, how far it has collected
+/// garbage, and, in a full resync, the dots of all its entries.
 fn get_marker(reader: &mut Reader<'_>) -> Result<Marker, DecodeError> {
     let vector = get_vector(reader)?;
     let floors = get_dots(reader, "floors")?;
-    let live = match reader.number()? {
-        0 => None,
-        _ => Some(Live {
+    let has_live = get_flag(reader)?;
+    let live = if has_live {
+        Some(Live {
             entries: get_seq_lists(reader)?,
             originals: get_seq_lists(reader)?,
-        }),
+        })
+    } else {
+        None
     };
     Ok(Marker {
         vector,
@@ -206,12 +232,13 @@ fn get_marker(reader: &mut Reader<'_>) -> Result<Marker, DecodeError> {
     })
 }
 
+/// Reads ascending sequence numbers by origin, each encoded as its distance from the previous one.
 fn get_seq_lists(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, DecodeError> {
-    let origins = get_count(reader, "origins", 9)?;
+    let origins = get_count(reader, "origins", ORIGIN_AND_NUMBER_BYTES)?;
     let mut lists = Vec::with_capacity(origins);
     for _ in 0..origins {
         let origin = Origin(get_word(reader)?);
-        let count = get_count(reader, "live entry count", 1)?;
+        let count = get_count(reader, "live entry count", SEQ_BYTES)?;
 
         let mut seqs = Vec::with_capacity(count);
         let mut last = 0_u64;
@@ -224,14 +251,15 @@ fn get_seq_lists(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<u64>)>, Dec
     Ok(lists)
 }
 
+/// Reads entries by origin. Each sequence number is encoded as its distance from the previous one.
 fn get_groups(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, DecodeError> {
-    let groups = get_count(reader, "groups", 9)?;
+    let groups = get_count(reader, "groups", ORIGIN_AND_NUMBER_BYTES)?;
     let mut all = Vec::with_capacity(groups);
     for _ in 0..groups {
         let origin = Origin(get_word(reader)?);
-        let count = get_count(reader, "entries", 3)?;
+        let count = get_count(reader, "entries", ENTRY_BYTES)?;
 
-        let mut entries = Vec::with_capacity(count.min(1 << 16));
+        let mut entries = Vec::with_capacity(count.min(PREALLOCATED_ENTRIES_MAX));
         let mut last = 0_u64;
         for _ in 0..count {
             last = get_seq_after(reader, last)?;
@@ -242,7 +270,9 @@ fn get_groups(reader: &mut Reader<'_>) -> Result<Vec<(Origin, Vec<Sent>)>, Decod
     Ok(all)
 }
 
-/// Reads an entry, whose sequence number `seq` is stored elsewhere.
+/// Reads an entry, whose sequence number `seq` is stored elsewhere. The entry starts with one
+/// number that holds the key's length and two flags, which say whether a value and a causal context
+/// follow the key.
 pub(crate) fn get_entry(reader: &mut Reader<'_>, seq: u64) -> Result<Sent, DecodeError> {
     let head = reader.number()?;
     let is_delete = head & IS_DELETE != 0;
@@ -272,6 +302,7 @@ pub(crate) fn get_entry(reader: &mut Reader<'_>, seq: u64) -> Result<Sent, Decod
     Ok(entry)
 }
 
+/// Reads the original of an entry that is a copy. A count of 0 moves means that it is not a copy.
 fn get_copy_of(reader: &mut Reader<'_>) -> Result<Option<CopyOf>, DecodeError> {
     let times = reader.number()?;
     if times == 0 {

@@ -13,7 +13,7 @@ use super::{
 use crate::seen::Seen;
 
 impl Message {
-    /// Encodes the message.
+    /// Encodes the message: the wire version, a checksum of the rest, the kind and the fields.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -28,6 +28,7 @@ impl Message {
         bytes
     }
 
+    /// The byte that identifies the kind of this message.
     fn kind(&self) -> u8 {
         match self {
             Self::Pull(_) => kind::PULL,
@@ -44,6 +45,8 @@ impl Message {
         }
     }
 
+    /// Encodes the fields of the message, which follow its kind. A flag is written as the number 0
+    /// or 1.
     fn put_fields(&self, writer: &mut Writer) {
         match self {
             Self::Pull(hash) | Self::Same(hash) => writer.raw(&hash.to_le_bytes()),
@@ -82,6 +85,7 @@ impl Message {
                 floors,
                 entries,
             } => {
+                // The hash of the closed origins is 0 if there are none, and is then left out.
                 let has_closings = *closings != 0;
                 let ack_flag = if *ack { WANTS_ACK } else { 0 };
                 let closings_flag = if has_closings { HAS_CLOSINGS } else { 0 };
@@ -108,14 +112,14 @@ pub(crate) fn size_of(
     context_dots: usize,
 ) -> usize {
     let head = number_size(seq) + number_size((key_len as u64) << ENTRY_FLAG_BITS);
-    let value = value.map_or(0, |bytes| number_size(bytes.len() as u64) + bytes.len());
+    let value_size = value.map_or(0, |bytes| number_size(bytes.len() as u64) + bytes.len());
     // A context has two counts, and each dot has an origin of 8 bytes and a varint of up to 10.
-    let context = if context_dots > 0 {
+    let context_size = if context_dots > 0 {
         2 + context_dots * 18
     } else {
         0
     };
-    head + key_len + value + context
+    head + key_len + value_size + context_size
 }
 
 /// The encoded size of a varint.
@@ -144,6 +148,7 @@ fn put_dots(writer: &mut Writer, pairs: &[(Origin, u64)]) {
     }
 }
 
+/// Encodes a version vector: the dots of the open origins, and then those of the closed ones.
 fn put_vector(writer: &mut Writer, vector: &Vector) {
     writer.number(vector.seen.len() as u64);
     for (origin, seen) in &vector.seen {
@@ -167,6 +172,7 @@ fn put_marker(writer: &mut Writer, marker: &Marker) {
     }
 }
 
+/// Encodes ascending sequence numbers by origin, each as its distance from the previous one.
 fn put_seq_lists(writer: &mut Writer, lists: &[(Origin, Vec<u64>)]) {
     writer.number(lists.len() as u64);
     for (origin, seqs) in lists {
@@ -180,6 +186,8 @@ fn put_seq_lists(writer: &mut Writer, lists: &[(Origin, Vec<u64>)]) {
     }
 }
 
+/// Encodes entries by origin. Each sequence number is written as its distance from the previous
+/// one.
 fn put_groups(writer: &mut Writer, groups: &[(Origin, Vec<Sent>)]) {
     writer.number(groups.len() as u64);
     for (origin, entries) in groups {
@@ -194,7 +202,8 @@ fn put_groups(writer: &mut Writer, groups: &[(Origin, Vec<Sent>)]) {
     }
 }
 
-/// Encodes an entry without its sequence number.
+/// Encodes an entry without its sequence number: a head with the key's length and two flags, the
+/// key, the value unless the entry is a delete, and the causal context if there is one.
 pub(crate) fn put_entry(writer: &mut Writer, entry: &Sent) {
     let has_context = !entry.over.is_empty() || entry.copy_of.is_some();
     let delete_flag = if entry.value.is_none() { IS_DELETE } else { 0 };

@@ -85,12 +85,13 @@ fn the_table_behaves_like_a_plain_map() {
         assert_eq!(table.len(), model.len(), "seed {seed}");
         assert_eq!(table.iter().count(), model.len(), "seed {seed}");
         for (dot, (key, value, at)) in &model {
-            assert_eq!(table.dot(*at), *dot);
+            let Dot { slot, seq } = table.dot(*at);
+            assert_eq!((slot, seq), *dot);
             assert_eq!(table.value(*at), value.as_deref());
             assert!(table.under(key).any(|found| found == *at), "seed {seed}");
         }
         for origin in 0..3 {
-            let listed: Vec<u64> = table.of_origin(origin).map(|at| table.dot(at).1).collect();
+            let listed: Vec<u64> = table.of_origin(origin).map(|at| table.seq(at)).collect();
             let expected: Vec<u64> = model
                 .keys()
                 .rev()
