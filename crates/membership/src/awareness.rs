@@ -3,6 +3,8 @@
 //! A node whose probes keep failing may be at fault itself, so it waits longer before it suspects other
 //! members. This module only keeps the score.
 
+use crate::Defect;
+
 /// The worst score, at which probe intervals and timeouts are nine times as long.
 const WORST: u8 = 8;
 
@@ -14,11 +16,11 @@ pub(crate) struct Awareness {
 }
 
 impl Awareness {
-    /// Creates a health score of 0. If `is_disabled` is set, the score stays at 0.
-    pub(crate) const fn new(is_disabled: bool) -> Self {
+    /// Creates a health score of 0. Under [`Defect::NoNacks`], the score stays at 0.
+    pub(crate) fn new(defect: Defect) -> Self {
         Self {
             score: 0,
-            is_disabled,
+            is_disabled: Defect::NoNacks.is_in(defect),
         }
     }
 
@@ -52,7 +54,7 @@ mod tests {
 
     #[test]
     fn the_score_stays_between_0_and_8() {
-        let mut health = Awareness::new(false);
+        let mut health = Awareness::new(Defect::None);
         health.improve();
         assert_eq!(health.score(), 0);
         health.worsen(3);

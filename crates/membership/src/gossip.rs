@@ -1,4 +1,6 @@
 //! Sends gossip: at once when an update is new, then in rounds, and piggybacked on every packet.
+//!
+//! An update, or *claim*, describes the state of one member.
 
 use std::net::SocketAddr;
 
@@ -53,7 +55,8 @@ impl Membership {
         self.config.probe_every / 10
     }
 
-    /// Gossips new updates immediately, unless the last round was very recent.
+    /// Gossips at once if an update has been queued since the last call. If the last round was very
+    /// recent, schedules an early round instead.
     pub(crate) fn flush_gossip(&mut self, now: Time) {
         if !self.gossip.has_new_update || self.phase.is_over() {
             return;
@@ -64,21 +67,17 @@ impl Membership {
         let soonest = self.gossip.last_round_at + self.gossip_interval() / 5;
         if now >= soonest || is_first_round {
             self.run_gossip_round(now);
-        } else if self
-            .gossip
-            .next_round_at
-            .is_none_or(|next_round_at| next_round_at > soonest)
-        {
+            return;
+        }
+
+        let is_already_scheduled = self.gossip.next_round_at.is_some_and(|due| due <= soonest);
+        if !is_already_scheduled {
             self.schedule_gossip(soonest);
         }
     }
 
     pub(crate) fn on_gossip_timer(&mut self, now: Time) {
-        if self
-            .gossip
-            .next_round_at
-            .is_some_and(|next_round_at| next_round_at <= now)
-        {
+        if self.gossip.next_round_at.is_some_and(|due| due <= now) {
             self.gossip.next_round_at = None;
             self.run_gossip_round(now);
         }
@@ -91,7 +90,8 @@ impl Membership {
         self.timers.set(at, Timer::Gossip);
     }
 
-    /// Runs one gossip round: sends the least transmitted updates to a few random members.
+    /// Runs one gossip round: sends the least transmitted updates to a few random members, and
+    /// schedules another round if updates remain.
     fn run_gossip_round(&mut self, now: Time) {
         self.gossip.last_round_at = now;
         for id in self
@@ -103,6 +103,7 @@ impl Membership {
             }
             if let Some(record) = self.table.get(id) {
                 let address = record.member.address;
+                // The message is empty, and `send` fills its packet from the queue.
                 self.send(now, address, Way::Datagram, &Message::Gossip, &[]);
             }
         }
@@ -139,22 +140,21 @@ impl Membership {
         let mut queue = std::mem::take(&mut self.gossip.queue);
         let mut expired = Vec::new();
 
+        // The queue offers the members whose updates are due, and counts those that are sent.
         queue.transmit(limit, MAX_CANDIDATES, |id| {
             if packet.is_full() {
                 return Offer::PacketFull;
             }
-            if required.iter().any(|claim| claim.id() == id) {
+            let is_already_in_packet = required.iter().any(|claim| claim.id() == id);
+            if is_already_in_packet {
                 return Offer::Sent;
             }
             let Some(claim) = self.claim_about(now, id) else {
                 expired.push(id);
                 return Offer::Skipped;
             };
-            if packet.add(&claim.encode()) {
-                Offer::Sent
-            } else {
-                Offer::Skipped
-            }
+            let fits = packet.add(&claim.encode());
+            if fits { Offer::Sent } else { Offer::Skipped }
         });
 
         // These members were dropped from the table after they were queued, so there is nothing to send.

@@ -67,8 +67,9 @@ impl GossipQueue {
         self.pending.is_empty()
     }
 
-    /// Calls `offer` for up to `max` queued ids, the least transmitted first. An update leaves the queue after
-    /// `limit` transmissions.
+    /// Offers up to `max` queued updates for a packet, the least transmitted first, by calling
+    /// `offer` with the id of each member. An update leaves the queue once it has been sent `limit`
+    /// times.
     pub(crate) fn transmit(
         &mut self,
         limit: u32,
@@ -84,6 +85,7 @@ impl GossipQueue {
             }
         }
 
+        // Count the transmissions, which moves these updates back in the queue or out of it.
         for (mut priority, id) in sent {
             self.order.remove(&(priority, id));
             priority.transmissions += 1;

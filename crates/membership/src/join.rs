@@ -1,4 +1,8 @@
 //! Joining and anti-entropy: a full table sync at first, later only the buckets that differ.
+//!
+//! A *seed* is an address through which to join. The member table is split into 64 hash *buckets*,
+//! and the *mask* of a sync has one bit for each bucket that it covers. A *claim* is an update
+//! about one member, and of two claims the one with the higher *rank* wins.
 
 use std::net::SocketAddr;
 
@@ -77,11 +81,12 @@ impl PeerRanks {
 impl Membership {
     /// Adds `addresses` to the seeds, and starts the attempts to join anew.
     pub(crate) fn join(&mut self, now: Time, addresses: Vec<SocketAddr>) {
+        // A node that has left becomes a member again.
         self.rejoin();
 
         for address in addresses {
-            let known = self.seeds.unanswered.contains(&address);
-            if known || address == self.config.me.address {
+            let is_listed = self.seeds.unanswered.contains(&address);
+            if is_listed || address == self.config.me.address {
                 continue;
             }
             if self.seeds.unanswered.len() >= MAX_SEEDS {
@@ -98,11 +103,7 @@ impl Membership {
     }
 
     pub(crate) fn on_join_timer(&mut self, now: Time) {
-        if self
-            .seeds
-            .next_attempt_at
-            .is_some_and(|next_attempt_at| next_attempt_at <= now)
-        {
+        if self.seeds.next_attempt_at.is_some_and(|due| due <= now) {
             self.try_to_join(now);
         }
     }
@@ -115,7 +116,9 @@ impl Membership {
             return;
         }
 
-        if self.seeds.attempts > 0 {
+        // Retry only the addresses at which no member is known.
+        let is_retry = self.seeds.attempts > 0;
+        if is_retry {
             self.drop_seeds_of_known_members();
         }
         if self.seeds.unanswered.is_empty() {
@@ -146,6 +149,7 @@ impl Membership {
 
     /// Picks the seeds for one attempt, continuing where the last attempt stopped. There must be a seed.
     fn next_seeds(&mut self) -> Vec<SocketAddr> {
+        // The first attempt starts at a random seed, so that joining nodes spread over the seeds.
         let total = self.seeds.unanswered.len();
         let random_start = usize::try_from(self.rng.below(total as u64)).expect("below a length");
         let first = self.seeds.next_index.unwrap_or(random_start);
@@ -158,6 +162,7 @@ impl Membership {
         };
         let end = first + wanted.min(total);
 
+        // The list wraps around.
         self.seeds.next_index = Some(end % total);
         (first..end)
             .map(|index| self.seeds.unanswered[index % total])
@@ -206,36 +211,43 @@ impl Membership {
         }
     }
 
-    /// Merges the part of a peer's member table that `mask` selects, one bit per hash bucket. If the sync is
-    /// a request, sends back the updates that the peer lacks.
-    pub(crate) fn on_sync(
+    /// Merges a peer's response to this node's request for a sync of the buckets in `mask`.
+    pub(crate) fn on_sync_response(
+        &mut self,
+        now: Time,
+        sender: NodeId,
+        mask: u64,
+        claims: Vec<Claim>,
+    ) {
+        self.merge(now, sender, claims, Source::Sync);
+
+        // The response to a join request would have revealed any other member with this node's name.
+        let is_join = mask == ALL_BUCKETS;
+        if is_join {
+            self.mark_name_verified();
+        }
+    }
+
+    /// Merges `claims`, which are a peer's members in the buckets of `mask`, and sends back the updates
+    /// that the peer lacks.
+    pub(crate) fn on_sync_request(
         &mut self,
         now: Time,
         sender: Sender,
         mask: u64,
-        is_request: bool,
         claims: Vec<Claim>,
     ) {
+        let peer_ranks = PeerRanks::of(&claims);
         let is_join = mask == ALL_BUCKETS;
-        if !is_request {
-            self.merge(now, sender.id, claims, Source::Sync);
-            if is_join {
-                // This is the response to a join request. It would have revealed any other member with this
-                // node's name, so the name can now be marked as unique.
-                self.mark_name_verified();
-            }
-            return;
-        }
-
-        let theirs = PeerRanks::of(&claims);
         let source = if is_join { Source::Join } else { Source::Sync };
         self.merge(now, sender.id, claims, source);
 
-        // The peer waits for the response to a join request, so that one is sent even if it is empty.
         let missing: Vec<Claim> = self
             .claims_in(now, mask)
-            .filter(|claim| theirs.lacks(claim))
+            .filter(|claim| peer_ranks.lacks(claim))
             .collect();
+
+        // The peer waits for the response to a join request, so that one is sent even if it is empty.
         if is_join || !missing.is_empty() {
             let response = Message::Sync { mask, reply: false };
             self.send_sync(sender.address, &response, &missing);

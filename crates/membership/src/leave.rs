@@ -48,6 +48,7 @@ impl Membership {
         self.config.me.state = State::Left;
         self.announce_change();
 
+        // A node that leaves no longer detects failures.
         self.probes.clear();
         self.phase = Phase::Leaving {
             missing_acks: self.table.living().len().min(ACKS_NEEDED),
@@ -56,8 +57,9 @@ impl Membership {
         self.announce_leave(now);
     }
 
-    /// Announces the leave to a few random members. Runs up to three times, half a probe interval
-    /// apart.
+    /// Makes one attempt to announce the leave, by pinging a few random members, and schedules the
+    /// next. Finishes leaving instead once enough members have acknowledged, or all attempts are
+    /// used up.
     pub(crate) fn announce_leave(&mut self, now: Time) {
         let Phase::Leaving {
             missing_acks,

@@ -5,6 +5,9 @@
 //! Start reading at [`Membership::handle`]. Then `probe.rs` shows how a member becomes a suspect,
 //! `merge.rs` how it is declared dead, and `refute.rs` how it refutes either. Does not know about
 //! checks or the store.
+//!
+//! A *claim* is an update about one member, such as "suspect at incarnation 4". An *incarnation* is
+//! a counter that only the member itself raises.
 
 mod awareness;
 #[cfg(test)]
@@ -50,13 +53,13 @@ use crate::gossip::GossipState;
 use crate::join::Seeds;
 use crate::leave::Phase;
 use crate::message::Message;
-use crate::probe::{IndirectProbe, Probe};
+use crate::probe::{Ack, IndirectProbe, Probe};
 use crate::ring::Ring;
 use crate::rtt::Rtt;
 use crate::table::Table;
-use crate::timers::{StallFreeClock, Timer, Timers};
+use crate::timers::{Reading, StallFreeClock, Timer, Timers};
 
-/// Where a packet came from.
+/// The node that sent a packet, and the way by which the packet came.
 #[derive(Clone, Copy, Debug)]
 struct Sender {
     id: NodeId,
@@ -118,15 +121,16 @@ impl Membership {
         config.me.state = State::Alive;
         let defect = config.defect;
         let mut rng = Rng::new(config.seed);
+        // Start at a random number, so that an ack to a ping of an earlier process matches no probe.
         let next_seq = u32::try_from(rng.below(1 << 32)).expect("32 bits");
 
         Ok(Self {
             rng,
             table: Table::new(config.me.clone()),
-            clock: StallFreeClock::new(Defect::IgnoresOwnStalls.is_in(defect)),
+            clock: StallFreeClock::new(defect),
             timers: Timers::default(),
             phase: Phase::New,
-            awareness: Awareness::new(Defect::NoNacks.is_in(defect)),
+            awareness: Awareness::new(defect),
             rtt: Rtt::default(),
             next_health_gain_at: Time::ZERO,
             timely_pull_acks: 0,
@@ -156,11 +160,12 @@ impl Membership {
     ///
     /// `now` must never decrease. The first call may have any time and starts the clock.
     pub fn handle(&mut self, now: Time, input: Input) {
-        let (now, stalled) = self.clock.enter(now, self.timers.first());
+        // The protocol runs on its own clock, which leaves out the times when this process was stalled.
+        let Reading { now, stall } = self.clock.read(now, self.timers.first());
         if self.phase == Phase::New {
             self.start(now);
         }
-        if let Some(span) = stalled {
+        if let Some(span) = stall {
             self.on_stall(now, span);
         }
 
@@ -280,6 +285,7 @@ impl Membership {
         Duration::from_micros(self.rng.below(whole))
     }
 
+    /// Runs the handler of a timer that is due.
     fn fire(&mut self, now: Time, timer: Timer) {
         match timer {
             Timer::AckTimeout(seq) => self.on_ack_timeout(now, seq),
@@ -295,6 +301,8 @@ impl Membership {
         }
     }
 
+    /// Decodes and handles a packet. A packet that is unreadable, or that has this node's own id,
+    /// is counted and dropped.
     fn receive(&mut self, now: Time, from: SocketAddr, way: Way, bytes: &[u8]) {
         let packet = match decode(bytes) {
             Ok(packet) => packet,
@@ -313,28 +321,28 @@ impl Membership {
             return;
         }
         if self.phase.is_over() {
+            // This node has left, or has lost its name.
             return;
         }
 
+        // If the sender is one of the addresses to join through, it need not be tried again.
         self.seeds.mark_answered(from);
         self.dispatch(now, from, way, packet);
     }
 
-    /// Merges the claims of a packet and handles its message. The handlers of pings and syncs merge the claims
-    /// themselves, because their responses depend on them.
+    /// Merges the claims of a packet into the member table, and handles its message.
+    ///
+    /// The handlers of pings and syncs merge the claims themselves, because their responses depend on
+    /// them.
     fn dispatch(&mut self, now: Time, from: SocketAddr, way: Way, packet: Packet) {
-        let Packet {
-            sender,
-            message,
-            claims,
-        } = packet;
+        let claims = packet.claims;
         let sender = Sender {
-            id: sender,
+            id: packet.sender,
             address: from,
             way,
         };
 
-        match message {
+        match packet.message {
             Message::Ping { seq, to, .. } => self.on_ping(now, sender, seq, to, claims),
             Message::Ack {
                 seq,
@@ -342,16 +350,21 @@ impl Membership {
                 settled,
             } => {
                 self.merge_gossip(now, sender.id, claims);
-                self.on_ack(now, sender, seq, digest, settled);
+                let ack = Ack {
+                    seq,
+                    digest,
+                    is_name_verified: settled,
+                };
+                self.on_ack(now, sender, ack);
             }
             Message::Ask {
                 seq,
                 target,
                 address,
-                patience_ms: timeout_ms,
+                patience_ms,
             } => {
                 self.merge_gossip(now, sender.id, claims);
-                let timeout = Duration::from_millis(timeout_ms.into());
+                let timeout = Duration::from_millis(patience_ms.into());
                 self.on_ping_req(now, from, seq, target, address, timeout);
             }
             Message::Nack { seq } => {
@@ -363,8 +376,9 @@ impl Membership {
                 self.merge_gossip(now, sender.id, claims);
                 self.on_compare(now, from, &buckets);
             }
-            Message::Sync { mask, reply } => {
-                self.on_sync(now, sender, mask, reply, claims);
+            Message::Sync { mask, reply: true } => self.on_sync_request(now, sender, mask, claims),
+            Message::Sync { mask, reply: false } => {
+                self.on_sync_response(now, sender.id, mask, claims)
             }
         }
     }

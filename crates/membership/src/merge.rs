@@ -3,13 +3,17 @@
 //! A higher incarnation wins. At equal incarnations, left overrides dead, dead overrides suspect,
 //! and suspect overrides alive. The order of arrival therefore does not matter, and only the member
 //! itself can refute a claim about it (see [`crate::refute`]). Does not know how claims are transmitted.
+//!
+//! An *incarnation* is a counter that only the member itself raises. A *tombstone* marks a member
+//! that was removed from the table, so that stale gossip cannot restore it.
 
-use std::cmp::Reverse;
+use std::cmp::{Ordering, Reverse};
 use std::sync::Arc;
 
 use base::{NodeId, Time};
 
 use crate::message::{Claim, FORGOTTEN};
+use crate::names::Admission;
 use crate::rtt::Rtt;
 use crate::suspicion::Suspicion;
 use crate::table::{Record, Tombstone};
@@ -36,7 +40,8 @@ impl Membership {
         self.merge(now, sender, claims, Source::Gossip);
     }
 
-    /// Merges membership updates received from `sender`.
+    /// Merges claims (membership updates) from `sender` into the member table, and refutes those that
+    /// are wrong about this node.
     pub(crate) fn merge(
         &mut self,
         now: Time,
@@ -50,6 +55,7 @@ impl Membership {
             Reverse(state)
         });
 
+        // While this flag is set, the changes are queued for fewer rounds of gossip.
         self.gossip.is_merging_large_sync =
             source == Source::Sync && claims.len() > LARGE_SYNC_CLAIMS;
         for claim in claims {
@@ -62,7 +68,8 @@ impl Membership {
         self.gossip.is_merging_large_sync = false;
     }
 
-    /// A removed member may return only with a higher incarnation than its tombstone.
+    /// Whether a claim is about a removed member, and too old to count. Such a member may return
+    /// only with a higher incarnation than its tombstone.
     fn is_outranked_by_tombstone(&self, claim: &Claim) -> bool {
         self.table
             .tombstone(claim.id())
@@ -91,7 +98,11 @@ impl Membership {
         }
     }
 
-    /// Replaces the local record of a member with `record`, if `record` has a higher rank and is admitted.
+    /// Replaces the stored record of a member with `record`, if `record` has a higher rank, and neither
+    /// the member's name nor the size of the table prevents it.
+    ///
+    /// For a suspect, `accusers` are the members whose probes failed. For a member that died or left,
+    /// `age_s` is the number of seconds since then.
     fn merge_record(
         &mut self,
         now: Time,
@@ -101,35 +112,42 @@ impl Membership {
         age_s: u64,
         source: Source,
     ) {
-        let id = record.member.id;
-        let stored = self.table.get(id);
-        if stored.is_some_and(|stored| stored.rank() >= record.rank()) {
-            self.merge_duplicate(now, &record, accusers, age_s);
-            return;
+        let stored = self.table.get(record.member.id);
+        match stored.map(|stored| record.rank().cmp(&stored.rank())) {
+            Some(Ordering::Less) => return,
+            Some(Ordering::Equal) => {
+                self.merge_duplicate(now, &record, accusers, age_s);
+                return;
+            }
+            Some(Ordering::Greater) | None => {}
         }
 
         let is_new = stored.is_none();
         let was_live = stored.is_some_and(Record::is_living);
-        let is_late_leave = !is_new && !was_live && record.member.state == State::Left;
-        if is_late_leave && Defect::IgnoresLateLeave.is_in(self.config.defect) {
-            return;
+        if Defect::IgnoresLateLeave.is_in(self.config.defect) {
+            let was_gone = !is_new && !was_live;
+            if was_gone && record.member.state == State::Left {
+                return;
+            }
         }
 
-        // After a partition, each side's member table lists the other side as dead. If a peer's table lists a
-        // live member as dead, only suspect the member, so that it can refute the claim. The peer counts as
-        // the accuser.
+        // After a partition, each side's member table lists the other side as dead. If a peer's table
+        // lists a live member as dead, only suspect the member, so that it can refute the claim. The
+        // peer counts as the accuser.
         let is_from_table = source != Source::Gossip;
         if is_from_table && was_live && record.member.state == State::Dead {
             record.member.state = State::Suspect;
-            self.merge_record(now, sender, record, &[sender], 0, Source::Gossip);
+            let age_s = 0;
+            self.merge_record(now, sender, record, &[sender], age_s, Source::Gossip);
             return;
         }
 
-        let is_joining = source == Source::Join && sender == id;
-        if record.is_living() && !self.admit_name(now, &record, is_joining) {
+        if record.is_living() && self.admit_name(now, &record, sender, source) == Admission::Refused
+        {
             return;
         }
-        if is_new && self.table.living_count() > self.config.max_members {
+        let is_table_full = self.table.living_count() > self.config.max_members;
+        if is_new && is_table_full {
             self.counters.over_bounds += 1;
             return;
         }
@@ -141,19 +159,16 @@ impl Membership {
         }
     }
 
-    /// Merges an update that is no newer than the local record. If its incarnation and state are
-    /// the same, it may still add accusers or an earlier time of death.
+    /// Merges an update that has the same incarnation and state as the stored record. It may still add
+    /// accusers, or an earlier time of death.
     fn merge_duplicate(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
         let id = record.member.id;
-        if self.table.get(id).map(Record::rank) != Some(record.rank()) {
-            return;
-        }
-
         match record.member.state {
             State::Alive => {}
             State::Suspect => self.accuse(now, id, accusers),
             State::Dead | State::Left => {
-                // All nodes must drop the member at the same age, or one would reintroduce it to the others.
+                // All nodes must drop the member at the same age, or one would reintroduce it to the
+                // others. If the sender's record has already expired, this one expires now.
                 let expires_at = self.expiry_of(now, age_s).unwrap_or(now);
                 self.table.expire_sooner(id, expires_at);
                 self.schedule_expiry();
@@ -194,7 +209,9 @@ impl Membership {
         self.update_confirmers();
     }
 
-    /// Limits the confirmations that each suspicion waits for to the number of peers that are not suspects.
+    /// Updates each suspicion with the number of peers that could confirm it, and moves its timer
+    /// if that changes its timeout. A peer that is a suspect itself does not count, so that a mass
+    /// failure is detected quickly.
     fn update_confirmers(&mut self) {
         let suspects = self.table.suspects();
         // The size of the table includes this node, which is not a peer.
@@ -222,33 +239,38 @@ impl Membership {
         // Accusers shorten the timeout, so add them before the timer is set.
         self.accuse(now, id, accusers);
         if let Some(suspicion) = self.table.suspicion_mut(id) {
-            let ends = suspicion.deadline();
-            self.timers.set(ends, Timer::SuspicionTimeout(id));
+            let deadline = suspicion.deadline();
+            self.timers.set(deadline, Timer::SuspicionTimeout(id));
         }
 
-        // If this node is an accuser, its own probe has already failed.
-        if !accusers.contains(&self.config.me.id) {
+        // Help to confirm the suspicion, unless this node is an accuser, whose probe has failed.
+        let has_probed_already = accusers.contains(&self.config.me.id);
+        if !has_probed_already {
             self.maybe_confirm_suspicion(now, id);
         }
     }
 
-    /// Creates a suspicion of `id`, without accusers.
+    /// Creates a suspicion of `id`, without accusers. Its timeout depends on the size of the cluster
+    /// and on the distance to the suspect.
     fn new_suspicion(&self, now: Time, id: NodeId) -> Suspicion {
         // The suspect counts toward the size of the cluster, even if it is not stored as live yet.
-        let cluster_size = self.table.living_count() + usize::from(!self.table.is_living(id));
+        let mut cluster_size = self.table.living_count();
+        if !self.table.is_living(id) {
+            cluster_size += 1;
+        }
 
         // A distant suspect may have to reconnect before it can refute, so its timeout starts later.
+        // If its round trip has not been measured, use the estimate over all members.
         let probe_every = self.config.probe_every;
-        let rtt = self
-            .table
-            .get(id)
-            .map(|stored| stored.rtt)
-            .filter(Rtt::is_measured)
-            .unwrap_or(self.rtt);
+        let suspect_rtt = self.table.get(id).map(|stored| stored.rtt);
+        let rtt = suspect_rtt.filter(Rtt::is_measured).unwrap_or(self.rtt);
         let start = now + rtt.reconnection_time(probe_every);
 
-        let is_fixed = Defect::FixedSuspicion.is_in(self.config.defect);
-        Suspicion::new(start, cluster_size, probe_every, is_fixed)
+        let mut suspicion = Suspicion::new(start, cluster_size, probe_every);
+        if Defect::FixedSuspicion.is_in(self.config.defect) {
+            suspicion.fix_at_minimum();
+        }
+        suspicion
     }
 
     /// Records that `accusers` suspect the live member `id`. The first accusation makes the member a suspect.
@@ -276,7 +298,9 @@ impl Membership {
         let old_deadline = suspicion.deadline();
         let mut new_accusers = Vec::new();
         for &accuser in accusers {
-            if accuser != id && suspicion.accuse(accuser) {
+            // A member cannot accuse itself, and the suspicion refuses duplicates.
+            let is_accepted = accuser != id && suspicion.accuse(accuser);
+            if is_accepted {
                 new_accusers.push(accuser);
             }
         }
@@ -310,13 +334,15 @@ impl Membership {
         let Some(suspicion) = &record.suspicion else {
             return;
         };
-        if !self.phase.is_running() || suspicion.deadline() > now {
+        let is_extended = suspicion.deadline() > now;
+        if is_extended || !self.phase.is_running() {
             return;
         }
 
         self.counters.deaths += 1;
         let dead = record.with_state(State::Dead);
-        self.mark_gone(now, dead, 0);
+        let age_s = 0;
+        self.mark_gone(now, dead, age_s);
     }
 
     /// Stores the record of a member that died or left `age_s` seconds ago, unless it has already expired.
@@ -326,8 +352,9 @@ impl Membership {
             return;
         };
 
-        // A live member has taken this name. Remove the dead or departed member, so the name is listed once.
-        if self.living_named(&record.member.name, id).is_some() {
+        // If a live member has taken the name, remove this one, so that the name is listed once.
+        let is_name_taken = self.living_named(&record.member.name, id).is_some();
+        if is_name_taken {
             self.tombstone_member(now, id, record.member.incarnation, age_s);
             return;
         }
@@ -344,7 +371,11 @@ impl Membership {
         self.schedule_expiry();
     }
 
-    /// Replaces `id` with a tombstone for `incarnation`, so that stale gossip cannot restore it.
+    /// Removes the member `id`, and leaves a tombstone so that stale gossip cannot restore it.
+    ///
+    /// The removal applies to the incarnations up to `incarnation`, and was decided `age_s` seconds
+    /// ago. It is ignored if it has expired, or if the member has since returned with a higher
+    /// incarnation.
     pub(crate) fn tombstone_member(
         &mut self,
         now: Time,
@@ -369,6 +400,7 @@ impl Membership {
             .tombstone(id)
             .is_some_and(|tombstone| tombstone.incarnation >= incarnation);
         if is_already_removed {
+            // Adopt the earlier expiry, so that all nodes drop the tombstone at the same age.
             self.table.expire_sooner(id, expires_at);
             self.schedule_expiry();
             return;
@@ -388,6 +420,14 @@ impl Membership {
         self.schedule_expiry();
     }
 
+    /// Removes the member `id` by this node's own decision. See [`Self::tombstone_member`].
+    pub(crate) fn remove_member(&mut self, now: Time, id: NodeId, incarnation: Incarnation) {
+        let age_s = 0;
+        self.tombstone_member(now, id, incarnation, age_s);
+    }
+
+    /// Drops the oldest dead members and tombstones while there are more than the configured
+    /// maximum.
     fn enforce_max_dead(&mut self) {
         while self.table.expiring_count() > self.config.max_dead {
             self.counters.over_bounds += 1;
@@ -424,35 +464,22 @@ impl Membership {
         }
     }
 
-    /// Counts a death. Emits one `MassLoss` if over a third of the members die within a suspicion timeout.
+    /// Counts the death of a member that is still stored as live. Emits [`Output::MassLoss`], once per
+    /// episode, if over a third of the members die within a suspicion timeout.
     fn count_death(&mut self, now: Time) {
-        // Keep the deaths within the timeout of a suspicion that no member confirms.
-        let is_fixed = false;
-        let unconfirmed = Suspicion::new(
-            now,
-            self.table.living_count(),
-            self.config.probe_every,
-            is_fixed,
-        );
-        let window = unconfirmed.deadline().since(now);
         self.recent_deaths.push_back(now);
-        while self
-            .recent_deaths
-            .front()
-            .is_some_and(|&died_at| now.since(died_at) > window)
-        {
-            self.recent_deaths.pop_front();
-        }
+        self.forget_old_deaths(now);
 
-        // A death with no other in the window starts a new episode.
+        // A death with no other recent one starts a new episode.
         let lost = self.recent_deaths.len();
         if lost == 1 {
             self.has_reported_mass_loss = false;
+            return;
         }
 
-        // The member that just died is counted both in `lost` and in the table's live members, so subtract one.
+        // The member that just died is counted both in `lost` and as live, so subtract one.
         let size_before = self.table.living_count() + lost - 1;
-        let is_over_a_third = lost >= 2 && lost * 3 > size_before;
+        let is_over_a_third = lost * 3 > size_before;
         if is_over_a_third && !self.has_reported_mass_loss {
             self.has_reported_mass_loss = true;
             self.counters.mass_losses += 1;
@@ -463,12 +490,23 @@ impl Membership {
         }
     }
 
+    /// Keeps only the deaths that happened within the timeout of a suspicion that no member confirms.
+    fn forget_old_deaths(&mut self, now: Time) {
+        let unconfirmed = Suspicion::new(now, self.table.living_count(), self.config.probe_every);
+        let window = unconfirmed.deadline().since(now);
+
+        let is_old = |&died_at: &Time| now.since(died_at) > window;
+        while self.recent_deaths.front().is_some_and(is_old) {
+            self.recent_deaths.pop_front();
+        }
+    }
+
     /// Forgets a dead or departed member at an operator's request.
     pub(crate) fn forget(&mut self, now: Time, id: NodeId) {
         match self.table.get(id) {
             Some(stored) if !stored.is_living() => {
                 let incarnation = stored.member.incarnation;
-                self.tombstone_member(now, id, incarnation, 0);
+                self.remove_member(now, id, incarnation);
             }
             _ => self.counters.wishes_refused += 1,
         }

@@ -158,7 +158,13 @@ impl Claim {
         }
     }
 
-    /// Encodes the claim, without a length prefix.
+    /// Whether the claim says that its member is alive, and not a suspect.
+    pub(crate) fn says_alive(&self) -> bool {
+        matches!(self, Self::About { member, .. } if member.state == State::Alive)
+    }
+
+    /// Encodes the claim, without a length prefix. It starts with the number of its state, which
+    /// decides what fields follow.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut writer = Writer::new();
@@ -219,7 +225,7 @@ impl Builder {
     /// `limit` bytes in total.
     pub(crate) fn new(sender: NodeId, message: &Message, limit: usize) -> Self {
         let mut writer = Writer::new();
-        writer.number(kind(message));
+        writer.number(kind_of(message));
         writer.number(sender.0);
         writer.bytes(&encode_fields(message));
 
@@ -311,6 +317,7 @@ fn verified_body(bytes: &[u8]) -> Result<&[u8], PacketError> {
         };
         return Err(error.into());
     };
+    // No node writes version 0.
     if version == 0 || u32::from_le_bytes(*sum) != checksum(body) {
         return Err(PacketError::Corrupt);
     }
@@ -321,15 +328,26 @@ fn checksum(body: &[u8]) -> u32 {
     u32::try_from(hash64(body) >> 32).expect("the upper half of 64 bits")
 }
 
-const fn kind(message: &Message) -> u64 {
+/// The numbers that identify the kinds of messages on the wire.
+mod kind {
+    pub(super) const PING: u64 = 1;
+    pub(super) const ACK: u64 = 2;
+    pub(super) const ASK: u64 = 3;
+    pub(super) const NACK: u64 = 4;
+    pub(super) const GOSSIP: u64 = 5;
+    pub(super) const COMPARE: u64 = 6;
+    pub(super) const SYNC: u64 = 7;
+}
+
+const fn kind_of(message: &Message) -> u64 {
     match message {
-        Message::Ping { .. } => 1,
-        Message::Ack { .. } => 2,
-        Message::Ask { .. } => 3,
-        Message::Nack { .. } => 4,
-        Message::Gossip => 5,
-        Message::Compare { .. } => 6,
-        Message::Sync { .. } => 7,
+        Message::Ping { .. } => kind::PING,
+        Message::Ack { .. } => kind::ACK,
+        Message::Ask { .. } => kind::ASK,
+        Message::Nack { .. } => kind::NACK,
+        Message::Gossip => kind::GOSSIP,
+        Message::Compare { .. } => kind::COMPARE,
+        Message::Sync { .. } => kind::SYNC,
     }
 }
 
@@ -377,37 +395,37 @@ fn encode_fields(message: &Message) -> Vec<u8> {
     writer.finish()
 }
 
-/// Decodes the fields of a message. `kind` is the number that the function [`kind`] gives it.
+/// Decodes the fields of a message of this [`kind`].
 fn read_message(kind: u64, mut reader: Reader<'_>) -> Result<Message, DecodeError> {
     Ok(match kind {
-        1 => Message::Ping {
+        kind::PING => Message::Ping {
             seq: reader.small("seq")?,
             to: NodeId(reader.number()?),
             digest: reader.number()?,
         },
-        2 => Message::Ack {
+        kind::ACK => Message::Ack {
             seq: reader.small("seq")?,
             digest: reader.number()?,
             settled: reader.number()? != 0,
         },
-        3 => Message::Ask {
+        kind::ASK => Message::Ask {
             seq: reader.small("seq")?,
             target: NodeId(reader.number()?),
             address: read_address(&mut reader)?,
             patience_ms: reader.small("timeout")?,
         },
-        4 => Message::Nack {
+        kind::NACK => Message::Nack {
             seq: reader.small("seq")?,
         },
-        5 => Message::Gossip,
-        6 => {
+        kind::GOSSIP => Message::Gossip,
+        kind::COMPARE => {
             let mut buckets = Box::new([0; BUCKETS]);
             for hash in buckets.iter_mut() {
                 *hash = reader.small("hash")?;
             }
             Message::Compare { buckets }
         }
-        7 => Message::Sync {
+        kind::SYNC => Message::Sync {
             mask: reader.number()?,
             reply: reader.number()? != 0,
         },
@@ -441,6 +459,7 @@ fn read_claim(mut reader: Reader<'_>) -> Result<Option<Claim>, DecodeError> {
 fn read_member_claim(reader: &mut Reader<'_>, state: State) -> Result<Claim, DecodeError> {
     let id = NodeId(reader.number()?);
     let incarnation = read_incarnation(reader)?;
+    // The incarnation at startup (`born`) is encoded as its distance from the current one.
     let raised_since_birth = reader.number()?;
     let born = Incarnation(incarnation.0.saturating_sub(raised_since_birth));
     let name = read_name(reader)?;
@@ -512,6 +531,7 @@ fn write_address(writer: &mut Writer, address: SocketAddr) {
     writer.number(address.port().into());
 }
 
+/// Decodes an IP address, whose length shows its version, and a port.
 fn read_address(reader: &mut Reader<'_>) -> Result<SocketAddr, DecodeError> {
     let octets = reader.bytes()?;
     let ip = if let Ok(four) = <[u8; 4]>::try_from(octets) {
@@ -537,6 +557,8 @@ fn write_meta(writer: &mut Writer, meta: &Meta) {
     writer.number(u64::from(meta.standing == Standing::Draining));
 }
 
+/// Decodes a member's metadata. A zone that is too long is an error, and the weight is clamped to
+/// its bounds.
 fn read_meta(reader: &mut Reader<'_>) -> Result<Meta, DecodeError> {
     let zone = reader.text()?;
     if zone.len() > MAX_ZONE {
@@ -546,14 +568,18 @@ fn read_meta(reader: &mut Reader<'_>) -> Result<Meta, DecodeError> {
         });
     }
 
+    let weight: u16 = reader.small("weight")?;
+    let oldest_version = reader.small("wire version")?;
+    let newest_version = reader.small("wire version")?;
+    let is_draining = reader.number()? != 0;
     Ok(Meta {
         zone: zone.into(),
-        weight: reader.small::<u16>("weight")?.clamp(1, 1_000),
-        wire: (reader.small("wire version")?, reader.small("wire version")?),
-        standing: if reader.number()? == 0 {
-            Standing::Usable
-        } else {
+        weight: weight.clamp(1, 1_000),
+        wire: (oldest_version, newest_version),
+        standing: if is_draining {
             Standing::Draining
+        } else {
+            Standing::Usable
         },
     })
 }

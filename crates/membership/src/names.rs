@@ -2,51 +2,72 @@
 //!
 //! A node that finds its name in use probes the other holder of the name. If the holder does not answer, the
 //! node removes the holder and keeps the name. If the holder answers, one of the two exits. A node that has
-//! verified that its name is unique is *settled*, and wins against an unsettled node. Ties go to the lower
-//! incarnation at startup, then to the lower id. A node exits only after the winner has answered it.
+//! verified that its name is unique wins against one that has not. Otherwise the *senior* node wins: the one
+//! with the lower incarnation at startup (`born`), and then the lower id. A node exits only after the winner
+//! has answered it.
 
 use base::{NodeId, Time, Way};
 
 use crate::leave::Phase;
+use crate::merge::Source;
 use crate::message::Message;
-use crate::probe::Probe;
+use crate::probe::{Ack, Probe};
 use crate::table::Record;
 use crate::{Defect, Incarnation, Membership, Output, State};
 
+/// Whether a live member may be stored under its name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Admission {
+    Admitted,
+    Refused,
+}
+
+/// Whether `record` wins a tie for a name against `other`, because its process started first.
+fn is_senior_to(record: &Record, other: &Record) -> bool {
+    (record.born, record.member.id) < (other.born, other.member.id)
+}
+
 impl Membership {
-    /// Returns whether the live member `newcomer` may use its name, and if so removes other members with that
-    /// name. `is_joining` means that the update came in the newcomer's own join request.
-    pub(crate) fn admit_name(&mut self, now: Time, newcomer: &Record, is_joining: bool) -> bool {
+    /// Decides whether the live member `newcomer` may use its name, and if so removes all other
+    /// members with that name. `sender` and `source` say how the update about the newcomer arrived.
+    pub(crate) fn admit_name(
+        &mut self,
+        now: Time,
+        newcomer: &Record,
+        sender: NodeId,
+        source: Source,
+    ) -> Admission {
         let member = &newcomer.member;
         if Defect::SharedNames.is_in(self.config.defect) {
-            return true;
+            return Admission::Admitted;
         }
 
         if let Some(holder) = self.living_named(&member.name, member.id) {
-            let holder_id = holder.member.id;
-            let incarnation = holder.member.incarnation;
-            let is_senior = (newcomer.born, member.id) < (holder.born, holder_id);
-            if holder_id == self.config.me.id {
-                self.on_name_conflict(now, newcomer, is_senior);
-                return false;
+            // This node never removes itself on hearsay. It settles the conflict with the newcomer.
+            if holder.member.id == self.config.me.id {
+                self.on_name_conflict(now, newcomer);
+                return Admission::Refused;
             }
 
             // A joining node never takes a live member's name, even if it seems to have started earlier.
-            if !is_senior || is_joining {
+            let is_own_join_request = source == Source::Join && sender == member.id;
+            let takes_name = is_senior_to(newcomer, holder) && !is_own_join_request;
+            if !takes_name {
                 self.counters.names_refused += 1;
-                return false;
+                return Admission::Refused;
             }
-            self.tombstone_member(now, holder_id, incarnation, 0);
+            self.remove_member(now, holder.member.id, holder.member.incarnation);
         }
 
         for (id, incarnation) in self.gone_named(member) {
-            self.tombstone_member(now, id, incarnation, 0);
+            self.remove_member(now, id, incarnation);
         }
-        true
+        Admission::Admitted
     }
 
-    /// Handles another member that has this node's name. `is_senior` means that the other one started first.
-    fn on_name_conflict(&mut self, now: Time, other: &Record, is_senior: bool) {
+    /// Handles another member that has this node's name. The node that may lose the name probes the
+    /// other one, to find out whether that one is running.
+    fn on_name_conflict(&mut self, now: Time, other: &Record) {
         let member = &other.member;
         if member.address == self.config.me.address {
             // The other member's address now belongs to this node, so that member cannot be running.
@@ -54,7 +75,8 @@ impl Membership {
             return;
         }
 
-        let may_lose_name = is_senior || !self.is_name_verified;
+        let is_other_senior = (other.born, member.id) < (self.born(), self.config.me.id);
+        let may_lose_name = is_other_senior || !self.is_name_verified;
         if may_lose_name {
             self.probe_name_holder(now, other);
             return;
@@ -72,19 +94,14 @@ impl Membership {
         );
     }
 
-    /// Decides which of two nodes with the same name exits, after the other one has answered a probe.
+    /// Makes this node exit if it loses its name to the node that has just answered `probe`.
     ///
-    /// A node that has verified that its name is unique (is *settled*) wins against one that has not. In a tie,
-    /// the node that started first wins. The loser stops answering, so at most one of the two exits.
-    pub(crate) fn resolve_name_conflict(
-        &mut self,
-        now: Time,
-        probe: &Probe,
-        is_other_verified: bool,
-    ) {
-        let me = &self.config.me;
-        let keeps_name = if self.is_name_verified == is_other_verified {
-            (self.born(), me.id) < (probe.born, probe.target)
+    /// A node that has verified that its name is unique wins against one that has not. In a tie, the
+    /// node that started first wins. The loser stops answering, so at most one of the two exits.
+    pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, ack: Ack) {
+        let is_tie = self.is_name_verified == ack.is_name_verified;
+        let keeps_name = if is_tie {
+            (self.born(), self.config.me.id) < (probe.born, probe.target)
         } else {
             self.is_name_verified
         };
@@ -108,7 +125,7 @@ impl Membership {
     /// Takes over the name after its other holder failed to respond.
     pub(crate) fn take_over_name(&mut self, now: Time, id: NodeId, incarnation: Incarnation) {
         self.is_name_verified = true;
-        self.tombstone_member(now, id, incarnation, 0);
+        self.remove_member(now, id, incarnation);
         self.gossip
             .add(self.config.me.id, self.table.living_count());
     }

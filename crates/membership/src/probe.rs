@@ -2,6 +2,11 @@
 //!
 //! SWIM's probe with Lifeguard's nacks. Every ping that this node initiates is a [`Probe`], whose
 //! [`Purpose`] decides what happens on a timeout. Does not know how claims are merged.
+//!
+//! A *pull* is a ping whose purpose is to compare member tables. A *helper* is a member that is
+//! asked to ping a target for this node (`probe/indirect.rs`). The *local health score*
+//! (`awareness.rs`) rises when this node seems to be slow or cut off itself, and lengthens its
+//! timeouts.
 
 mod indirect;
 
@@ -44,6 +49,25 @@ pub(crate) enum Purpose {
     Leave,
 }
 
+/// Which routes a probe has tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Only the direct ping has been sent.
+    Direct,
+    /// The direct ping has timed out. The probe now waits for a stream, and for this many helpers.
+    Indirect { helper_count: usize },
+}
+
+/// The fields of a received [`Message::Ack`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ack {
+    pub(crate) seq: u32,
+    /// The hash of the probed member's table.
+    pub(crate) digest: u64,
+    /// Whether the probed member has verified that its name is unique.
+    pub(crate) is_name_verified: bool,
+}
+
 /// A running probe of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
@@ -56,9 +80,8 @@ pub(crate) struct Probe {
     pub(crate) born: Incarnation,
     sent_at: Time,
     timeout: Duration,
-    /// The number of members asked to probe indirectly, once the direct ping has failed. `silent`
-    /// lists those that have not responded.
-    helper_count: Option<usize>,
+    stage: Stage,
+    /// The helpers that have been asked to ping the target, and have not responded.
     silent_helpers: [Option<NodeId>; HELPERS],
 }
 
@@ -72,13 +95,25 @@ impl Probe {
             born: record.born,
             sent_at,
             timeout,
-            helper_count: None,
+            stage: Stage::Direct,
             silent_helpers: [None; HELPERS],
         }
     }
 
     pub(crate) fn is_for_name_conflict(&self) -> bool {
         self.purpose == Purpose::Name
+    }
+
+    /// By how much this probe worsens the local health score if it fails.
+    ///
+    /// A helper responds with a nack even if the target is dead. Silence suggests that this node is at
+    /// fault, so each silent helper counts. Without helpers, nothing shows whose fault it is, so the
+    /// failure itself counts once.
+    fn health_penalty(&self) -> usize {
+        match self.stage {
+            Stage::Direct | Stage::Indirect { helper_count: 0 } => 1,
+            Stage::Indirect { .. } => self.silent_helpers.iter().flatten().count(),
+        }
     }
 }
 
@@ -95,6 +130,7 @@ impl Membership {
     /// Starts SWIM's periodic probe of the next member, and schedules the one after it.
     pub(crate) fn on_probe_timer(&mut self, now: Time) {
         if now < self.next_probe_at {
+            // This timer is outdated.
             return;
         }
 
@@ -115,13 +151,15 @@ impl Membership {
     /// Pings the next member to compare member tables with it, and schedules the next comparison.
     pub(crate) fn on_pull_timer(&mut self, now: Time) {
         if now < self.next_pull_at {
+            // This timer is outdated.
             return;
         }
 
         self.next_pull_at = now + self.config.probe_every;
         self.timers.set(self.next_pull_at, Timer::Pull);
 
-        // A node that no seed responds to, such as the first of a cluster, must settle its name too.
+        // Joining verifies that this node's name is unique. A node that finds nobody to join, such
+        // as the first of a cluster, assumes so after a while.
         if now >= self.assume_name_unique_at {
             self.mark_name_verified();
         }
@@ -140,8 +178,8 @@ impl Membership {
             self.awareness.improve();
         }
 
-        let every = self.config.probe_every * self.awareness.timeout_multiplier();
-        let due = (self.last_probe_at + every).max(now);
+        let interval = self.config.probe_every * self.awareness.timeout_multiplier();
+        let due = (self.last_probe_at + interval).max(now);
         if due < self.next_probe_at {
             self.timers
                 .reschedule(self.next_probe_at, due, Timer::Probe);
@@ -152,6 +190,7 @@ impl Membership {
     /// Improves the local health score when a dead member turns out to be alive. The failed probes of that
     /// member worsened the score, but were the network's fault and not this node's.
     pub(crate) fn on_member_recovered(&mut self, now: Time) {
+        // One failed probe worsens the score by at most the number of its helpers.
         self.improve_health(now, HELPERS);
     }
 
@@ -179,6 +218,7 @@ impl Membership {
             return;
         }
 
+        // The dead members take turns.
         self.recontact_index = (self.recontact_index + 1) % dead_count;
         let id = self.table.dead()[self.recontact_index];
         self.probe(now, id, Purpose::Recontact);
@@ -220,11 +260,11 @@ impl Membership {
 
     /// Sends the direct ping of `probe`, unless the same probe or too many others are in flight.
     fn begin_probe(&mut self, probe: Probe) {
-        let is_running = self
+        let is_duplicate = self
             .probes
             .values()
             .any(|other| other.target == probe.target && other.purpose == probe.purpose);
-        if is_running || self.probes.len() >= MAX_PROBES {
+        if is_duplicate || self.probes.len() >= MAX_PROBES {
             self.counters.probes_skipped += 1;
             return;
         }
@@ -251,10 +291,12 @@ impl Membership {
     /// Sends a ping. A ping to a suspect carries the suspicion, so that it can refute at once
     /// (Lifeguard's buddy system).
     fn ping(&mut self, now: Time, seq: u32, to: NodeId, address: SocketAddr, way: Way) {
+        // The required claims go into the packet before any other gossip.
         let mut required = Vec::new();
         required.extend(self.claim_to_refute(now, to));
         // A leaving node announces its leave in its pings, so that an ack confirms the announcement.
-        if !self.phase.is_running() {
+        let is_leaving = !self.phase.is_running();
+        if is_leaving {
             required.extend(self.claim_about(now, self.config.me.id));
         }
 
@@ -311,49 +353,39 @@ impl Membership {
         self.send(now, sender.address, sender.way, &ack, &required);
     }
 
-    /// Ends the probe `seq` successfully, or forwards the ack if the ping was sent for another node.
-    pub(crate) fn on_ack(
-        &mut self,
-        now: Time,
-        sender: Sender,
-        seq: u32,
-        digest: u64,
-        settled: bool,
-    ) {
-        if let Some(indirect) = self.indirect_probes.remove(&seq) {
+    /// Handles an ack: ends its probe successfully, or forwards it if the ping was sent for another
+    /// node. If the ack shows that the target's member table differs, starts to compare the tables.
+    pub(crate) fn on_ack(&mut self, now: Time, sender: Sender, ack: Ack) {
+        if let Some(indirect) = self.indirect_probes.remove(&ack.seq) {
             if sender.id == indirect.target {
-                let ack = Message::Ack {
-                    seq: indirect.seq,
-                    digest,
-                    settled,
-                };
-                self.send(now, indirect.requester, Way::Datagram, &ack, &[]);
+                self.forward_ack(now, indirect, ack);
             }
             return;
         }
-        let Some(probe) = self.probes.remove(&seq) else {
+        let Some(probe) = self.probes.remove(&ack.seq) else {
             return;
         };
 
         // An ack that does not come from the target was forwarded by a helper.
-        let is_direct = sender.id == probe.target;
-        if is_direct && sender.way == Way::Datagram {
+        let is_from_target = sender.id == probe.target;
+        if is_from_target && sender.way == Way::Datagram {
             self.measure_round_trip(now, &probe);
         }
-        if !is_direct || probe.helper_count.is_some() {
+        let was_answered_at_once = is_from_target && probe.stage == Stage::Direct;
+        if !was_answered_at_once {
             self.counters.probes_rescued += 1;
         }
 
         match probe.purpose {
             Purpose::Periodic | Purpose::Confirm => self.awareness.improve(),
-            Purpose::Pull if is_direct => self.on_pull_acked(now),
-            Purpose::Name => self.resolve_name_conflict(now, &probe, settled),
+            Purpose::Pull if is_from_target => self.on_pull_acked(now),
+            Purpose::Name => self.resolve_name_conflict(now, &probe, ack),
             Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
         }
 
-        let tables_differ = digest != self.table.digest();
-        if is_direct && tables_differ && self.phase.is_running() {
+        let tables_differ = ack.digest != self.table.digest();
+        if is_from_target && tables_differ && self.phase.is_running() {
             self.start_comparison(now, sender.address);
         }
     }
@@ -381,12 +413,13 @@ impl Membership {
         self.pull_soon(now);
     }
 
-    /// Handles a timeout: first tries indirect probes and a stream, then suspects the member.
+    /// Handles a probe whose ack is overdue. After the first timeout, tries helpers and a stream.
+    /// After the second, the probe has failed.
     pub(crate) fn on_ack_timeout(&mut self, now: Time, seq: u32) {
         let Some(mut probe) = self.probes.remove(&seq) else {
             return;
         };
-        let has_tried_indirectly = probe.helper_count.is_some();
+        let has_tried_indirectly = probe.stage != Stage::Direct;
         if has_tried_indirectly {
             self.on_probe_failed(now, probe);
             return;
@@ -400,6 +433,7 @@ impl Membership {
                 self.timely_pull_acks = 0;
                 return;
             }
+            // This node is healthy, so the missing ack counts like that of a regular probe.
             Purpose::Pull => probe.purpose = Purpose::Periodic,
             Purpose::Periodic | Purpose::Confirm | Purpose::Name => {}
         }
@@ -410,20 +444,14 @@ impl Membership {
     fn on_probe_failed(&mut self, now: Time, probe: Probe) {
         self.counters.probes_failed += 1;
         if probe.purpose == Purpose::Name {
+            // The other node with this node's name is not running.
             self.take_over_name(now, probe.target, probe.incarnation);
             return;
         }
 
-        // A member that was asked to ping the target (a helper) responds with a nack even if the target is
-        // dead. Silence suggests that this node is at fault, so each silent helper worsens its health score.
-        // Without helpers, nothing shows whose fault it is, so the failure itself counts once.
-        let had_helpers = probe.helper_count.is_some_and(|count| count > 0);
-        let silent_count = probe.silent_helpers.iter().flatten().count();
-        let penalty = if had_helpers { silent_count } else { 1 };
-        self.awareness.worsen(penalty);
-
-        // The helpers that did not respond may be dead too. Probe them now, because this node's worse health
-        // score has just delayed its regular probes.
+        // The helpers that did not respond may be dead too. Probe them now, because the worse health
+        // score delays this node's regular probes.
+        self.awareness.worsen(probe.health_penalty());
         for helper in probe.silent_helpers.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }

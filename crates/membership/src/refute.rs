@@ -13,10 +13,13 @@
 //!    nothing ([`Membership::suspicion_timed_out`]).
 //!
 //! An ack alone does not end a suspicion. At the same incarnation, "suspect" and "dead" outrank "alive".
+//!
+//! A *claim* is an update about one member, such as "suspect at incarnation 4". An *incarnation* is
+//! a counter that only the member itself raises.
 
 use crate::message::{Claim, MAX_INCARNATION, MAX_ZONE};
 use crate::table::Record;
-use crate::{Defect, Incarnation, Membership, Meta, State};
+use crate::{Defect, Incarnation, Membership, Meta};
 
 impl Membership {
     /// Handles a claim about this node. Refutes a wrong claim by announcing a higher incarnation than the
@@ -32,9 +35,10 @@ impl Membership {
             return;
         }
 
-        let (Incarnation(claimed_incarnation), claimed_state) = claim.rank();
-        let is_accusation = claimed_state != State::Alive as u8;
-        let is_outdated = Incarnation(claimed_incarnation) < me.incarnation;
+        // An accusation is a claim that this node is suspect, dead, gone or removed.
+        let (claimed_incarnation, _) = claim.rank();
+        let is_accusation = !claim.says_alive();
+        let is_outdated = claimed_incarnation < me.incarnation;
         if is_outdated {
             // The current incarnation already outranks the claim. An outdated accusation shows that the
             // sender has missed this node's refutation, so gossip this node's state again.
@@ -45,7 +49,7 @@ impl Membership {
         }
 
         // Refuting this claim would need an incarnation above the maximum, which peers reject. Ignore it.
-        if claimed_incarnation >= MAX_INCARNATION {
+        if claimed_incarnation.0 >= MAX_INCARNATION {
             self.counters.malformed += 1;
             return;
         }
@@ -56,7 +60,7 @@ impl Membership {
             self.awareness.worsen(1);
         }
         // A claim that this node is alive, but with other details such as its address, is overridden too.
-        self.announce(Incarnation(claimed_incarnation + 1));
+        self.announce(Incarnation(claimed_incarnation.0 + 1));
     }
 
     /// This node's first incarnation since it started.
@@ -73,9 +77,10 @@ impl Membership {
         let record = Record::new(me.clone(), self.born());
 
         // Gossip a refutation the full number of times, even while a large table sync is being merged.
-        let is_merging_large_sync = std::mem::take(&mut self.gossip.is_merging_large_sync);
+        let was_merging_large_sync =
+            std::mem::replace(&mut self.gossip.is_merging_large_sync, false);
         self.store_and_gossip(record);
-        self.gossip.is_merging_large_sync = is_merging_large_sync;
+        self.gossip.is_merging_large_sync = was_merging_large_sync;
     }
 
     /// Raises this node's incarnation by 1, so that its changed state outranks what its peers have stored,

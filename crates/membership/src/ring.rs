@@ -26,6 +26,7 @@ impl Ring {
             }
         }
 
+        // No member that was left in this round is live, so start the next one.
         self.shuffle(table, rng);
         self.round.pop()
     }

@@ -16,7 +16,8 @@ impl Rtt {
         self.mean_us > 0
     }
 
-    /// Adds a sample, capped at one minute.
+    /// Adds a measured round trip, capped at one minute. As in TCP, the mean moves by an eighth
+    /// towards the sample, and the deviation by a quarter towards the sample's error.
     pub(crate) fn add_sample(&mut self, sample: Duration) {
         let sample = u64::try_from(sample.as_micros())
             .unwrap_or(u64::MAX)

@@ -1,7 +1,7 @@
 //! The suspicion timeout: long with one accuser, short with several.
 //!
 //! Lifeguard's dynamic suspicion timeout: it starts at the maximum and falls with
-//! `log(confirmations + 1) / log(confirmations_needed + 1)` to the minimum. Uses integer arithmetic only. Does
+//! `log(confirmations + 1) / log(needed + 1)` to the minimum. Uses integer arithmetic only. Does
 //! not know how accusations are transmitted.
 
 use base::{Duration, NodeId, Time};
@@ -26,33 +26,32 @@ pub(crate) struct Suspicion {
 }
 
 impl Suspicion {
-    /// Starts a suspicion in a cluster of `cluster_size` nodes, without accusers. If `is_fixed` is set, the timeout is
-    /// always its minimum.
-    pub(crate) fn new(
-        now: Time,
-        cluster_size: usize,
-        probe_every: Duration,
-        is_fixed: bool,
-    ) -> Self {
+    /// Starts a suspicion without accusers, whose timeout runs from `started`.
+    pub(crate) fn new(started: Time, cluster_size: usize, probe_every: Duration) -> Self {
         let min = min_timeout(cluster_size, probe_every);
         Self {
-            started: now,
+            started,
             accusers: Vec::new(),
             // Neither the suspect nor the first accuser can confirm.
             confirmations_needed: CONFIRMATIONS_NEEDED.min(cluster_size.saturating_sub(2)),
             possible_confirmers: cluster_size,
             min,
-            max: if is_fixed { min } else { min * MAX_MULTIPLIER },
+            max: min * MAX_MULTIPLIER,
         }
+    }
+
+    /// Makes the timeout its minimum, whatever the confirmations. Only an injected bug does this.
+    pub(crate) const fn fix_at_minimum(&mut self) {
+        self.max = self.min;
     }
 
     /// Adds an accuser. Returns false for a duplicate, or if there are enough already.
     pub(crate) fn accuse(&mut self, by: NodeId) -> bool {
-        let counts = self.accusers.len() < MAX_ACCUSERS && !self.accusers.contains(&by);
-        if counts {
+        let is_accepted = self.accusers.len() < MAX_ACCUSERS && !self.accusers.contains(&by);
+        if is_accepted {
             self.accusers.push(by);
         }
-        counts
+        is_accepted
     }
 
     /// Sets how many members could confirm the suspicion. The count is at least 1, because a node that
@@ -82,24 +81,24 @@ impl Suspicion {
 }
 
 /// Returns how far the timeout has fallen from its maximum towards its minimum, in 1,024ths. The fraction is
-/// `log(confirmed + 1) / log(confirmations_needed + 1)`, or 1 if no other member can confirm.
-const fn reduction(confirmed: usize, confirmations_needed: usize) -> u32 {
-    match (confirmed, confirmations_needed) {
+/// `log(confirmed + 1) / log(needed + 1)`, or 1 if no other member can confirm.
+const fn reduction(confirmed: usize, needed: usize) -> u32 {
+    match (confirmed, needed) {
         (1, 2) => 646,
         (1, 3) => 512,
         (2, 3) => 812,
-        (confirmed, confirmations_needed) if confirmed >= confirmations_needed => 1_024,
+        _ if confirmed >= needed => 1_024,
         _ => 0,
     }
 }
 
-/// The minimum suspicion timeout in a cluster of `cluster_size`. Up to 20 nodes, it is 2 probe intervals. Above that, it
-/// is 0.45 × log2(n + 1) intervals (2.2 s at 30 nodes, 3 s at 100, 4.5 s at 1,000).
+/// The minimum suspicion timeout in a cluster of n nodes. Up to 20 nodes, it is 2 probe intervals.
+/// Above that, it is 0.45 × log2(n + 1) intervals (2.2 s at 30 nodes, 3 s at 100, 4.5 s at 1,000).
 ///
-/// Within this time, the accusation must reach the suspect, and the refutation must reach all members. Gossip
-/// takes about log2(n) hops. A node that gossip misses catches up within a second by comparing tables. For
-/// comparison, HashiCorp's Serf needs 6 s at 30 nodes and 12 s at 1,000, because its confirmations wait for
-/// regular probes and its full sync runs every half minute.
+/// Within this time, the accusation must reach the suspect, and the refutation must reach all
+/// members. Gossip takes about log2(n) hops. A node that gossip misses catches up within a second
+/// by comparing tables. For comparison, HashiCorp's Serf needs 6 s at 30 nodes and 12 s at 1,000,
+/// because its confirmations wait for regular probes and its full sync runs every half minute.
 fn min_timeout(cluster_size: usize, probe_every: Duration) -> Duration {
     let by_size = probe_every * log2_sixteenths(cluster_size + 1) * 45 / 1_600;
     by_size.max(probe_every * 2)
@@ -120,7 +119,7 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     fn ends_after(confirmations: u64, n: usize) -> u64 {
-        let mut suspicion = Suspicion::new(Time::ZERO, n, SECOND, false);
+        let mut suspicion = Suspicion::new(Time::ZERO, n, SECOND);
         for id in 0..=confirmations {
             suspicion.accuse(NodeId(id));
         }
@@ -136,7 +135,7 @@ mod tests {
 
     #[test]
     fn a_repeated_accusation_by_the_same_member_does_not_shorten_the_timeout() {
-        let mut suspicion = Suspicion::new(Time::ZERO, 30, SECOND, false);
+        let mut suspicion = Suspicion::new(Time::ZERO, 30, SECOND);
         assert!(suspicion.accuse(NodeId(1)));
         let alone = suspicion.deadline();
         assert!(!suspicion.accuse(NodeId(1)));
@@ -151,7 +150,7 @@ mod tests {
 
     #[test]
     fn the_timeout_is_minimal_once_all_unsuspected_peers_have_confirmed_the_suspicion() {
-        let mut suspicion = Suspicion::new(Time::ZERO, 7, SECOND, false);
+        let mut suspicion = Suspicion::new(Time::ZERO, 7, SECOND);
         suspicion.accuse(NodeId(1));
         suspicion.set_confirmers(1);
         assert_eq!(suspicion.deadline(), Time(12_000_000));

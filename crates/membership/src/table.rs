@@ -94,6 +94,7 @@ pub(crate) struct Table {
 }
 
 impl Table {
+    /// Creates a table that holds only this node.
     pub(crate) fn new(me: Member) -> Self {
         let mut table = Self {
             me: me.id,
@@ -192,8 +193,9 @@ impl Table {
         self.records.get_mut(&id)?.suspicion.as_mut()
     }
 
-    /// Moves the expiry of the record or tombstone of `id` to `latest`, unless it already expires earlier.
+    /// Makes the record or tombstone of `id` expire no later than `latest`.
     pub(crate) fn expire_sooner(&mut self, id: NodeId, latest: Time) {
+        // A live member has no expiry.
         let expires_at = match self.records.get_mut(&id) {
             Some(record) => record.expires_at.as_mut(),
             None => self
@@ -211,7 +213,8 @@ impl Table {
         }
     }
 
-    /// Removes a member without leaving a tombstone.
+    /// Removes a member's record from the table, its indexes and its digests, and returns it.
+    /// Leaves no tombstone.
     pub(crate) fn remove(&mut self, id: NodeId) -> Option<Record> {
         let record = self.records.remove(&id)?;
 
@@ -278,6 +281,7 @@ impl Table {
             return chosen;
         }
 
+        // Draw with replacement. The attempts are bounded, so fewer than `count` may be chosen.
         let max_attempts = count * 8;
         for attempt in 0..max_attempts {
             let index = usize::try_from(rng.below(total as u64)).expect("below a length");
@@ -286,7 +290,8 @@ impl Table {
                 continue;
             }
             // Skip suspects in the first half of the attempts, so that unsuspected members are preferred.
-            if attempt < max_attempts / 2 && self.is_suspect(id) {
+            let avoids_suspects = attempt < max_attempts / 2;
+            if avoids_suspects && self.is_suspect(id) {
                 continue;
             }
 

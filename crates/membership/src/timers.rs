@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 
 use base::{Duration, NodeId, Time};
 
+use crate::Defect;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
     /// The ack timeout of the probe with this sequence number.
@@ -76,25 +78,39 @@ pub(crate) struct StallFreeClock {
     ignores_stalls: bool,
 }
 
+/// The result of [`StallFreeClock::read`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Reading {
+    /// The time on the stall-free clock.
+    pub(crate) now: Time,
+    /// The length of the stall that has just ended, if there was one.
+    pub(crate) stall: Option<Duration>,
+}
+
 impl StallFreeClock {
-    pub(crate) const fn new(ignores_stalls: bool) -> Self {
+    pub(crate) fn new(defect: Defect) -> Self {
         Self {
             time_stalled: Duration::ZERO,
-            ignores_stalls,
+            ignores_stalls: Defect::IgnoresOwnStalls.is_in(defect),
         }
     }
 
-    /// Converts the caller's `now` to this clock's time. `due` is the time of the earliest timer. If that
-    /// timer is at least `STALL` late, the process has stalled, and the stall's length is returned.
-    pub(crate) fn enter(&mut self, now: Time, due: Option<Time>) -> (Time, Option<Duration>) {
-        let own_time = now - self.time_stalled;
-        let lateness = due.map_or(Duration::ZERO, |due| own_time.since(due));
+    /// Converts the caller's time to this clock's, and detects a stall. `due` is the time of the
+    /// earliest timer. If that timer is at least [`STALL`] late, the process has stalled.
+    pub(crate) fn read(&mut self, external: Time, due: Option<Time>) -> Reading {
+        let now = external - self.time_stalled;
+        let lateness = due.map_or(Duration::ZERO, |due| now.since(due));
         if lateness < STALL || self.ignores_stalls {
-            return (own_time, None);
+            return Reading { now, stall: None };
         }
 
-        self.time_stalled += lateness + lateness.min(GRACE);
-        (now - self.time_stalled, Some(lateness))
+        // Set the clock back to before the late timer.
+        let grace = lateness.min(GRACE);
+        self.time_stalled += lateness + grace;
+        Reading {
+            now: external - self.time_stalled,
+            stall: Some(lateness),
+        }
     }
 
     /// Converts a stall-free time to the caller's clock.
@@ -120,11 +136,11 @@ mod tests {
 
     #[test]
     fn a_stall_delays_timers_by_its_length_plus_a_grace_period() {
-        let mut clock = StallFreeClock::new(false);
+        let mut clock = StallFreeClock::new(Defect::None);
         let second = 1_000_000;
-        assert_eq!(clock.enter(Time(second), Some(Time(second))).1, None);
+        assert_eq!(clock.read(Time(second), Some(Time(second))).stall, None);
         let due = Time(2 * second);
-        let (own, stall) = clock.enter(Time(7 * second), Some(due));
+        let Reading { now: own, stall } = clock.read(Time(7 * second), Some(due));
         assert_eq!(stall, Some(Duration::from_secs(5)));
         assert_eq!(own, Time(second));
         assert_eq!(clock.to_external(due), Time(8 * second));
@@ -132,10 +148,13 @@ mod tests {
 
     #[test]
     fn a_slightly_late_timer_is_not_a_stall() {
-        let mut clock = StallFreeClock::new(false);
+        let mut clock = StallFreeClock::new(Defect::None);
         assert_eq!(
-            clock.enter(Time(240_000), Some(Time(0))),
-            (Time(240_000), None)
+            clock.read(Time(240_000), Some(Time(0))),
+            Reading {
+                now: Time(240_000),
+                stall: None
+            }
         );
     }
 }

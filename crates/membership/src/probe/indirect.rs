@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use base::{Duration, NodeId, Time, Way};
 
-use super::{HELPERS, IndirectProbe, MAX_PROBES, Probe, Purpose};
+use super::{Ack, HELPERS, IndirectProbe, MAX_PROBES, Probe, Purpose, Stage};
 use crate::message::Message;
 use crate::timers::Timer;
 use crate::{Defect, Membership, State};
@@ -27,7 +27,9 @@ impl Membership {
         let helpers = self.send_ping_reqs(now, seq, &probe, wait);
 
         // Each helper counts as silent until its nack arrives.
-        probe.helper_count = Some(helpers.len());
+        probe.stage = Stage::Indirect {
+            helper_count: helpers.len(),
+        };
         for (silent, helper) in probe.silent_helpers.iter_mut().zip(helpers) {
             *silent = Some(helper);
         }
@@ -78,7 +80,8 @@ impl Membership {
         helpers
     }
 
-    /// Pings `target` on behalf of `requester`, whose own ping `seq` has timed out.
+    /// Pings `target` at `address` on behalf of `requester`, whose own ping `seq` has timed out.
+    /// The requester gets the target's ack, or a nack after `timeout`.
     pub(crate) fn on_ping_req(
         &mut self,
         now: Time,
@@ -106,6 +109,16 @@ impl Membership {
         let deadline = now + timeout.min(max_timeout);
         self.timers.set(deadline, Timer::IndirectProbe(own_seq));
         self.ping(now, own_seq, target, address, Way::Datagram);
+    }
+
+    /// Forwards the target's ack to the node on whose behalf this node pinged it.
+    pub(super) fn forward_ack(&mut self, now: Time, indirect: IndirectProbe, ack: Ack) {
+        let message = Message::Ack {
+            seq: indirect.seq,
+            digest: ack.digest,
+            settled: ack.is_name_verified,
+        };
+        self.send(now, indirect.requester, Way::Datagram, &message, &[]);
     }
 
     /// Sends a nack for a ping on behalf of another node, which shows that node that its own network works.
@@ -136,7 +149,8 @@ impl Membership {
         let min_gap = self.config.probe_every * SILENT_HELPER_INTERVALS;
         self.silent_helpers
             .retain(|_, probed_at| now.since(*probed_at) < min_gap);
-        if self.silent_helpers.contains_key(&id) || Defect::NoNacks.is_in(self.config.defect) {
+        let was_probed_recently = self.silent_helpers.contains_key(&id);
+        if was_probed_recently || Defect::NoNacks.is_in(self.config.defect) {
             return;
         }
 
