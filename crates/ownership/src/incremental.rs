@@ -1,6 +1,10 @@
 //! Maintains the top three owners of many targets incrementally as members join and leave.
 //!
 //! Start reading at [`Ownership::handle`]; `incremental/ranking.rs` updates the owners.
+//!
+//! A target is identified by its *slot*, and a member by its index in `Ownership::members`. A
+//! *move* is a change of owners that a join or leave causes. Moves are found by a *pass* over all
+//! targets.
 
 mod members;
 mod ranking;
@@ -349,13 +353,14 @@ impl Ownership {
         target.key = key;
         target.is_defined = true;
         if is_another_target {
+            // The reports of members that cannot probe were about the previous target.
             self.forget_unable(slot);
         }
 
         self.rank_from_scratch(slot.index());
     }
 
-    /// Appends vacant slots up to and including `slot`.
+    /// Appends vacant slots up to and including `slot`. They get `key` as a placeholder.
     fn grow_to_hold(&mut self, slot: Slot, key: KeyHash) {
         let new_len = slot.index() + 1;
         if self.targets.capacity() < new_len {
@@ -406,6 +411,8 @@ impl Ownership {
         }
     }
 
+    /// Records whether the member `name` is unable to probe a target, and ranks the members for
+    /// that target again. An unknown member or target is ignored.
     fn set_unable(&mut self, slot: Slot, name: &str, is_unable: bool) {
         let Some(&member_index) = self.by_name.get(name) else {
             return;
@@ -432,11 +439,14 @@ impl Ownership {
         target.owners = after.owners;
         target.is_fallback = after.is_fallback;
 
-        if let Some(old_owner) = self.members.get_mut(usize::from(before.owners[0])) {
-            old_owner.owned = old_owner.owned.saturating_sub(1);
+        // Update how many targets each member owns. `NO_MEMBER` is beyond the end of `members`.
+        let [old_owner, ..] = before.owners;
+        let [new_owner, ..] = after.owners;
+        if let Some(member) = self.members.get_mut(usize::from(old_owner)) {
+            member.owned = member.owned.saturating_sub(1);
         }
-        if let Some(new_owner) = self.members.get_mut(usize::from(after.owners[0])) {
-            new_owner.owned = new_owner.owned.saturating_add(1);
+        if let Some(member) = self.members.get_mut(usize::from(new_owner)) {
+            member.owned = member.owned.saturating_add(1);
         }
 
         self.queue_change(slot_at(index), before, after);
@@ -444,6 +454,7 @@ impl Ownership {
 
     /// Queues a change of owners, merged with any move of the same target that has not been polled yet.
     fn queue_change(&mut self, slot: Slot, before: Assignment, after: Assignment) {
+        // If a move is waiting, the caller still knows the owners from before that move.
         let reported = self.unpolled_moves.remove(&slot).unwrap_or(before);
 
         // If the new owners equal the last reported owners, there is no change to report. Compare names
@@ -455,6 +466,7 @@ impl Ownership {
             return;
         }
 
+        // A move is built only when it is polled, from the owners that the target has by then.
         if self.is_in_pass {
             self.unpolled_moves.insert(slot, reported);
         } else {

@@ -98,7 +98,7 @@ const LOG2: [u64; STEPS + 1] = table();
 fn minus_log2(bits: u64) -> u64 {
     // The position of the highest set bit is the whole part of log2(n).
     let n = bits | 1;
-    let whole = 63 - n.leading_zeros();
+    let whole = n.ilog2();
 
     // Drop the highest set bit of `n`, and move the bits below it to the top of the word. The first 10 of them
     // select a step of the table, and the next 32 give the position within that step.
@@ -106,6 +106,7 @@ fn minus_log2(bits: u64) -> u64 {
     let step = usize::try_from(rest >> 54).expect("ten bits");
     let within = (rest >> 22) & 0xffff_ffff;
 
+    // Interpolate between the two ends of the step.
     let low = LOG2[step];
     let high = LOG2[step + 1];
     let fraction = low + (((high - low) * within) >> 32);

@@ -6,8 +6,8 @@
 use std::sync::Arc;
 
 use super::{Contender, MEMBERS_MAX, MemberState, Ownership};
-use crate::Member;
 use crate::score::Scorer;
+use crate::{Member, Standing};
 
 impl Ownership {
     /// Adds or updates `members`, and starts to re-rank the targets if any member has changed.
@@ -18,12 +18,15 @@ impl Ownership {
                 continue;
             }
 
-            let is_demoted = self.may_rank_lower(&member);
+            let may_rank_lower = self.may_rank_lower(&member);
             let Some(member_index) = self.insert_member(member) else {
                 self.refused += 1;
                 continue;
             };
-            self.pass.add(member_index, is_demoted);
+            self.pass.add_newcomer(member_index);
+            if may_rank_lower {
+                self.pass.add_demoted(member_index);
+            }
             has_changed = true;
         }
 
@@ -39,7 +42,8 @@ impl Ownership {
             return false;
         };
         let before = &entry.member;
-        let has_begun_draining = before.standing < member.standing;
+        let has_begun_draining =
+            before.standing == Standing::Usable && member.standing == Standing::Draining;
         has_begun_draining || before.weight != member.weight || before.zone != member.zone
     }
 
@@ -72,23 +76,24 @@ impl Ownership {
         self.contenders[index] = contender;
     }
 
-    /// Stores a new member at a free index, if there is one.
+    /// Stores a new member at a free index and returns that index, or `None` if there is none.
     fn add_member(&mut self, member: Member, contender: Contender) -> Option<u16> {
         let member_index = self.take_free_index()?;
         self.by_name.insert(Arc::clone(&member.name), member_index);
         self.enter_zone(&member.zone);
 
-        let entry = MemberState {
+        let state = MemberState {
             member,
             owned: 0,
             is_present: true,
         };
         let index = usize::from(member_index);
-        if index < self.members.len() {
-            self.members[index] = entry;
+        let is_reused_index = index < self.members.len();
+        if is_reused_index {
+            self.members[index] = state;
             self.contenders[index] = contender;
         } else {
-            self.members.push(entry);
+            self.members.push(state);
             self.contenders.push(contender);
         }
         Some(member_index)
@@ -114,6 +119,7 @@ impl Ownership {
             return;
         };
 
+        // Keep the member's state, because changes that have not been polled yet need its name.
         let index = usize::from(member_index);
         self.members[index].is_present = false;
         self.contenders[index].standing = None;
@@ -122,7 +128,7 @@ impl Ownership {
         self.departed.push(member_index);
         self.unable.retain(|&(_, member)| member != member_index);
 
-        self.pass.remove(member_index);
+        self.pass.add_departed(member_index);
         self.pass.restart(self.targets.len());
         self.rank_slice();
     }

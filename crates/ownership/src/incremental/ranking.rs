@@ -4,6 +4,11 @@
 //! or changes, its score for each target is compared with the third owner's. If it scores better, it is
 //! merged into the top three. With several zones, or with members that cannot probe some target, merging is
 //! not valid, so the target is re-scored from scratch instead.
+//!
+//! A member's *cost* for a target comes from a hash of both names, and the lowest cost is best. Its
+//! *standing* counts before its cost: a usable member always beats a draining one. A *newcomer* is
+//! a member that has joined or changed. A target is a *fallback* if none of its owners can probe
+//! it.
 
 use super::{Assignment, Contender, NO_MEMBER, Owners, Ownership, TOP, Target, slot_at};
 use crate::Standing;
@@ -11,6 +16,9 @@ use crate::score::KeyHash;
 
 /// The maximum number of targets that one [`Ownership::rank_slice`] ranks; this takes a few milliseconds.
 const SLICE: usize = if cfg!(test) { 5 } else { 16_384 };
+
+/// A limit on the cost that every member meets.
+const ANY_COST: u64 = u64::MAX;
 
 /// The progress of one pass that re-ranks all targets after a change of members. If the members change again
 /// meanwhile, the pass continues until it has visited every target once more.
@@ -46,16 +54,20 @@ impl Pass {
         self.remaining = len;
     }
 
-    pub(super) fn add(&mut self, member_index: u16, is_demoted: bool) {
+    /// Records a member that has joined or changed.
+    pub(super) fn add_newcomer(&mut self, member_index: u16) {
         insert_sorted(&mut self.newcomers, member_index);
-        if is_demoted {
-            insert_sorted(&mut self.demoted, member_index);
-        }
     }
 
-    pub(super) fn remove(&mut self, member_index: u16) {
-        self.newcomers.retain(|&newcomer| newcomer != member_index);
+    /// Records a member that may rank lower than before.
+    pub(super) fn add_demoted(&mut self, member_index: u16) {
         insert_sorted(&mut self.demoted, member_index);
+    }
+
+    /// Records a member that has left.
+    pub(super) fn add_departed(&mut self, member_index: u16) {
+        self.newcomers.retain(|&newcomer| newcomer != member_index);
+        self.add_demoted(member_index);
     }
 }
 
@@ -129,9 +141,11 @@ impl<'a> Best<'a> {
 impl Ownership {
     /// Re-ranks the next [`SLICE`] targets, if a change of members is still being applied.
     pub(super) fn rank_slice(&mut self) {
+        // Take the pass out of `self`, so that the loop can borrow both.
         let mut pass = std::mem::take(&mut self.pass);
         let count = pass.remaining.min(SLICE);
 
+        // While this flag is set, changes of owners are queued as moves.
         self.is_in_pass = true;
         for _ in 0..count {
             self.rerank(pass.next, &pass);
@@ -146,35 +160,44 @@ impl Ownership {
         }
     }
 
-    /// Applies the changes of members in `pass` to one target, with as little scoring as possible.
+    /// Updates the owners of the target at `index` for the changes of members in `pass`, with as little
+    /// scoring as possible.
     fn rerank(&mut self, index: usize, pass: &Pass) {
         let target = self.targets[index];
-        let newcomers = &pass.newcomers[..];
-        let lists_any_of = |members: &[u16]| {
+        if !target.is_defined {
+            return;
+        }
+        let has_owner_among = |members: &[u16]| {
             target
                 .owners
                 .iter()
-                .any(|member_index| members.binary_search(member_index).is_ok())
+                .any(|owner| members.binary_search(owner).is_ok())
         };
 
-        let has_demoted_owner = lists_any_of(&pass.demoted);
-        let is_affected = has_demoted_owner || !newcomers.is_empty();
-        if !target.is_defined || !is_affected {
-            return;
-        }
-
-        // Any member may replace an owner that has left or dropped in rank. For a fallback or a restricted
-        // target, the scores alone do not decide. The shortcuts below cover none of these cases.
-        if has_demoted_owner || target.is_fallback || self.restricted.contains_key(&slot_at(index))
-        {
+        // Any member may replace an owner that has left or dropped in rank.
+        if has_owner_among(&pass.demoted) {
             self.rank_from_scratch(index);
             return;
         }
 
+        // Otherwise only a newcomer can change the owners.
+        let newcomers = &pass.newcomers[..];
+        if newcomers.is_empty() {
+            return;
+        }
+
+        // For a fallback or a target that is restricted to zones, the costs alone do not decide.
+        if target.is_fallback || self.restricted.contains_key(&slot_at(index)) {
+            self.rank_from_scratch(index);
+            return;
+        }
+
+        // In the simplest cluster, it suffices to compare the newcomers with the owners. In any other,
+        // a cheap test can still show that no newcomer matters.
         let is_ranked_by_score_alone = self.zone_sizes.len() <= 1 && self.unable.is_empty();
         if is_ranked_by_score_alone {
             self.merge_newcomers(index, newcomers);
-        } else if lists_any_of(newcomers) || self.any_may_qualify(index, newcomers) {
+        } else if has_owner_among(newcomers) || self.any_may_qualify(index, newcomers) {
             self.rank_from_scratch(index);
         }
     }
@@ -186,7 +209,9 @@ impl Ownership {
 
         // A newcomer rarely beats the third owner, so test that first and return early if none does.
         let third = owners[TOP - 1];
-        if third != NO_MEMBER && !self.any_may_beat(key, newcomers, third) {
+        let has_vacancy = third == NO_MEMBER;
+        let may_change = has_vacancy || self.any_may_beat(key, newcomers, third);
+        if !may_change {
             return;
         }
 
@@ -223,19 +248,20 @@ impl Ownership {
     /// Returns the top three of the members for which `competes` is true, ignoring their zones.
     fn rank_in_one_zone(&self, key: KeyHash, competes: impl Fn(u16) -> bool) -> Owners {
         let mut best = Best::default();
-        let mut to_beat = None;
+        let mut third: Option<Candidate<'_>> = None;
         for (member_index, contender) in (0_u16..).zip(&self.contenders) {
-            // Fast path: almost every member can be ruled out without computing its exact cost.
-            if let Some((third_standing, third_cost)) = to_beat
-                && contender.standing == Some(third_standing)
-                && contender.scorer.is_surely_above(key, third_cost)
+            // Fast path: almost every member surely costs more than the third best so far, which can be
+            // shown without computing its exact cost.
+            if let Some(third) = &third
+                && contender.standing == Some(third.standing)
+                && contender.scorer.is_surely_above(key, third.cost)
             {
                 continue;
             }
 
             if competes(member_index) {
                 self.rank_member(key, member_index, &mut best);
-                to_beat = best.third().map(|third| (third.standing, third.cost));
+                third = best.third();
             }
         }
         best.indexes()
@@ -245,13 +271,15 @@ impl Ownership {
     fn rank_member<'a>(&'a self, key: KeyHash, member_index: u16, best: &mut Best<'a>) {
         let Contender { standing, scorer } = &self.contenders[usize::from(member_index)];
         let Some(standing) = *standing else {
+            // The member has left.
             return;
         };
 
-        // The cost matters only between equal standings. A usable member always beats a draining one.
+        // Find the highest cost with which the member can enter the top three. The cost matters only
+        // between equal standings, of which the lower (usable) always beats the higher (draining).
         let max_cost = match best.third() {
-            None => u64::MAX,
-            Some(third) if standing < third.standing => u64::MAX,
+            None => ANY_COST,
+            Some(third) if standing < third.standing => ANY_COST,
             Some(third) if standing > third.standing => return,
             Some(third) => third.cost,
         };
@@ -267,9 +295,12 @@ impl Ownership {
         }
     }
 
-    /// Whether any of `newcomers` may enter a target's top three. May return false positives.
+    /// Whether any of `newcomers` may enter a target's top three. A result of `false` is certain, but
+    /// `true` is not.
     fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
         let Target { key, owners, .. } = self.targets[index];
+
+        // Any newcomer may fill a vacant place, or replace a draining owner.
         let has_three_usable_owners = self
             .present_member(owners[TOP - 1])
             .is_some_and(|third| third.member.standing == Standing::Usable);
@@ -277,31 +308,30 @@ impl Ownership {
             return true;
         }
 
-        // Owners are chosen from distinct zones if possible. If two of the top three share a zone, a newcomer
-        // from another zone therefore qualifies with any score.
-        let zones = owners.map(|member_index| {
-            self.present_member(member_index)
-                .map(|entry| &entry.member.zone)
-        });
-        let is_spread = zones[0] != zones[1] && zones[1] != zones[2] && zones[0] != zones[2];
-        let wants_another_zone = !is_spread && self.zone_sizes.len() > 1;
-        let is_from_another_zone = |member_index: u16| {
-            let zone = &self.members[usize::from(member_index)].member.zone;
+        // Owners are chosen from distinct zones if possible. If two of the top three share a zone, a
+        // newcomer from another zone therefore qualifies with any cost.
+        let zones = owners.map(|owner| self.present_member(owner).map(|state| &state.member.zone));
+        let [first, second, third] = zones;
+        let owners_share_a_zone = first == second || second == third || first == third;
+        let wants_another_zone = owners_share_a_zone && self.zone_sizes.len() > 1;
+        let is_from_another_zone = |newcomer: u16| {
+            let zone = &self.members[usize::from(newcomer)].member.zone;
             !zones.contains(&Some(zone))
         };
 
-        // Any other newcomer must beat the worst of the three scores, which is not always the third owner's.
-        let worst_cost = self.highest_cost(key, owners);
+        // Any other newcomer must beat the highest of the three costs. Because of the zones, that is
+        // not always the third owner's.
+        let cost_to_beat = self.highest_cost(key, owners).unwrap_or(ANY_COST);
 
-        newcomers.iter().any(|&member_index| {
-            let Contender { standing, scorer } = self.contenders[usize::from(member_index)];
+        newcomers.iter().any(|&newcomer| {
+            let Contender { standing, scorer } = self.contenders[usize::from(newcomer)];
             if standing != Some(Standing::Usable) {
                 return false;
             }
-            if wants_another_zone && is_from_another_zone(member_index) {
+            if wants_another_zone && is_from_another_zone(newcomer) {
                 return true;
             }
-            worst_cost.is_none_or(|worst_cost| scorer.cost_below(key, worst_cost).is_some())
+            scorer.cost_below(key, cost_to_beat).is_some()
         })
     }
 
@@ -317,39 +347,55 @@ impl Ownership {
     /// Computes a target's top three owners from scratch. Members that cannot probe it are chosen
     /// only if no other member is eligible.
     pub(super) fn rank_from_scratch(&mut self, index: usize) {
-        // Usually every member can probe the target, and then no member needs to be looked up in `unable`.
-        let is_any_unable = self.unable_for(slot_at(index)).next().is_some();
-        let pool = if is_any_unable { Pool::Able } else { Pool::All };
-        let able = self.best_owners(index, pool);
-
-        let assignment = if is_any_unable && able[0] == NO_MEMBER {
-            let owners = self.best_owners(index, Pool::All);
-            let is_fallback = owners[0] != NO_MEMBER;
-            Assignment {
-                owners,
-                is_fallback,
-            }
+        // Usually every member can probe the target, and then none needs to be looked up in `unable`.
+        let are_all_able = self.unable_for(slot_at(index)).next().is_none();
+        let assignment = if are_all_able {
+            Assignment::regular(self.best_owners(index, Pool::All))
         } else {
-            Assignment::regular(able)
+            self.assignment_preferring_able(index)
         };
         self.assign(index, assignment);
     }
 
-    /// Returns a target's top three among the members in `pool`.
+    /// Chooses a target's owners among the members that can probe it. If there is none, falls back to
+    /// the members that cannot.
+    fn assignment_preferring_able(&mut self, index: usize) -> Assignment {
+        let has_owner = |owners: Owners| owners[0] != NO_MEMBER;
+
+        let able_owners = self.best_owners(index, Pool::Able);
+        if has_owner(able_owners) {
+            return Assignment::regular(able_owners);
+        }
+
+        let owners = self.best_owners(index, Pool::All);
+        Assignment {
+            owners,
+            is_fallback: has_owner(owners),
+        }
+    }
+
+    /// Returns a target's top three among the members that are in `pool` and in one of the zones to
+    /// which the target is restricted, if any.
     fn best_owners(&mut self, index: usize, pool: Pool) -> Owners {
         let key = self.targets[index].key;
         let slot = slot_at(index);
         let zones = self.restricted.get(&slot);
         let competes = |member_index: u16| {
             let member = &self.members[usize::from(member_index)].member;
-            member.is_eligible(zones)
-                && (pool == Pool::All || !self.unable.contains(&(slot, member_index)))
+            if !member.is_eligible(zones) {
+                return false;
+            }
+            match pool {
+                Pool::All => true,
+                Pool::Able => !self.unable.contains(&(slot, member_index)),
+            }
         };
         if self.zone_sizes.len() <= 1 {
             return self.rank_in_one_zone(key, competes);
         }
 
         // With several zones, a member with a high cost may still be a standby, so score every member.
+        // The buffer is borrowed from `self`, to reuse its allocation.
         let mut scores = std::mem::take(&mut self.scratch);
         scores.clear();
         for (member_index, contender) in (0_u16..).zip(&self.contenders) {
@@ -374,8 +420,9 @@ impl Ownership {
         owners
     }
 
-    /// Returns the best member that is not in `taken`. Members are ranked first by whether they are draining,
-    /// then by whether `taken` already has a member of their zone, and then by cost.
+    /// Returns the best member that is not in `taken`, the owners chosen so far, or [`NO_MEMBER`].
+    /// Members are ranked first by whether they are draining, then by whether `taken` already has a
+    /// member of their zone, and then by cost.
     fn next_owner(&self, scores: &[Score], taken: &[u16]) -> u16 {
         let mut best: Option<ZonedCandidate<'_>> = None;
         for &Score {
