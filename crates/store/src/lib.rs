@@ -34,6 +34,7 @@ mod rewrite;
 mod seen;
 mod stability;
 mod staged;
+mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -53,12 +54,13 @@ use base::{NodeId, Origin, Rng, Time};
 
 use batch::Batch;
 use claims::Baseline;
-use exchange::{CachedClaims, DeferredMarker, GcState, Peer};
+use exchange::{DeferredMarker, Peer};
 use merge::Context;
 use push::PushQueue;
 use reset::Reset;
 use stability::{Barrier, Uncollected};
 use staged::StagedWrites;
+use summary::{CachedClaims, GcState};
 use table::{EntryId, Table};
 
 /// The longest key, in bytes.

@@ -16,9 +16,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use base::{Duration, NodeId, Origin, Time, Way};
 
 use crate::batch::NewEntry;
-use crate::exchange::{Direction, Entries, GcState};
+use crate::exchange::{Direction, Entries};
 use crate::merge::Merged;
 use crate::message::{Message, Sent};
+use crate::summary::GcState;
 use crate::table::{EntryId, Table};
 use crate::{Dot, Seen, Slot, Store};
 

@@ -9,11 +9,13 @@
 //! An entry is identified by its *dot*: its origin, given as a local index (`Slot`), and its
 //! sequence number within that origin.
 
+mod index;
+#[cfg(test)]
+mod tests;
+
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
-
-use base::hash64;
 
 use crate::{Dot, Slot};
 
@@ -379,28 +381,6 @@ impl Table {
         self.len -= 1;
     }
 
-    /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
-    fn remove_from_index(&mut self, id: u32) {
-        let (bucket_index, _) = self.find_bucket(&self.key(EntryId(id)).whole());
-        let head = self.index[bucket_index].first;
-        let next = self.entry(id).next;
-
-        if head == id {
-            self.index[bucket_index].first = next;
-            if next == NONE {
-                self.key_count -= 1;
-                self.close_gap(bucket_index);
-            }
-        } else {
-            // Find the entry before `id` in the key's list, and let it skip `id`.
-            let mut before = head;
-            while self.entry(before).next != id {
-                before = self.entry(before).next;
-            }
-            self.entry_mut(before).next = next;
-        }
-    }
-
     /// Frees an entry's bytes, and adds the entry to the free list.
     fn release(&mut self, id: u32) {
         let next_free = self.first_free;
@@ -444,80 +424,6 @@ impl Table {
         last.push(entry);
         self.allocated += 1;
         id
-    }
-
-    /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the key is
-    /// absent.
-    fn find_bucket(&self, key: &[u8]) -> (usize, u32) {
-        let mask = self.index.len() - 1;
-        let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
-
-        // Probe linearly. The index is never full, so the loop ends.
-        let mut bucket_index = hash as usize & mask;
-        loop {
-            let bucket = self.index[bucket_index];
-            let is_empty = bucket.first == NONE;
-            if is_empty || (bucket.hash == hash && self.has_key(bucket.first, key)) {
-                return (bucket_index, hash);
-            }
-            bucket_index = (bucket_index + 1) & mask;
-        }
-    }
-
-    /// Whether the entry `id` has this key.
-    fn has_key(&self, id: u32, key: &[u8]) -> bool {
-        let entry = self.entry(id);
-        if entry.key_len() != key.len() {
-            return false;
-        }
-
-        match &entry.content {
-            Content::Own(bytes) => bytes[..key.len()] == *key,
-            Content::Shared(bytes) => bytes[..key.len()] == *key,
-            Content::Inside(..) => {
-                let KeyRef { head, tail } = self.key(EntryId(id));
-                key.strip_prefix(head) == Some(tail)
-            }
-        }
-    }
-
-    /// Doubles the hash index, and inserts all occupied buckets again.
-    fn grow_index(&mut self) {
-        let old = std::mem::take(&mut self.index);
-        self.index = vec![EMPTY_BUCKET; old.len() * 2];
-        let mask = self.index.len() - 1;
-        for bucket in old.into_iter().filter(|bucket| bucket.first != NONE) {
-            let mut bucket_index = bucket.hash as usize & mask;
-            while self.index[bucket_index].first != NONE {
-                bucket_index = (bucket_index + 1) & mask;
-            }
-            self.index[bucket_index] = bucket;
-        }
-    }
-
-    /// Fills the emptied bucket `gap` by shifting later buckets back, so that linear probing can find them
-    /// (Knuth, volume 3, algorithm R).
-    fn close_gap(&mut self, mut gap: usize) {
-        let mask = self.index.len() - 1;
-        let mut bucket_index = gap;
-        loop {
-            bucket_index = (bucket_index + 1) & mask;
-            let bucket = self.index[bucket_index];
-            if bucket.first == NONE {
-                return;
-            }
-
-            // A search for the bucket starts at its ideal position, and would stop at the gap if
-            // the gap lies on its way. Distances wrap around the end of the index.
-            let ideal = bucket.hash as usize & mask;
-            let distance_from_ideal = bucket_index.wrapping_sub(ideal) & mask;
-            let distance_from_gap = bucket_index.wrapping_sub(gap) & mask;
-            if distance_from_gap <= distance_from_ideal {
-                self.index[gap] = bucket;
-                self.index[bucket_index] = EMPTY_BUCKET;
-                gap = bucket_index;
-            }
-        }
     }
 
     /// Inserts an entry into its origin's list, which is ordered by sequence number.
@@ -619,6 +525,3 @@ fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
         .position(|bucket_index| bucket_index == rest)
         .and_then(|id| u16::try_from(id).ok())
 }
-
-#[cfg(test)]
-mod tests;
