@@ -94,10 +94,8 @@ impl Membership {
     /// schedules another round if updates remain.
     fn run_gossip_round(&mut self, now: Time) {
         self.gossip.last_round_at = now;
-        for id in self
-            .table
-            .random_peers(&mut self.rng, FAN_OUT, self.config.me.id)
-        {
+        let me = self.config.me.id;
+        for id in self.table.random_peers(&mut self.rng, FAN_OUT, me) {
             if self.gossip.queue.is_empty() {
                 break;
             }
@@ -140,7 +138,7 @@ impl Membership {
         let mut queue = std::mem::take(&mut self.gossip.queue);
         let mut expired = Vec::new();
 
-        // The queue offers the members whose updates are due, and counts those that are sent.
+        // The queue offers the members that have an update, and counts those that are sent.
         queue.transmit(limit, MAX_CANDIDATES, |id| {
             if packet.is_full() {
                 return Offer::PacketFull;
@@ -178,11 +176,13 @@ impl Membership {
         })
     }
 
-    /// How many seconds ago a member died or was removed, given that its entry expires at `expires_at`. Rounded up.
+    /// How many seconds ago a member died or was removed, rounded up, given when its entry expires.
+    /// A live member has no expiry, and its age is 0.
     pub(crate) fn age_s(&self, now: Time, expires_at: Option<Time>) -> u64 {
-        let remaining = expires_at.map_or(self.config.remember_dead, |expires_at| {
-            expires_at.since(now)
-        });
+        let remaining = match expires_at {
+            Some(expires_at) => expires_at.since(now),
+            None => self.config.remember_dead,
+        };
         let age = self.config.remember_dead.saturating_sub(remaining);
         u64::try_from(age.as_micros().div_ceil(1_000_000)).unwrap_or(u64::MAX)
     }

@@ -221,15 +221,16 @@ impl Membership {
     ) {
         self.merge(now, sender, claims, Source::Sync);
 
-        // The response to a join request would have revealed any other member with this node's name.
+        // The response to a join request would have revealed any other member with this node's
+        // name.
         let is_join = mask == ALL_BUCKETS;
         if is_join {
             self.mark_name_verified();
         }
     }
 
-    /// Merges `claims`, which are a peer's members in the buckets of `mask`, and sends back the updates
-    /// that the peer lacks.
+    /// Merges `claims`, which are a peer's members in the buckets of `mask`, and sends back the
+    /// updates that the peer lacks.
     pub(crate) fn on_sync_request(
         &mut self,
         now: Time,

@@ -121,7 +121,8 @@ impl Membership {
         config.me.state = State::Alive;
         let defect = config.defect;
         let mut rng = Rng::new(config.seed);
-        // Start at a random number, so that an ack to a ping of an earlier process matches no probe.
+        // Start at a random number, so that an ack to a ping of an earlier process matches no
+        // probe.
         let next_seq = u32::try_from(rng.below(1 << 32)).expect("32 bits");
 
         Ok(Self {
@@ -160,7 +161,8 @@ impl Membership {
     ///
     /// `now` must never decrease. The first call may have any time and starts the clock.
     pub fn handle(&mut self, now: Time, input: Input) {
-        // The protocol runs on its own clock, which leaves out the times when this process was stalled.
+        // The protocol runs on its own clock, which leaves out the times when this process was
+        // stalled.
         let Reading { now, stall } = self.clock.read(now, self.timers.first());
         if self.phase == Phase::New {
             self.start(now);
@@ -332,8 +334,8 @@ impl Membership {
 
     /// Merges the claims of a packet into the member table, and handles its message.
     ///
-    /// The handlers of pings and syncs merge the claims themselves, because their responses depend on
-    /// them.
+    /// The handlers of pings and syncs merge the claims themselves, because their responses depend
+    /// on them.
     fn dispatch(&mut self, now: Time, from: SocketAddr, way: Way, packet: Packet) {
         let claims = packet.claims;
         let sender = Sender {

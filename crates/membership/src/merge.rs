@@ -40,8 +40,8 @@ impl Membership {
         self.merge(now, sender, claims, Source::Gossip);
     }
 
-    /// Merges claims (membership updates) from `sender` into the member table, and refutes those that
-    /// are wrong about this node.
+    /// Merges claims (membership updates) from `sender` into the member table, and refutes those
+    /// that are wrong about this node.
     pub(crate) fn merge(
         &mut self,
         now: Time,
@@ -98,11 +98,11 @@ impl Membership {
         }
     }
 
-    /// Replaces the stored record of a member with `record`, if `record` has a higher rank, and neither
-    /// the member's name nor the size of the table prevents it.
+    /// Replaces the stored record of a member with `record`, if `record` has a higher rank, and
+    /// neither the member's name nor the size of the table prevents it.
     ///
-    /// For a suspect, `accusers` are the members whose probes failed. For a member that died or left,
-    /// `age_s` is the number of seconds since then.
+    /// For a suspect, `accusers` are the members whose probes failed. For a member that died or
+    /// left, `age_s` is the number of seconds since then.
     fn merge_record(
         &mut self,
         now: Time,
@@ -131,9 +131,9 @@ impl Membership {
             }
         }
 
-        // After a partition, each side's member table lists the other side as dead. If a peer's table
-        // lists a live member as dead, only suspect the member, so that it can refute the claim. The
-        // peer counts as the accuser.
+        // After a partition, each side's member table lists the other side as dead. If a peer's
+        // table lists a live member as dead, only suspect the member, so that it can refute the
+        // claim. The peer counts as the accuser.
         let is_from_table = source != Source::Gossip;
         if is_from_table && was_live && record.member.state == State::Dead {
             record.member.state = State::Suspect;
@@ -159,16 +159,16 @@ impl Membership {
         }
     }
 
-    /// Merges an update that has the same incarnation and state as the stored record. It may still add
-    /// accusers, or an earlier time of death.
+    /// Merges an update that has the same incarnation and state as the stored record. It may still
+    /// add accusers, or an earlier time of death.
     fn merge_duplicate(&mut self, now: Time, record: &Record, accusers: &[NodeId], age_s: u64) {
         let id = record.member.id;
         match record.member.state {
             State::Alive => {}
             State::Suspect => self.accuse(now, id, accusers),
             State::Dead | State::Left => {
-                // All nodes must drop the member at the same age, or one would reintroduce it to the
-                // others. If the sender's record has already expired, this one expires now.
+                // All nodes must drop the member at the same age, or one would reintroduce it to
+                // the others. If the sender's record has already expired, this one expires now.
                 let expires_at = self.expiry_of(now, age_s).unwrap_or(now);
                 self.table.expire_sooner(id, expires_at);
                 self.schedule_expiry();
@@ -250,8 +250,8 @@ impl Membership {
         }
     }
 
-    /// Creates a suspicion of `id`, without accusers. Its timeout depends on the size of the cluster
-    /// and on the distance to the suspect.
+    /// Creates a suspicion of `id`, without accusers. Its timeout depends on the size of the
+    /// cluster and on the distance to the suspect.
     fn new_suspicion(&self, now: Time, id: NodeId) -> Suspicion {
         // The suspect counts toward the size of the cluster, even if it is not stored as live yet.
         let mut cluster_size = self.table.living_count();
@@ -464,8 +464,8 @@ impl Membership {
         }
     }
 
-    /// Counts the death of a member that is still stored as live. Emits [`Output::MassLoss`], once per
-    /// episode, if over a third of the members die within a suspicion timeout.
+    /// Counts the death of a member that is still stored as live. Emits [`Output::MassLoss`], once
+    /// per episode, if over a third of the members die within a suspicion timeout.
     fn count_death(&mut self, now: Time) {
         self.recent_deaths.push_back(now);
         self.forget_old_deaths(now);
@@ -490,7 +490,8 @@ impl Membership {
         }
     }
 
-    /// Keeps only the deaths that happened within the timeout of a suspicion that no member confirms.
+    /// Keeps only the deaths that happened within the timeout of a suspicion that no member
+    /// confirms.
     fn forget_old_deaths(&mut self, now: Time) {
         let unconfirmed = Suspicion::new(now, self.table.living_count(), self.config.probe_every);
         let window = unconfirmed.deadline().since(now);

@@ -1,10 +1,10 @@
 //! Keeps names unique among live members.
 //!
-//! A node that finds its name in use probes the other holder of the name. If the holder does not answer, the
-//! node removes the holder and keeps the name. If the holder answers, one of the two exits. A node that has
-//! verified that its name is unique wins against one that has not. Otherwise the *senior* node wins: the one
-//! with the lower incarnation at startup (`born`), and then the lower id. A node exits only after the winner
-//! has answered it.
+//! A node that finds its name in use probes the other holder of the name. If the holder does not
+//! answer, the node removes the holder and keeps the name. If the holder answers, one of the two
+//! exits. A node that has verified that its name is unique wins against one that has not. Otherwise
+//! the *senior* node wins: the one with the lower incarnation at startup (`born`), and then the
+//! lower id. A node exits only after the winner has answered it.
 
 use base::{NodeId, Time, Way};
 
@@ -96,8 +96,9 @@ impl Membership {
 
     /// Makes this node exit if it loses its name to the node that has just answered `probe`.
     ///
-    /// A node that has verified that its name is unique wins against one that has not. In a tie, the
-    /// node that started first wins. The loser stops answering, so at most one of the two exits.
+    /// A node that has verified that its name is unique wins against one that has not. In a tie,
+    /// the node that started first wins. The loser stops answering, so at most one of the two
+    /// exits.
     pub(crate) fn resolve_name_conflict(&mut self, now: Time, probe: &Probe, ack: Ack) {
         let is_tie = self.is_name_verified == ack.is_name_verified;
         let keeps_name = if is_tie {

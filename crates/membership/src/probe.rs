@@ -106,9 +106,9 @@ impl Probe {
 
     /// By how much this probe worsens the local health score if it fails.
     ///
-    /// A helper responds with a nack even if the target is dead. Silence suggests that this node is at
-    /// fault, so each silent helper counts. Without helpers, nothing shows whose fault it is, so the
-    /// failure itself counts once.
+    /// A helper responds with a nack even if the target is dead. Silence suggests that this node is
+    /// at fault, so each silent helper counts. Without helpers, nothing shows whose fault it is, so
+    /// the failure itself counts once.
     fn health_penalty(&self) -> usize {
         match self.stage {
             Stage::Direct | Stage::Indirect { helper_count: 0 } => 1,
@@ -449,8 +449,8 @@ impl Membership {
             return;
         }
 
-        // The helpers that did not respond may be dead too. Probe them now, because the worse health
-        // score delays this node's regular probes.
+        // The helpers that did not respond may be dead too. Probe them now, because the worse
+        // health score delays this node's regular probes.
         self.awareness.worsen(probe.health_penalty());
         for helper in probe.silent_helpers.into_iter().flatten() {
             self.probe_silent_helper(now, helper);

@@ -66,16 +66,11 @@ impl Suspicion {
 
     /// When the suspect will be declared dead, given the confirmations so far.
     pub(crate) fn deadline(&self) -> Time {
-        let confirmations_needed = self.confirmations_needed.min(self.possible_confirmers);
+        let needed = self.confirmations_needed.min(self.possible_confirmers);
         // The first accuser raised the suspicion, and only the others confirm it.
-        let confirmed = self
-            .accusers
-            .len()
-            .saturating_sub(1)
-            .min(confirmations_needed);
+        let confirmed = self.accusers.len().saturating_sub(1).min(needed);
 
-        let shortened_by =
-            (self.max - self.min) * reduction(confirmed, confirmations_needed) / 1_024;
+        let shortened_by = (self.max - self.min) * reduction(confirmed, needed) / 1_024;
         self.started + (self.max - shortened_by)
     }
 }

@@ -158,7 +158,8 @@ pub struct Ownership {
     /// The value is the assignment that was last reported.
     unpolled_moves: BTreeMap<Slot, Assignment>,
     pass: Pass,
-    /// Set while targets are re-ranked after a change of members, so that their changes go to `unpolled_moves`.
+    /// Set while targets are re-ranked after a change of members, so that their changes go to
+    /// `unpolled_moves`.
     is_in_pass: bool,
     /// The number of members in each zone.
     zone_sizes: BTreeMap<Arc<str>, usize>,

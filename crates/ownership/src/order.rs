@@ -11,7 +11,8 @@ use crate::{Member, Standing};
 /// the number of members.
 #[must_use]
 pub fn order<'a>(target: &str, members: &'a [Member]) -> Vec<&'a Member> {
-    // A member's cost is a weighted hash of its name and the target's. The lowest cost is the best score.
+    // A member's cost is a weighted hash of its name and the target's. The lowest cost is the best
+    // score.
     let key = KeyHash::of(target);
     let mut by_cost: Vec<(u64, &Member)> = members
         .iter()

@@ -27,11 +27,13 @@ pub(crate) struct Batch {
     pub(crate) origins_to_save: BTreeSet<Slot>,
     /// The new entries to push to peers.
     pub(crate) new_entries: Vec<NewEntry>,
-    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all their dots.
+    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all
+    /// their dots.
     pub(crate) closed: Vec<(Slot, Seen)>,
     /// The acks to send once the transaction is durable, as (peer, origin index).
     pub(crate) acks: BTreeSet<(NodeId, Slot)>,
-    /// Whether the entries in `new_entries` came from a large sync, and so are too many to push to peers.
+    /// Whether the entries in `new_entries` came from a large sync, and so are too many to push to
+    /// peers.
     pub(crate) is_bulk: bool,
 }
 
@@ -116,8 +118,8 @@ impl OriginState {
         }
     }
 
-    /// Saves the entryless dots in `batch`, if they have changed since they were last saved. Deletes
-    /// their record once the prefix covers them all.
+    /// Saves the entryless dots in `batch`, if they have changed since they were last saved.
+    /// Deletes their record once the prefix covers them all.
     fn save_entryless_dots(&mut self, batch: &mut Batch) {
         if self.entryless.is_empty() || self.is_entryless_saved {
             return;
@@ -135,8 +137,8 @@ impl OriginState {
 }
 
 impl Store {
-    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction. The
-    /// batch then waits in `pending_flushes` until the disk confirms it.
+    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
+    /// The batch then waits in `pending_flushes` until the disk confirms it.
     pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
         self.cancel_outdated_copies();
 
@@ -182,8 +184,8 @@ impl Store {
         first.is_some_and(|(flush, _)| *flush <= self.last_persisted)
     }
 
-    /// Applies the batches that have reached the disk, so that their writes can be read and sent to peers.
-    /// The changed keys of a large full resync are reported over several calls.
+    /// Applies the batches that have reached the disk, so that their writes can be read and sent to
+    /// peers. The changed keys of a large full resync are reported over several calls.
     pub(crate) fn apply_persisted(&mut self) {
         let mut acks = BTreeSet::new();
         let last_applied = self.apply_durable_batches(&mut acks);
@@ -243,8 +245,8 @@ impl Store {
         self.next_slice_at = self.now + PAUSE;
     }
 
-    /// Applies a batch that is on disk: marks its dots as durable, so that they are reported to peers,
-    /// emits its changed keys, and spreads its new entries.
+    /// Applies a batch that is on disk: marks its dots as durable, so that they are reported to
+    /// peers, emits its changed keys, and spreads its new entries.
     fn apply_batch(&mut self, batch: Batch) {
         let changes_version_vector = !batch.new_dots.is_empty() || !batch.closed.is_empty();
         if changes_version_vector {

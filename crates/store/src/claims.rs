@@ -12,10 +12,11 @@ use std::sync::Arc;
 
 use crate::{Seen, Slot};
 
-/// A byte in `EncodedVector::distances` that means that the peer has reported no writes of the origin.
+/// A byte in `EncodedVector::distances` that means that the peer has reported no writes of the
+/// origin.
 const NO_CLAIM: u8 = u8::MAX - 1;
-/// A byte in `EncodedVector::distances` that means that the origin's dots are stored in `outliers`. This is
-/// needed if the dots have gaps, or are too far from the [`Baseline`].
+/// A byte in `EncodedVector::distances` that means that the origin's dots are stored in `outliers`.
+/// This is needed if the dots have gaps, or are too far from the [`Baseline`].
 const OUTLIER: u8 = u8::MAX;
 /// A new [`Baseline`] is set this far above the current sequence numbers, to leave room for later writes.
 const HEADROOM: u64 = 64;

@@ -90,8 +90,8 @@ pub(crate) struct PeerVector {
 }
 
 impl PeerVector {
-    /// The sequence number up to which the peer has missed no write of an origin. Gaps in the dots of
-    /// a closed origin do not count as missed writes.
+    /// The sequence number up to which the peer has missed no write of an origin. Gaps in the dots
+    /// of a closed origin do not count as missed writes.
     fn complete_up_to(&self, slot: Slot) -> u64 {
         match self.seen.get(&slot) {
             None => 0,
@@ -314,8 +314,8 @@ impl Store {
         self.mark_synced(from);
     }
 
-    /// Records that this node has caught up with a peer, and which disk transaction holds the last of
-    /// the received entries.
+    /// Records that this node has caught up with a peer, and which disk transaction holds the last
+    /// of the received entries.
     pub(crate) fn mark_synced(&mut self, from: NodeId) {
         // Changes that have not been submitted yet will be in the next transaction.
         let flush = if self.batch.has_changes() {
@@ -369,8 +369,8 @@ impl Store {
         }
     }
 
-    /// Handles a peer's request for an exchange. Compares its version vector with the local one, sends
-    /// the entries that the peer lacks, and may request those that this node lacks.
+    /// Handles a peer's request for an exchange. Compares its version vector with the local one,
+    /// sends the entries that the peer lacks, and may request those that this node lacks.
     fn on_vector(&mut self, from: NodeId, request: &ExchangeRequest) {
         let peer_vector = self.peer_vector_of(&request.vector);
         let difference = self.difference_from(&peer_vector);
@@ -408,8 +408,8 @@ impl Store {
                 difference.is_peer_behind |= peer_lacks_dots;
                 difference.is_peer_ahead |= peer_has_more_dots;
             } else {
-                // The dots are equal. If only one node has closed the origin, the other is behind, so
-                // that a sync informs it.
+                // The dots are equal. If only one node has closed the origin, the other is behind,
+                // so that a sync informs it.
                 let is_closed_here = state.is_closed();
                 let is_closed_there = peer.closed.contains(&slot);
                 difference.is_peer_behind |= is_closed_here && !is_closed_there;

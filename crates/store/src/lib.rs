@@ -125,7 +125,8 @@ struct OriginState {
     stable_prefix: u64,
     /// The node that was furthest behind on this origin's writes when `stable_prefix` was computed.
     laggard: NodeId,
-    /// The hash of this origin's dots on disk, as added to `Store::hash_sum`. It is outdated if `is_hash_stale`.
+    /// The hash of this origin's dots on disk, as added to `Store::hash_sum`. It is outdated if
+    /// `is_hash_stale`.
     hash: u64,
     is_hash_stale: bool,
     /// All dots of the origin at the time it was [closed](Store::is_closed), that is, marked as finished. If
@@ -201,7 +202,8 @@ pub struct Store {
     cached_claims: Option<CachedClaims>,
     /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
-    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `stale_hashes`.
+    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in
+    /// `stale_hashes`.
     hash_sum: u64,
     stale_hashes: Vec<Slot>,
     /// The cached result of [`Store::gc_state`], or `None` if it must be computed again.
@@ -212,10 +214,11 @@ pub struct Store {
     live_set: BTreeSet<NodeId>,
     /// The peers that garbage collection waits for: the live ones and those that died recently.
     gc_peers: BTreeSet<NodeId>,
-    /// The peer at which `has_peer_without_claims` resumes its search of `gc_peers`. All earlier peers have
-    /// already sent claims, that is, reported which dots they have on disk.
+    /// The peer at which `has_peer_without_claims` resumes its search of `gc_peers`. All earlier
+    /// peers have already sent claims, that is, reported which dots they have on disk.
     maybe_without_claims: Option<NodeId>,
-    /// Whether each origin's [`OriginState::stable_prefix`] has been computed in this round of garbage collection.
+    /// Whether each origin's [`OriginState::stable_prefix`] has been computed in this round of
+    /// garbage collection.
     has_stable_prefixes: bool,
     /// The peers left in this round of anti-entropy, taken from the end.
     pull_order: Vec<NodeId>,

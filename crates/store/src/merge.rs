@@ -24,7 +24,8 @@ use crate::{Defect, Dot, Store, record};
 pub(crate) struct Context {
     /// The replaced writes, one dot per origin. A dot also covers its origin's earlier writes to the key.
     pub(crate) replaced: Vec<Dot>,
-    /// The original write, if the entry was moved from another origin. Garbage collection clears only `replaced`.
+    /// The original write, if the entry was moved from another origin. Garbage collection clears
+    /// only `replaced`.
     pub(crate) copy_of: Option<Copied>,
 }
 
@@ -128,8 +129,8 @@ impl Store {
 
     /// Whether a write with this `context` is a copy whose original has been superseded.
     ///
-    /// The original counts as superseded if this node has seen it, but holds neither it nor a copy of
-    /// it. This test works even after the superseding write has been garbage-collected.
+    /// The original counts as superseded if this node has seen it, but holds neither it nor a copy
+    /// of it. This test works even after the superseding write has been garbage-collected.
     pub(crate) fn is_outdated_copy(&self, key: &[u8], context: &Context) -> bool {
         let Some(Copied { original, .. }) = context.copy_of else {
             return false;
@@ -148,8 +149,9 @@ impl Store {
         Some(copy.original)
     }
 
-    /// Inserts the write `dot` into the table, unless an entry under its key supersedes it. In either
-    /// case, removes the entries that the write supersedes. A `value` of `None` is a tombstone.
+    /// Inserts the write `dot` into the table, unless an entry under its key supersedes it. In
+    /// either case, removes the entries that the write supersedes. A `value` of `None` is a
+    /// tombstone.
     pub(crate) fn insert_entry(
         &mut self,
         dot: Dot,
@@ -162,8 +164,8 @@ impl Store {
             context: &context,
         };
 
-        // Compare the write with each entry under its key. If neither supersedes the other, they are
-        // concurrent, and both stay as siblings.
+        // Compare the write with each entry under its key. If neither supersedes the other, they
+        // are concurrent, and both stay as siblings.
         let mut is_superseded = false;
         for entry_id in self.table.under(key).collect::<Vec<_>>() {
             let existing_context = self.contexts.get(&entry_id).cloned().unwrap_or_default();
@@ -188,8 +190,8 @@ impl Store {
             self.contexts.insert(entry_id, context);
         }
 
-        // Tombstones and lists of replaced writes are needed only until all peers have them, so queue
-        // them for garbage collection (see `stability.rs`).
+        // Tombstones and lists of replaced writes are needed only until all peers have them, so
+        // queue them for garbage collection (see `stability.rs`).
         let is_tombstone = value.is_none();
         if is_tombstone || replaces_writes {
             let since = self.now;

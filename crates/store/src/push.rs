@@ -67,7 +67,8 @@ struct QueuedEntry {
     queued_at: Time,
     /// The peer that sent the entry, or `None` for a local write.
     from: Option<NodeId>,
-    /// The peers that sent this entry or were sent it, as one bit per peer (see [`Store::holder_bit`]).
+    /// The peers that sent this entry or were sent it, as one bit per peer (see
+    /// [`Store::holder_bit`]).
     holders: u8,
     size: usize,
     /// Whether the entry has yet to be sent in a packet that asks for an ack.
@@ -190,8 +191,8 @@ impl Store {
     /// Returns a peer's bit in [`QueuedEntry::holders`], or 0 if it is not among the first
     /// [`FEW_PEERS`] live peers.
     ///
-    /// The bit depends on the peer's position in `self.live`. If the live peers change, a few pushes may
-    /// therefore be repeated or skipped. Anti-entropy delivers the skipped entries.
+    /// The bit depends on the peer's position in `self.live`. If the live peers change, a few
+    /// pushes may therefore be repeated or skipped. Anti-entropy delivers the skipped entries.
     fn holder_bit(&self, peer: NodeId) -> u8 {
         let position = self.live.iter().take(FEW_PEERS).position(|id| *id == peer);
         position.map_or(0, |position| 1 << position)
@@ -251,8 +252,8 @@ impl Store {
             return;
         }
 
-        // Every push must carry the floors of all origins. If they would fill over half of a datagram,
-        // empty the queue, so that nothing is pushed.
+        // Every push must carry the floors of all origins. If they would fill over half of a
+        // datagram, empty the queue, so that nothing is pushed.
         let gc_state = self.gc_state();
         let floors_size = gc_state.floors.len() * FLOOR_BYTES;
         if floors_size > self.config.packet_size / 2 {
@@ -293,8 +294,8 @@ impl Store {
         }
     }
 
-    /// Pushes this node's own writes to every peer, once each. This replaces gossip in a small cluster
-    /// that has a backlog.
+    /// Pushes this node's own writes to every peer, once each. This replaces gossip in a small
+    /// cluster that has a backlog.
     fn push_own_writes_to_all(&mut self, gc_state: &GcState) {
         // Other writers do the same, so their entries need no forwarding.
         self.push_queue
@@ -341,8 +342,8 @@ impl Store {
         }
     }
 
-    /// Chooses the entries to push to a peer, the least transmitted first, and packs them into up to
-    /// [`DATAGRAMS_MAX`] packets of `capacity` bytes.
+    /// Chooses the entries to push to a peer, the least transmitted first, and packs them into up
+    /// to [`DATAGRAMS_MAX`] packets of `capacity` bytes.
     fn fill_packets(&self, peer: NodeId, acks: Acks, capacity: usize) -> Vec<Packet> {
         let peer_bit = self.holder_bit(peer);
         let is_direct = self.should_push_directly();
@@ -448,8 +449,9 @@ impl Store {
     /// Merges the entries of a push, and acknowledges them if the sender asks for it.
     ///
     /// Garbage collection removes an entry's list of the writes that it replaced. If this node has
-    /// missed writes that the sender has collected, or disagrees with it on which origins are closed
-    /// (finished), merging could therefore keep a replaced write. It then requests a sync instead.
+    /// missed writes that the sender has collected, or disagrees with it on which origins are
+    /// closed (finished), merging could therefore keep a replaced write. It then requests a sync
+    /// instead.
     pub(crate) fn on_push(&mut self, from: NodeId, push: Push) {
         let has_other_closings = push.closings != self.gc_state().closings;
         if has_other_closings || self.is_below_any_floor(&push.floors) {

@@ -18,15 +18,17 @@ pub struct Held<'a> {
     pub version: Version,
     /// `None` for a delete.
     pub value: Option<&'a [u8]>,
-    /// The number of other origins in the entry's causal context, or 0 once the context is garbage-collected.
+    /// The number of other origins in the entry's causal context, or 0 once the context is
+    /// garbage-collected.
     pub context: usize,
-    /// If the entry was rewritten under a new origin, holds (the original write, the number of rewrites).
+    /// If the entry was rewritten under a new origin, holds (the original write, the number of
+    /// rewrites).
     pub copy_of: Option<(Version, u64)>,
 }
 
 impl Store {
-    /// The value under a key. If there are concurrent writes, a value wins over a tombstone. Among values,
-    /// the greatest version wins.
+    /// The value under a key. If there are concurrent writes, a value wins over a tombstone. Among
+    /// values, the greatest version wins.
     #[must_use]
     pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.value(self.winner(key)?)
@@ -40,7 +42,8 @@ impl Store {
         Some(self.table.share(winner))
     }
 
-    /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins over it.
+    /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins
+    /// over it.
     pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
         let has_version = |entry_id: &EntryId| self.version_of(*entry_id) == version;
         let entry_id = self.table.under(key).find(has_version)?;
@@ -77,7 +80,8 @@ impl Store {
         self.len() == 0
     }
 
-    /// Returns a clone that is ahead of the disk: local writes that are not on disk yet are visible in it.
+    /// Returns a clone that is ahead of the disk: local writes that are not on disk yet are visible
+    /// in it.
     #[must_use]
     pub fn ahead(&self) -> Self {
         let mut ahead = self.clone();
@@ -94,7 +98,8 @@ impl Store {
         self.live.is_empty()
     }
 
-    /// Whether this node has met a peer, that is, has caught up with at least one peer that is now live.
+    /// Whether this node has met a peer, that is, has caught up with at least one peer that is now
+    /// live.
     #[must_use]
     pub fn has_met(&self) -> bool {
         let is_synced = |id| self.peers.get(id).is_some_and(|peer| peer.is_synced);
@@ -122,7 +127,8 @@ impl Store {
         )
     }
 
-    /// Counts the times that [`Self::claimed`] has grown. If the count is unchanged, so is that vector.
+    /// Counts the times that [`Self::claimed`] has grown. If the count is unchanged, so is that
+    /// vector.
     #[must_use]
     pub const fn growths(&self) -> u64 {
         self.growths
@@ -151,7 +157,8 @@ impl Store {
         Some(self.origins[usize::from(self.own_slot?)].origin)
     }
 
-    /// The origins that this node has written under and that are not closed, with their entry counts.
+    /// The origins that this node has written under and that are not closed, with their entry
+    /// counts.
     #[must_use]
     pub fn own_origins(&self) -> Vec<(Origin, usize)> {
         let is_own = |slot: Slot| {
@@ -165,14 +172,16 @@ impl Store {
             .collect()
     }
 
-    /// Whether this node has closed an origin. An origin is closed once it has no writer and no entries left.
+    /// Whether this node has closed an origin. An origin is closed once it has no writer and no
+    /// entries left.
     #[must_use]
     pub fn is_closed(&self, origin: Origin) -> bool {
         let slot = self.slots.get(&origin);
         slot.is_some_and(|&slot| self.origins[usize::from(slot)].is_closed())
     }
 
-    /// Whether this node has seen the write `version`, and so holds that write or one that superseded it.
+    /// Whether this node has seen the write `version`, and so holds that write or one that
+    /// superseded it.
     #[must_use]
     pub fn is_satisfied(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {
@@ -190,7 +199,8 @@ impl Store {
         })
     }
 
-    /// Whether this node has seen a write, like [`Self::is_satisfied`], and has recorded that on disk.
+    /// Whether this node has seen a write, like [`Self::is_satisfied`], and has recorded that on
+    /// disk.
     #[must_use]
     pub fn claims(&self, version: Version) -> bool {
         let slot = self.slots.get(&version.origin);
@@ -200,7 +210,8 @@ impl Store {
         }) || self.claims_all_up_to(version)
     }
 
-    /// Like [`Self::has_all_up_to`], but counts only the writes that this node has recorded on disk.
+    /// Like [`Self::has_all_up_to`], but counts only the writes that this node has recorded on
+    /// disk.
     #[must_use]
     pub fn claims_all_up_to(&self, version: Version) -> bool {
         self.slots.get(&version.origin).is_some_and(|&slot| {

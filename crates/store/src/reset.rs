@@ -111,7 +111,8 @@ impl Store {
     /// Starts to apply a full resync from the peer `from`. If it fits in one slice, it is complete
     /// when this function returns.
     ///
-    /// `entries` are those that this node lacked, and `live` lists the dots of all the peer's entries.
+    /// `entries` are those that this node lacked, and `live` lists the dots of all the peer's
+    /// entries.
     pub(crate) fn start_reset(
         &mut self,
         from: NodeId,
@@ -168,8 +169,8 @@ impl Store {
     fn pause_reset(&mut self, mut reset: Box<Reset>) {
         reset.records.extend(self.batch.take_records());
 
-        // The batch grows with each slice, so trim it to save memory. It need not list the dots that
-        // the sender has seen, because the last slice adds the sender's whole version vector.
+        // The batch grows with each slice, so trim it to save memory. It need not list the dots
+        // that the sender has seen, because the last slice adds the sender's whole version vector.
         self.batch
             .new_dots
             .retain(|&DotRange { slot, first, last }| {
@@ -270,8 +271,8 @@ impl Store {
         lists.into_iter().collect()
     }
 
-    /// Finishes a sync whose parts have all arrived. This node now has everything that the sender had,
-    /// so it adopts the sender's version vector and its progress of garbage collection.
+    /// Finishes a sync whose parts have all arrived. This node now has everything that the sender
+    /// had, so it adopts the sender's version vector and its progress of garbage collection.
     pub(crate) fn complete_exchange(&mut self, from: NodeId, marker: Marker) {
         self.counters.exchanges += 1;
 
@@ -280,16 +281,16 @@ impl Store {
             self.adopt_dots(slot, peer_dots);
         }
 
-        // Force a disk transaction even if the sync brought no new dots, so that work that waits for
-        // the sync's transaction proceeds as usual. An empty range of any origin does that.
+        // Force a disk transaction even if the sync brought no new dots, so that work that waits
+        // for the sync's transaction proceeds as usual. An empty range of any origin does that.
         if self.batch.new_dots.is_empty()
             && let Some(&any_slot) = peer_vector.seen.keys().next()
         {
             self.batch.new_dots.push(DotRange::empty(any_slot));
         }
 
-        // The received entries lack whatever the sender has garbage-collected, so the same now counts
-        // as collected here.
+        // The received entries lack whatever the sender has garbage-collected, so the same now
+        // counts as collected here.
         for (origin, floor) in marker.floors {
             self.raise_gc_floor(origin, floor);
         }

@@ -1,9 +1,10 @@
 //! Retires the origins that have no writer any more.
 //!
 //! An *origin* is one process's identity as a writer, so each restart leaves an old one behind. If
-//! its node is gone for good, its entries are *moved*: written again under a live origin, as copies.
-//! An origin without a writer and without entries is *closed*: its set of dots is recorded as final.
-//! A write outside that set, which an unreachable node may still hold, reopens the origin.
+//! its node is gone for good, its entries are *moved*: written again under a live origin, as
+//! copies. An origin without a writer and without entries is *closed*: its set of dots is recorded
+//! as final. A write outside that set, which an unreachable node may still hold, reopens the
+//! origin.
 //!
 //! A *dot* identifies a write by its origin and a sequence number. A *slot* is an origin's local
 //! index.
@@ -17,8 +18,8 @@ use crate::{Defect, Seen, Slot, Store, record};
 const COPIES_MAX: usize = 200;
 
 impl Store {
-    /// Marks an origin whose node is gone for good. Garbage collection later rewrites the origin's entries
-    /// under a live origin, and then closes the old origin (marks it as finished).
+    /// Marks an origin whose node is gone for good. Garbage collection later rewrites the origin's
+    /// entries under a live origin, and then closes the old origin (marks it as finished).
     pub(crate) fn retire(&mut self, origin: Origin) {
         if !self.can_admit_origin(origin) {
             return;
@@ -31,8 +32,8 @@ impl Store {
         }
     }
 
-    /// Advances the retirement of each origin that is due for it: moves its entries to this process's
-    /// origin or, once it has none, closes it.
+    /// Advances the retirement of each origin that is due for it: moves its entries to this
+    /// process's origin or, once it has none, closes it.
     pub(crate) fn retire_origins(&mut self) {
         for index in 0..self.origins.len() {
             let slot = Slot::try_from(index).expect("a slot is an index");
@@ -75,15 +76,16 @@ impl Store {
         let is_reopened = state.final_dots.is_some();
         let needs_move = state.should_move_entries || is_reopened;
 
-        // To avoid duplicate work, only the origin's former writer or the live node with the lowest id
-        // moves the entries. No harm results if several nodes move the same entry.
+        // To avoid duplicate work, only the origin's former writer or the live node with the lowest
+        // id moves the entries. No harm results if several nodes move the same entry.
         let has_lowest_id = self.live.iter().all(|id| *id > self.config.me);
         let is_responsible = state.was_mine || has_lowest_id;
         needs_move && is_responsible
     }
 
-    /// Whether this node has caught up with every peer in `gc_peers`, and so knows which entries those peers
-    /// have superseded. False if `gc_peers` is empty, unless the store has never had a peer.
+    /// Whether this node has caught up with every peer in `gc_peers`, and so knows which entries
+    /// those peers have superseded. False if `gc_peers` is empty, unless the store has never had a
+    /// peer.
     fn is_up_to_date(&self) -> bool {
         let is_synced = |id| {
             self.live_set.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_synced)
@@ -92,11 +94,11 @@ impl Store {
         has_frontier && self.gc_peers.iter().all(is_synced)
     }
 
-    /// Copies up to [`COPIES_MAX`] entries of an origin to this process's origin. Each copy supersedes
-    /// its original, so the old origin empties.
+    /// Copies up to [`COPIES_MAX`] entries of an origin to this process's origin. Each copy
+    /// supersedes its original, so the old origin empties.
     fn move_entries(&mut self, slot: Slot) {
-        // Tombstones are left to garbage collection. It stops at the first gap in the origin's sequence
-        // numbers, however, so the tombstones after a gap are moved like any other entry.
+        // Tombstones are left to garbage collection. It stops at the first gap in the origin's
+        // sequence numbers, however, so the tombstones after a gap are moved like any other entry.
         let last_before_gap = self.origins[usize::from(slot)].seen.prefix();
         let needs_move = |&entry_id: &EntryId| {
             let has_value = self.table.value(entry_id).is_some();
@@ -130,8 +132,8 @@ impl Store {
         !self.staged.has(key)
     }
 
-    /// Whether an origin may be closed. That requires this node and every peer that garbage collection
-    /// waits for to have exactly the same writes of the origin on disk.
+    /// Whether an origin may be closed. That requires this node and every peer that garbage
+    /// collection waits for to have exactly the same writes of the origin on disk.
     fn may_close(&self, slot: Slot) -> bool {
         if Defect::RetireEarly.is_in(self.config.defect) {
             return true;
@@ -166,8 +168,8 @@ impl Store {
             self.batch.delete(record::prefix_key(origin));
         }
 
-        // A store that never had a peer cannot be sent the origin's writes again, so it needs no record
-        // of the origin at all.
+        // A store that never had a peer cannot be sent the origin's writes again, so it needs no
+        // record of the origin at all.
         if self.config.is_sole {
             for record_key in record::keys_of(origin) {
                 self.batch.delete(record_key);
@@ -191,7 +193,8 @@ impl Store {
 
         if self.is_own(slot) {
             if !self.staged.is_empty() {
-                // Local writes under this origin are waiting for the disk, so close it in a later sync.
+                // Local writes under this origin are waiting for the disk, so close it in a later
+                // sync.
                 return;
             }
             self.give_up_own_origin(slot);
@@ -208,8 +211,8 @@ impl Store {
         self.close(slot, final_dots);
     }
 
-    /// Stops writing under the origin at `slot`, which a peer has closed. The next local write creates
-    /// a new origin.
+    /// Stops writing under the origin at `slot`, which a peer has closed. The next local write
+    /// creates a new origin.
     fn give_up_own_origin(&mut self, slot: Slot) {
         self.origins[usize::from(slot)].was_mine = true;
         self.own_slot = None;

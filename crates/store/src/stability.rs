@@ -1,9 +1,9 @@
 //! Garbage collection of causal contexts and tombstones.
 //!
-//! Collection waits for the peers in `Store::gc_peers`. A write is *stable* once all of them have it on disk.
-//! A node that is away for long leaves that set, and may miss a delete whose tombstone is then collected.
-//! Each origin's *floor* records how far it was collected, so peers detect such a node and give it a full
-//! resync.
+//! Collection waits for the peers in `Store::gc_peers`. A write is *stable* once all of them have
+//! it on disk. A node that is away for long leaves that set, and may miss a delete whose tombstone
+//! is then collected. Each origin's *floor* records how far it was collected, so peers detect such
+//! a node and give it a full resync.
 //!
 //! A tombstone goes through these steps:
 //!
@@ -17,8 +17,8 @@
 //!    writes that the tombstone replaced are stable too, the sweep raises the floors and drops the
 //!    tombstone. Otherwise the tombstone keeps waiting, and returns to step 3.
 //!
-//! A tombstone that has waited for [`TOMBSTONE_AGE_MAX`] is dropped without steps 2 to 4, and raises the
-//! floors in the same way.
+//! A tombstone that has waited for [`TOMBSTONE_AGE_MAX`] is dropped without steps 2 to 4, and
+//! raises the floors in the same way.
 //!
 //! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
 //! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
@@ -53,8 +53,9 @@ pub(crate) struct Uncollected {
     pub(crate) since: Time,
 }
 
-/// A planned garbage collection. `stable` lists entries that all peers have on disk. Their tombstones and
-/// causal contexts are collected once this node has the peers' writes in `required_dots` on its own disk.
+/// A planned garbage collection. `stable` lists entries that all peers have on disk. Their
+/// tombstones and causal contexts are collected once this node has the peers' writes in
+/// `required_dots` on its own disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<EntryRef>,
@@ -80,7 +81,8 @@ impl Store {
     }
 
     /// Computes each origin's `stable_prefix`: the sequence number up to which this node and all
-    /// `gc_peers` have its writes on disk. Also records the `laggard`, the node that is furthest behind.
+    /// `gc_peers` have its writes on disk. Also records the `laggard`, the node that is furthest
+    /// behind.
     ///
     /// This costs O(peers × origins), so it runs on demand, and at most once per sweep.
     fn compute_stable_prefixes(&mut self) {
@@ -95,7 +97,8 @@ impl Store {
             state.laggard = self.config.me;
         }
 
-        // Lower it to what each peer has. A peer that has reported nothing counts as having nothing.
+        // Lower it to what each peer has. A peer that has reported nothing counts as having
+        // nothing.
         for id in &self.gc_peers {
             let claims = self.peers.get(id).map(|peer| &peer.claims);
             for (slot, state) in (0..).zip(&mut self.origins) {
@@ -116,8 +119,8 @@ impl Store {
             return true;
         }
 
-        // Try to avoid a scan of all peers. The node that was furthest behind in the last scan usually
-        // still lacks the write.
+        // Try to avoid a scan of all peers. The node that was furthest behind in the last scan
+        // usually still lacks the write.
         let needs_scan = !self.has_stable_prefixes;
         if needs_scan {
             let is_missing_here = state.durable.prefix() < dot.seq;
@@ -130,15 +133,16 @@ impl Store {
         dot.seq <= self.origins[usize::from(dot.slot)].stable_prefix
     }
 
-    /// Whether garbage collection waits for peer `id`, and that peer lacks the write `dot` or an earlier
-    /// one of its origin.
+    /// Whether garbage collection waits for peer `id`, and that peer lacks the write `dot` or an
+    /// earlier one of its origin.
     fn lags_behind(&self, id: NodeId, dot: Dot) -> bool {
         let prefix = |peer: &Peer| peer.claims.prefix(dot.slot);
         self.gc_peers.contains(&id) && self.peers.get(&id).map_or(0, prefix) < dot.seq
     }
 
-    /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
-    /// collection, except for closed (finished) origins and for tombstones older than [`TOMBSTONE_AGE_MAX`].
+    /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer
+    /// blocks all collection, except for closed (finished) origins and for tombstones older than
+    /// [`TOMBSTONE_AGE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
         // The search resumes at the peer where the last call stopped.
         while let Some(id) = self.maybe_without_claims {
@@ -155,10 +159,10 @@ impl Store {
 
     /// Garbage-collects tombstones and causal contexts, in two steps that take separate sweeps.
     ///
-    /// The first step selects the entries that all peers have, as a [`Barrier`]. The second collects
-    /// them, once this node has every write that the peers had at the first step. The wait is needed
-    /// because a peer may have copied an entry to its own origin before it saw the entry's delete. The
-    /// tombstone must still be here when that copy arrives, to supersede it.
+    /// The first step selects the entries that all peers have, as a [`Barrier`]. The second
+    /// collects them, once this node has every write that the peers had at the first step. The wait
+    /// is needed because a peer may have copied an entry to its own origin before it saw the
+    /// entry's delete. The tombstone must still be here when that copy arrives, to supersede it.
     fn collect_garbage(&mut self) {
         // Finish the collection that an earlier sweep planned.
         if let Some(barrier) = self.take_passed_barrier() {
@@ -194,8 +198,8 @@ impl Store {
         })
     }
 
-    /// Collects tombstones older than [`TOMBSTONE_AGE_MAX`], whether or not they are stable. An equally
-    /// old entry with a value loses its causal context only if it is stable.
+    /// Collects tombstones older than [`TOMBSTONE_AGE_MAX`], whether or not they are stable. An
+    /// equally old entry with a value loses its causal context only if it is stable.
     fn collect_overdue(&mut self) {
         let is_overdue = |since: Time| self.now.since(since) > TOMBSTONE_AGE_MAX;
         let process_start = Time::ZERO;
@@ -221,23 +225,23 @@ impl Store {
         barrier
             .required_dots
             .iter()
-            .any(|(&slot, required_dots)| !self.is_obtainable(slot, required_dots))
+            .any(|(&slot, required)| !self.is_obtainable(slot, required))
     }
 
-    /// Whether each of an origin's `required_dots` dots is on the disk of this node or of an awaited peer.
-    fn is_obtainable(&self, slot: Slot, required_dots: &Seen) -> bool {
+    /// Whether each of the `required` dots of an origin is on the disk of this node, or of a peer
+    /// that garbage collection waits for.
+    fn is_obtainable(&self, slot: Slot, required: &Seen) -> bool {
         let mut available = self.origins[usize::from(slot)].durable.clone();
-        if available.covers(required_dots) {
+        if available.covers(required) {
             return true;
         }
 
-        for claimed in self
-            .gc_peer_states()
-            .filter_map(|peer| peer.claims.get(slot))
-        {
-            available.join(&claimed);
+        for peer in self.gc_peer_states() {
+            if let Some(peer_dots) = peer.claims.get(slot) {
+                available.join(&peer_dots);
+            }
         }
-        available.covers(required_dots)
+        available.covers(required)
     }
 
     /// The peers in `gc_peers` for which this node has replication state.
@@ -332,7 +336,7 @@ impl Store {
     }
 
     /// Collects an entry's causal context, and the entry itself if it is a tombstone. If the context
-    /// is still needed, the entry stays in `waiting` for a later sweep.
+    /// is still needed, the entry stays in `uncollected` for a later sweep.
     fn collect_metadata(&mut self, entry: EntryRef, trigger: Trigger) {
         let EntryRef { entry_id, dot } = entry;
         if !self.table.holds(entry_id, dot) {

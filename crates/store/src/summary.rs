@@ -13,13 +13,15 @@ use crate::claims::Claims;
 use crate::message::put_seen;
 use crate::{Defect, OriginState, Slot, Store};
 
-/// The progress of this node's garbage collection. Each push includes it, so that the receiver can tell
-/// whether it must sync before it can merge the pushed entries.
+/// The progress of this node's garbage collection. Each push includes it, so that the receiver can
+/// tell whether it must sync before it can merge the pushed entries.
 #[derive(Debug)]
 pub(crate) struct GcState {
-    /// A hash of the [closed](Store::is_closed) origins (those with no writer and no entries), or 0 if none.
+    /// A hash of the [closed](Store::is_closed) origins (those with no writer and no entries), or 0
+    /// if none.
     pub(crate) closings: u64,
-    /// For each origin that is not closed, the highest garbage-collected sequence number ([`Store::floor`]).
+    /// For each origin that is not closed, the highest garbage-collected sequence number
+    /// ([`Store::floor`]).
     pub(crate) floors: Vec<(Origin, u64)>,
 }
 
@@ -33,8 +35,8 @@ pub(crate) struct CachedClaims {
 }
 
 impl Store {
-    /// Returns a hash of all dots on this node's disk, which peers compare to detect differences. Only the
-    /// origins that have changed since the last call are hashed again.
+    /// Returns a hash of all dots on this node's disk, which peers compare to detect differences.
+    /// Only the origins that have changed since the last call are hashed again.
     pub(crate) fn hash_of_claims(&mut self) -> u64 {
         // Tests inject this bug, with which the claims change without the hashes being invalidated.
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
@@ -54,8 +56,8 @@ impl Store {
         self.hash_sum
     }
 
-    /// Marks an origin's hash as outdated, so that [`Self::hash_of_claims`] recomputes it. Call this when an origin is
-    /// added, or when more of its dots reach the disk.
+    /// Marks an origin's hash as outdated, so that [`Self::hash_of_claims`] recomputes it. Call
+    /// this when an origin is added, or when more of its dots reach the disk.
     pub(crate) fn invalidate_hash(&mut self, slot: Slot) {
         let state = &mut self.origins[usize::from(slot)];
         if !state.is_hash_stale {
@@ -74,7 +76,8 @@ impl Store {
         if let Some(final_dots) = &state.durable_final_dots
             && final_dots.covers(dots)
         {
-            // The origin is closed. An extra byte distinguishes it from an open one with the same dots.
+            // The origin is closed. An extra byte distinguishes it from an open one with the same
+            // dots.
             writer.raw(&[u8::MAX]);
             put_seen(&mut writer, final_dots);
         } else if dots.is_empty() {
@@ -85,8 +88,8 @@ impl Store {
         hash64(&writer.finish())
     }
 
-    /// Returns the dots on this node's disk, whose hash is `hash`, as [`Claims`]. The result is cached,
-    /// so that all peers that have the same dots share one copy.
+    /// Returns the dots on this node's disk, whose hash is `hash`, as [`Claims`]. The result is
+    /// cached, so that all peers that have the same dots share one copy.
     pub(crate) fn own_claims(&mut self, hash: u64) -> Claims {
         let origin_count = self.slots.len();
         if let Some(cached) = &self.cached_claims

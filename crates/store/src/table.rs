@@ -116,7 +116,8 @@ impl Entry {
 struct List {
     oldest: u32,
     newest: u32,
-    /// The entry that was inserted last, or a neighbour of it. The next insertion searches from here.
+    /// The entry that was inserted last, or a neighbour of it. The next insertion searches from
+    /// here.
     hint: u32,
     len: u32,
 }
@@ -144,6 +145,7 @@ const EMPTY_BUCKET: Bucket = Bucket {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
+    /// All entries, in blocks of [`BLOCK`].
     entries: Vec<Vec<Entry>>,
     /// The number of allocated entries, including free ones.
     allocated: u32,
@@ -282,8 +284,8 @@ impl Table {
         self.walk(self.list(origin).newest, |entry| entry.older)
     }
 
-    /// The entries of an origin with sequence number `first` or higher, oldest first. `hint` may name
-    /// an entry near the first of them, which shortens the search.
+    /// The entries of an origin with sequence number `first` or higher, oldest first. `hint` may
+    /// name an entry near the first of them, which shortens the search.
     pub(crate) fn since(
         &self,
         origin: Slot,
@@ -522,6 +524,6 @@ fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
     }
     let mut windows = value.windows(rest.len()).take(SEARCH_OFFSETS);
     windows
-        .position(|bucket_index| bucket_index == rest)
-        .and_then(|id| u16::try_from(id).ok())
+        .position(|window| window == rest)
+        .and_then(|offset| u16::try_from(offset).ok())
 }

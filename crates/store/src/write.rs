@@ -22,8 +22,8 @@ pub(crate) struct Staged {
     pub(crate) key: Vec<u8>,
     pub(crate) value: Option<Vec<u8>>,
     pub(crate) context: Context,
-    /// Whether the write is cancelled, because it would move an entry that has since been superseded. A
-    /// cancelled write uses up its `seq`, but creates no entry.
+    /// Whether the write is cancelled, because it would move an entry that has since been
+    /// superseded. A cancelled write uses up its `seq`, but creates no entry.
     pub(crate) is_cancelled: bool,
 }
 
@@ -37,8 +37,8 @@ impl Staged {
 }
 
 impl Store {
-    /// Writes a value under this process's origin, or a tombstone if `value` is `None`. A key or value
-    /// of an invalid length is refused and counted.
+    /// Writes a value under this process's origin, or a tombstone if `value` is `None`. A key or
+    /// value of an invalid length is refused and counted.
     pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
         let is_key_valid = (1..=KEY_MAX).contains(&key.len());
         let is_value_valid = value.as_ref().map_or(0, Vec::len) <= VALUE_MAX;
@@ -98,7 +98,8 @@ impl Store {
         self.last_seq += 1;
         let seq = self.last_seq;
 
-        // A write always supersedes older writes of its own origin, so the context need not list them.
+        // A write always supersedes older writes of its own origin, so the context need not list
+        // them.
         context.replaced.retain(|dot| dot.slot != slot);
 
         // Save the entry, and that all writes of this origin up to it have been seen.
@@ -118,8 +119,8 @@ impl Store {
         });
     }
 
-    /// Builds the causal context for a new write to `key`. It covers the key's current entries, and all
-    /// writes that those entries or pending local writes replace.
+    /// Builds the causal context for a new write to `key`. It covers the key's current entries, and
+    /// all writes that those entries or pending local writes replace.
     fn context_of_new_write(&self, key: &[u8]) -> Context {
         let mut context = Context::default();
         for entry_id in self.table.under(key) {
@@ -132,8 +133,8 @@ impl Store {
             // without ever receiving the old entry.
             context.add_replaced_by(old_context);
 
-            // If the old entry is a copy, other nodes may have copied the same original too. List the
-            // original, so that the new write supersedes all those copies.
+            // If the old entry is a copy, other nodes may have copied the same original too. List
+            // the original, so that the new write supersedes all those copies.
             if let Some(copy) = old_context.copy_of {
                 context.add_replaced(copy.original);
             }
@@ -163,8 +164,8 @@ impl Store {
     /// otherwise a fresh one, which is reported as [`Output::Renamed`].
     ///
     /// Continuing an old origin could reuse a dot, because the disk with its counter may have been
-    /// rolled back or copied. Asking peers would not help, because the only peer with the later writes
-    /// may be offline.
+    /// rolled back or copied. Asking peers would not help, because the only peer with the later
+    /// writes may be offline.
     fn choose_own_origin(&mut self) -> Origin {
         let Some(previous) = self.origins.iter().rev().find(|state| state.was_mine) else {
             return self.config.origin;

@@ -13,15 +13,16 @@ use crate::message::Message;
 use crate::timers::Timer;
 use crate::{Defect, Membership, State};
 
-/// A member that ignores requests for indirect probes gets at most one extra probe in this many probe
-/// intervals.
+/// A member that ignores requests for indirect probes gets at most one extra probe in this many
+/// probe intervals.
 const SILENT_HELPER_INTERVALS: u32 = 60;
-/// A member that ignores a request for an indirect probe gets no extra probe while this many probes are in
-/// flight.
+/// A member that ignores a request for an indirect probe gets no extra probe while this many probes
+/// are in flight.
 const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
 
 impl Membership {
-    /// Tries other routes to a target that missed a direct ping, because only one route may be broken.
+    /// Tries other routes to a target that missed a direct ping, because only one route may be
+    /// broken.
     pub(super) fn probe_indirectly(&mut self, now: Time, seq: u32, mut probe: Probe) {
         let wait = self.indirect_timeout(probe.timeout);
         let helpers = self.send_ping_reqs(now, seq, &probe, wait);
@@ -45,7 +46,8 @@ impl Membership {
     fn indirect_timeout(&self, direct_timeout: Duration) -> Duration {
         let interval = self.config.probe_every * self.awareness.timeout_multiplier();
         let wanted = (direct_timeout * 4).max(interval * 2 / 5);
-        // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
+        // The direct and the indirect timeout together must fit the probe interval, or probes would
+        // overlap.
         let available = interval.saturating_sub(direct_timeout);
         wanted.min(available)
     }
@@ -62,8 +64,8 @@ impl Membership {
             .table
             .random_peers(&mut self.rng, HELPERS, probe.target);
 
-        // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
-        // reports (nacks) then arrive before `wait` ends.
+        // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout.
+        // Their failure reports (nacks) then arrive before `wait` ends.
         let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
         let message = Message::Ask {
             seq,
@@ -96,7 +98,8 @@ impl Membership {
             return;
         }
 
-        // The requester's sequence number may collide with one of this node's, so the ping gets its own.
+        // The requester's sequence number may collide with one of this node's, so the ping gets its
+        // own.
         let own_seq = self.new_seq();
         let indirect = IndirectProbe {
             target,
@@ -121,7 +124,8 @@ impl Membership {
         self.send(now, indirect.requester, Way::Datagram, &message, &[]);
     }
 
-    /// Sends a nack for a ping on behalf of another node, which shows that node that its own network works.
+    /// Sends a nack for a ping on behalf of another node, which shows that node that its own
+    /// network works.
     pub(crate) fn indirect_probe_failed(&mut self, now: Time, seq: u32) {
         if let Some(indirect) = self.indirect_probes.remove(&seq)
             && !Defect::NoNacks.is_in(self.config.defect)
@@ -131,7 +135,8 @@ impl Membership {
         }
     }
 
-    /// Records that `helper` has responded, although it could not reach the target of the probe `seq`.
+    /// Records that `helper` has responded, although it could not reach the target of the probe
+    /// `seq`.
     pub(crate) fn on_nack(&mut self, helper: NodeId, seq: u32) {
         let Some(probe) = self.probes.get_mut(&seq) else {
             return;

@@ -67,7 +67,8 @@ impl Ownership {
         }
     }
 
-    /// Updates the present member with the index `member_index`. It keeps its targets until they are re-ranked.
+    /// Updates the present member with the index `member_index`. It keeps its targets until they
+    /// are re-ranked.
     fn replace_member(&mut self, member_index: u16, member: Member, contender: Contender) {
         let index = usize::from(member_index);
         self.enter_zone(&member.zone);
@@ -101,7 +102,8 @@ impl Ownership {
 
     /// Returns the index of a departed member, or else the next unused one.
     fn take_free_index(&mut self) -> Option<u16> {
-        // Reuse a departed member's index only after all changes are polled, because they may refer to it.
+        // Reuse a departed member's index only after all changes are polled, because they may refer
+        // to it.
         let is_drained = self.unpolled_changes.is_empty() && !self.has_moves();
         if is_drained && let Some(member_index) = self.departed.pop() {
             return Some(member_index);

@@ -160,8 +160,8 @@ impl Ownership {
         }
     }
 
-    /// Updates the owners of the target at `index` for the changes of members in `pass`, with as little
-    /// scoring as possible.
+    /// Updates the owners of the target at `index` for the changes of members in `pass`, with as
+    /// little scoring as possible.
     fn rerank(&mut self, index: usize, pass: &Pass) {
         let target = self.targets[index];
         if !target.is_defined {
@@ -192,8 +192,8 @@ impl Ownership {
             return;
         }
 
-        // In the simplest cluster, it suffices to compare the newcomers with the owners. In any other,
-        // a cheap test can still show that no newcomer matters.
+        // In the simplest cluster, it suffices to compare the newcomers with the owners. In any
+        // other, a cheap test can still show that no newcomer matters.
         let is_ranked_by_score_alone = self.zone_sizes.len() <= 1 && self.unable.is_empty();
         if is_ranked_by_score_alone {
             self.merge_newcomers(index, newcomers);
@@ -250,8 +250,8 @@ impl Ownership {
         let mut best = Best::default();
         let mut third: Option<Candidate<'_>> = None;
         for (member_index, contender) in (0_u16..).zip(&self.contenders) {
-            // Fast path: almost every member surely costs more than the third best so far, which can be
-            // shown without computing its exact cost.
+            // Fast path: almost every member surely costs more than the third best so far, which
+            // can be shown without computing its exact cost.
             if let Some(third) = &third
                 && contender.standing == Some(third.standing)
                 && contender.scorer.is_surely_above(key, third.cost)
@@ -275,8 +275,9 @@ impl Ownership {
             return;
         };
 
-        // Find the highest cost with which the member can enter the top three. The cost matters only
-        // between equal standings, of which the lower (usable) always beats the higher (draining).
+        // Find the highest cost with which the member can enter the top three. The cost matters
+        // only between equal standings, of which the lower (usable) always beats the higher
+        // (draining).
         let max_cost = match best.third() {
             None => ANY_COST,
             Some(third) if standing < third.standing => ANY_COST,
@@ -295,8 +296,8 @@ impl Ownership {
         }
     }
 
-    /// Whether any of `newcomers` may enter a target's top three. A result of `false` is certain, but
-    /// `true` is not.
+    /// Whether any of `newcomers` may enter a target's top three. A result of `false` is certain,
+    /// but `true` is not.
     fn any_may_qualify(&self, index: usize, newcomers: &[u16]) -> bool {
         let Target { key, owners, .. } = self.targets[index];
 
@@ -308,8 +309,8 @@ impl Ownership {
             return true;
         }
 
-        // Owners are chosen from distinct zones if possible. If two of the top three share a zone, a
-        // newcomer from another zone therefore qualifies with any cost.
+        // Owners are chosen from distinct zones if possible. If two of the top three share a zone,
+        // a newcomer from another zone therefore qualifies with any cost.
         let zones = owners.map(|owner| self.present_member(owner).map(|state| &state.member.zone));
         let [first, second, third] = zones;
         let owners_share_a_zone = first == second || second == third || first == third;
@@ -319,8 +320,8 @@ impl Ownership {
             !zones.contains(&Some(zone))
         };
 
-        // Any other newcomer must beat the highest of the three costs. Because of the zones, that is
-        // not always the third owner's.
+        // Any other newcomer must beat the highest of the three costs. Because of the zones, that
+        // is not always the third owner's.
         let cost_to_beat = self.highest_cost(key, owners).unwrap_or(ANY_COST);
 
         newcomers.iter().any(|&newcomer| {
@@ -347,7 +348,8 @@ impl Ownership {
     /// Computes a target's top three owners from scratch. Members that cannot probe it are chosen
     /// only if no other member is eligible.
     pub(super) fn rank_from_scratch(&mut self, index: usize) {
-        // Usually every member can probe the target, and then none needs to be looked up in `unable`.
+        // Usually every member can probe the target, and then none needs to be looked up in
+        // `unable`.
         let are_all_able = self.unable_for(slot_at(index)).next().is_none();
         let assignment = if are_all_able {
             Assignment::regular(self.best_owners(index, Pool::All))
@@ -357,8 +359,8 @@ impl Ownership {
         self.assign(index, assignment);
     }
 
-    /// Chooses a target's owners among the members that can probe it. If there is none, falls back to
-    /// the members that cannot.
+    /// Chooses a target's owners among the members that can probe it. If there is none, falls back
+    /// to the members that cannot.
     fn assignment_preferring_able(&mut self, index: usize) -> Assignment {
         let has_owner = |owners: Owners| owners[0] != NO_MEMBER;
 

@@ -147,8 +147,8 @@ impl Requests {
             .is_some_and(|large_sync_flush| large_sync_flush >= flush)
     }
 
-    /// Whether a new exchange may be requested now. A new request makes the sender start over, so it
-    /// must wait for an exchange that is advancing, and for a response that may be on its way.
+    /// Whether a new exchange may be requested now. A new request makes the sender start over, so
+    /// it must wait for an exchange that is advancing, and for a response that may be on its way.
     fn may_request(&self, now: Time, direction: Direction) -> bool {
         if self.is_advancing(now) {
             return false;
@@ -215,8 +215,8 @@ impl Requests {
         Some(running)
     }
 
-    /// Handles the first part of an exchange: marks its request as answered, adapts the timeout to how
-    /// long the response took, and returns the state of the new exchange.
+    /// Handles the first part of an exchange: marks its request as answered, adapts the timeout to
+    /// how long the response took, and returns the state of the new exchange.
     ///
     /// Returns `None` if the request is unknown or has already been answered.
     fn start_exchange(&mut self, now: Time, exchange: u32) -> Option<Running> {
@@ -312,8 +312,8 @@ impl Store {
             .any(|peer| peer.requests.has_completed_since(oldest_pending))
     }
 
-    /// Whether a node other than `peer` is sending a full resync that is advancing, and of which more
-    /// than `part_count` parts have arrived.
+    /// Whether a node other than `peer` is sending a full resync that is advancing, and of which
+    /// more than `part_count` parts have arrived.
     fn has_other_reset_past(&self, peer: NodeId, part_count: u32) -> bool {
         self.peers
             .iter()
@@ -334,8 +334,8 @@ impl Store {
             return;
         }
 
-        // Each full resync buffers the whole store, so abandon an unfinished one if a large one from
-        // another peer is further along.
+        // Each full resync buffers the whole store, so abandon an unfinished one if a large one
+        // from another peer is further along.
         let is_unfinished_reset = part.is_reset && part.marker.is_none();
         let is_redundant =
             is_unfinished_reset && self.has_other_reset_past(from, part.number.max(LARGE_RESET));
@@ -348,9 +348,9 @@ impl Store {
         if let Some(running) = requests.advance(self.now, part.exchange, part.number) {
             self.receive_expected_part(from, running, part);
         } else if !part.is_reset && requests.contains(part.exchange) {
-            // The part is out of order, so it cannot help to complete the exchange. Its entries can be
-            // merged anyway: in an ordinary sync, the sender has checked that this node missed no
-            // garbage-collected write.
+            // The part is out of order, so it cannot help to complete the exchange. Its entries can
+            // be merged anyway: in an ordinary sync, the sender has checked that this node missed
+            // no garbage-collected write.
             self.merge_part(from, &part.entries, Parts::Several);
         }
     }
@@ -419,11 +419,8 @@ impl Store {
 
         if parts == Parts::Several {
             // Confirm the final parts too, so that the sender can free its copies of them.
-            self.send(
-                from,
-                Way::Stream,
-                &Message::More(running.exchange, part_count),
-            );
+            let confirmation = Message::More(running.exchange, part_count);
+            self.send(from, Way::Stream, &confirmation);
         }
     }
 
@@ -446,8 +443,8 @@ impl Store {
         }
     }
 
-    /// Merges entries of an exchange, and decides whether the new ones are too many to push to other
-    /// peers.
+    /// Merges entries of an exchange, and decides whether the new ones are too many to push to
+    /// other peers.
     pub(crate) fn merge_part(&mut self, from: NodeId, entries: &Entries, parts: Parts) {
         for (origin, group) in entries {
             for sent in group {

@@ -189,8 +189,8 @@ impl Transfer {
             unreachable!("the part was just built with a marker");
         };
 
-        // Only `live`, the list of all entries in a full resync, can be split. That is a last resort,
-        // because older releases read it only from the final part.
+        // Only `live`, the list of all entries in a full resync, can be split. That is a last
+        // resort, because older releases read it only from the final part.
         let Some(live) = &mut marker.live else {
             return BuiltPart::last(bytes);
         };
@@ -251,16 +251,17 @@ impl Store {
         self.queue_missing(&mut transfer);
         self.fill_window(to, &mut transfer);
 
-        // A transfer of one part needs no state. A receiver asks for a resend only after some part has
-        // arrived, and by then such a transfer is complete.
+        // A transfer of one part needs no state. A receiver asks for a resend only after some part
+        // has arrived, and by then such a transfer is complete.
         let has_several_parts = transfer.next_number() > 1;
         if has_several_parts {
             self.peers.entry(to).or_default().transfer = Some(transfer);
         }
     }
 
-    /// Handles a receiver's [`Message::More`]. It usually confirms all parts below `next`, which lets
-    /// this node send more. If `next` is at least [`FIRST_PROBE`], it is the echo of a probe instead.
+    /// Handles a receiver's [`Message::More`]. It usually confirms all parts below `next`, which
+    /// lets this node send more. If `next` is at least [`FIRST_PROBE`], it is the echo of a probe
+    /// instead.
     pub(super) fn receive_confirmation(&mut self, from: NodeId, exchange: u32, next: u32) {
         // Take the transfer out of the peer's state. It is put back below if it continues.
         let current = &mut self.peers.entry(from).or_default().transfer;
@@ -320,9 +321,9 @@ impl Store {
         self.send(to, Way::Stream, &part);
     }
 
-    /// Handles the receiver's echo of the probe with the number `probe`, and resends the unconfirmed
-    /// parts if one was lost. Streams keep their order, so a part is lost if it was sent before the
-    /// probe and is still unconfirmed.
+    /// Handles the receiver's echo of the probe with the number `probe`, and resends the
+    /// unconfirmed parts if one was lost. Streams keep their order, so a part is lost if it was
+    /// sent before the probe and is still unconfirmed.
     fn resend_lost(&mut self, to: NodeId, transfer: &mut Transfer, probe: u32) {
         let oldest = transfer.unconfirmed.front();
         let is_oldest_lost = oldest.is_some_and(|part| part.probes < probe);
@@ -388,8 +389,8 @@ impl Store {
         }
     }
 
-    /// For each origin with dots that the peer lacks and that have not been scanned yet, returns the
-    /// lowest such dot. Also marks the dots that the peer has as done in the transfer's scans.
+    /// For each origin with dots that the peer lacks and that have not been scanned yet, returns
+    /// the lowest such dot. Also marks the dots that the peer has as done in the transfer's scans.
     fn unfinished_origins(&self, transfer: &mut Transfer) -> Vec<Dot> {
         // This node may have learned of new origins since the last call.
         transfer.scans.resize(self.origins.len(), Scan::default());
@@ -515,8 +516,8 @@ impl Store {
         }
     }
 
-    /// Drops the deferred final parts for `peer`, except the oldest. If that were dropped too, a peer
-    /// that repeats its request faster than the disk writes would never get a response.
+    /// Drops the deferred final parts for `peer`, except the oldest. If that were dropped too, a
+    /// peer that repeats its request faster than the disk writes would never get a response.
     fn keep_oldest_deferred_marker(&mut self, peer: NodeId) {
         let mut count_for_peer = 0;
         self.deferred_markers.retain(|marker| {
@@ -528,8 +529,8 @@ impl Store {
         });
     }
 
-    /// Takes entries from the transfer's queue until they fill a part, and groups them by origin. The
-    /// last entry may exceed the part's budget of bytes.
+    /// Takes entries from the transfer's queue until they fill a part, and groups them by origin.
+    /// The last entry may exceed the part's budget of bytes.
     fn take_part_content(&self, transfer: &mut Transfer) -> PartContent {
         let mut budget = transfer.pace.budget();
         if Defect::TruncateAndAdvance.is_in(self.config.defect) {
@@ -560,8 +561,8 @@ impl Store {
         PartContent { entries, size }
     }
 
-    /// Injects the bug [`Defect::TruncateAndAdvance`] for tests. Drops the queued entries, and builds a
-    /// final part whose version vector ends at the last of `entries` for each origin.
+    /// Injects the bug [`Defect::TruncateAndAdvance`] for tests. Drops the queued entries, and
+    /// builds a final part whose version vector ends at the last of `entries` for each origin.
     fn end_transfer_early(
         &self,
         transfer: &mut Transfer,
@@ -579,7 +580,8 @@ impl Store {
         transfer.final_part(number, entries, marker)
     }
 
-    /// Builds the marker that ends a transfer. For a full resync, it also lists all current entries.
+    /// Builds the marker that ends a transfer. For a full resync, it also lists all current
+    /// entries.
     fn marker(&self, transfer: &Transfer, vector: Vector) -> Marker {
         Marker {
             vector,

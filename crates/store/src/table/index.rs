@@ -31,8 +31,8 @@ impl Table {
         }
     }
 
-    /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the key is
-    /// absent.
+    /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the
+    /// key is absent.
     pub(super) fn find_bucket(&self, key: &[u8]) -> (usize, u32) {
         let mask = self.index.len() - 1;
         let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
@@ -80,8 +80,8 @@ impl Table {
         }
     }
 
-    /// Fills the emptied bucket `gap` by shifting later buckets back, so that linear probing can find them
-    /// (Knuth, volume 3, algorithm R).
+    /// Fills the emptied bucket `gap` by shifting later buckets back, so that linear probing can
+    /// find them (Knuth, volume 3, algorithm R).
     fn close_gap(&mut self, mut gap: usize) {
         let mask = self.index.len() - 1;
         let mut bucket_index = gap;

@@ -10,7 +10,8 @@ use super::*;
 fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
     let values: [(&[u8], &[u8], usize); 4] = [
         (b"key", b"value", 3),
-        // The key "fname" reuses "name" from its value. For "sname", "name" starts too late in the value.
+        // The key "fname" reuses "name" from its value. For "sname", "name" starts too late in the
+        // value.
         (b"fname", b"..name and more", 0),
         (b"sname", b"0123456789012345name", 5),
         (b"f", b"", 1),
