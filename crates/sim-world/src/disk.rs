@@ -131,6 +131,8 @@ fn apply(content: &mut BTreeMap<Vec<u8>, Vec<u8>>, writes: Vec<Write>) {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     fn put(n: u8) -> Vec<Write> {
@@ -153,6 +155,7 @@ mod tests {
 
     #[test]
     fn a_crash_keeps_a_prefix_of_the_pending_transactions() {
+        let mut lengths = BTreeSet::new();
         for seed in 0..200 {
             let mut rng = Rng::new(seed);
             let mut disk = Disk::default();
@@ -163,7 +166,11 @@ mod tests {
             let keys: Vec<u8> = disk.read().iter().map(|(key, _)| key[0]).collect();
             let prefix: Vec<u8> = (0..u8::try_from(keys.len()).expect("ten")).collect();
             assert_eq!(keys, prefix, "seed {seed}");
+            lengths.insert(keys.len());
         }
+
+        // Every length must occur, or a crash that always keeps nothing would pass.
+        assert_eq!(lengths, (0..=10).collect());
     }
 
     #[test]

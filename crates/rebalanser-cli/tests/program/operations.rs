@@ -156,23 +156,22 @@ fn a_declared_resource_cannot_be_changed_and_is_served_once_its_start_is_acknowl
 }
 
 #[test]
-fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
-    let mut group = TestGroup::with_resources(&["a", "b"]);
-    let mut ann = group.worker("ann");
+fn groups_are_listed_with_their_members_and_resources() {
+    let group = TestGroup::with_resources(&["a", "b"]);
+    let _ann = group.worker("ann");
     group.wait_for_status("2 of them served");
-    let summary = r#"[{"members":1,"name":"orders","resources":2,"unserved":0}]"#;
+
     let (_, listed) = group.operate(&["groups", "--json"], "");
-    assert_eq!(
-        listed.parse::<Value>().unwrap(),
-        summary.parse::<Value>().unwrap()
-    );
-    group.prints(&["add", "--group", "other", "c"], "", 0, "added 1");
-    group.prints(
-        &["backup", "file"],
-        "",
-        0,
-        "saved 2 groups with 3 resources",
-    );
+    let summary = json!([{ "members": 1, "name": "orders", "resources": 2, "unserved": 0 }]);
+    assert_eq!(listed.parse::<Value>().unwrap(), summary);
+}
+
+#[test]
+fn a_backup_refuses_an_unknown_group_and_a_directory() {
+    let group = TestGroup::with_resources(&["a", "b"]);
+    group.prints(&["backup", "file"], "", 0, "saved 1 group");
+    let backup = group.read("file");
+
     group.prints(
         &["backup", "file", "--group", "typo"],
         "",
@@ -180,6 +179,21 @@ fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
         "no group typo",
     );
     group.prints(&["backup", "."], "", 1, "not a regular file");
+    assert_eq!(group.read("file"), backup);
+}
+
+#[test]
+fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
+    let mut group = TestGroup::with_resources(&["a", "b"]);
+    let _ann = group.worker("ann");
+    group.wait_for_status("2 of them served");
+    group.prints(&["add", "--group", "other", "c"], "", 0, "added 1");
+    group.prints(
+        &["backup", "file"],
+        "",
+        0,
+        "saved 2 groups with 3 resources",
+    );
     let backup = group.read("file");
 
     group.wipe_registry();
@@ -199,6 +213,7 @@ fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
         "4000000000000000",
     ];
     group.prints(&restore, "", 0, "orders: added 2 resources");
+
     group.wait_for_lines("starts", 4);
     let starts = group.read("starts");
     assert!(
@@ -211,6 +226,16 @@ fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
     assert_eq!(group.status()["lost"], json!([]));
     group.assert_no_overlaps();
 
+    // Only the chosen group was restored.
+    group.prints(&["delete-group", "other"], "", 1, "no such group");
+}
+
+#[test]
+fn a_group_can_be_deleted_only_once_its_members_have_stopped() {
+    let group = TestGroup::with_resources(&["a", "b"]);
+    let mut ann = group.worker("ann");
+    group.wait_for_status("2 of them served");
+
     group.prints(&["delete-group"], "", 2, "<NAME>");
     group.prints(&["delete-group", "orders"], "", 1, "ann is alive");
     assert!(ann.terminate());
@@ -222,6 +247,21 @@ fn a_backup_brings_a_group_back_to_members_that_have_rejoined_an_empty_log() {
     );
     group.prints(&["delete-group", "orders"], "", 1, "no such group");
     group.prints(&["groups"], "", 0, "no groups");
+}
+
+#[test]
+fn a_backup_of_an_empty_registry_does_not_overwrite_an_earlier_one() {
+    let group = TestGroup::unopened();
+    group.succeeds(&["add", "a"]);
+    group.prints(&["backup", "file"], "", 0, "saved 1 group");
+    let backup = group.read("file");
+    group.prints(
+        &["delete-group", "orders"],
+        "",
+        0,
+        "deleted the group orders",
+    );
+
     group.prints(&["backup", "file"], "", 1, "no groups");
     assert_eq!(group.read("file"), backup);
 }

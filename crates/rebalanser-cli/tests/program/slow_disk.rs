@@ -76,7 +76,18 @@ async fn concurrent_writes_share_their_fsyncs_on_every_server() {
             |le| servers.metric(at, &format!("fsync_duration_seconds_bucket{{le=\"{le}\"}}"));
         assert!(within("0.064") == 0.0 && within("8.192") >= 3.0);
     }
+}
+
+#[tokio::test]
+async fn the_metrics_of_a_server_are_valid_and_documented() {
+    let Some(servers) = Servers::start(&[0; 3]).await else {
+        return;
+    };
+    written(&servers.client(), "first").await;
+    servers.until_ready().await;
+
     let metrics = servers.metrics(0);
+    assert_contains(&metrics, "# TYPE rebalanser_log_fsync_duration_seconds");
     let manual = include_str!("../../../../docs/rebalanser/log.md");
     for line in metrics.lines() {
         if let Some(rest) = line.strip_prefix("# TYPE rebalanser_log_") {
