@@ -1,4 +1,8 @@
 //! Joining and anti-entropy: a full table sync at first, later only the buckets that differ.
+//!
+//! A *seed* is an address through which to join. The member table is split into 64 hash *buckets*,
+//! and the *mask* of a sync has one bit for each bucket that it covers. A *claim* is an update
+//! about one member, and of two claims the one with the higher *rank* wins.
 
 use std::net::SocketAddr;
 
@@ -9,7 +13,7 @@ use crate::message::{BUCKETS, Builder, Claim, Message, Rank};
 use crate::probe::Probe;
 use crate::table::bucket;
 use crate::timers::Timer;
-use crate::{Membership, Origin, Output};
+use crate::{Membership, Output, Sender};
 
 /// The maximum number of seed addresses, and how many are tried per attempt.
 const MAX_SEEDS: usize = 256;
@@ -29,22 +33,22 @@ const LENGTH_PREFIX_BYTES: usize = 2;
 pub(crate) struct Seeds {
     unanswered: Vec<SocketAddr>,
     /// The index in `unanswered` at which the next join attempt starts. `None` means a random index.
-    next: Option<usize>,
+    next_index: Option<usize>,
     attempts: u32,
-    one_answered: bool,
-    due: Option<Time>,
+    has_any_answered: bool,
+    next_attempt_at: Option<Time>,
 }
 
 impl Seeds {
     /// Records that a packet arrived from `address`.
-    pub(crate) fn answered(&mut self, address: SocketAddr) {
-        if let Some(at) = self
+    pub(crate) fn mark_answered(&mut self, address: SocketAddr) {
+        if let Some(index) = self
             .unanswered
             .iter()
             .position(|&unanswered| unanswered == address)
         {
-            self.unanswered.swap_remove(at);
-            self.one_answered = true;
+            self.unanswered.swap_remove(index);
+            self.has_any_answered = true;
         }
     }
 }
@@ -77,11 +81,12 @@ impl PeerRanks {
 impl Membership {
     /// Adds `addresses` to the seeds, and starts the attempts to join anew.
     pub(crate) fn join(&mut self, now: Time, addresses: Vec<SocketAddr>) {
+        // A node that has left becomes a member again.
         self.rejoin();
 
         for address in addresses {
-            let known = self.seeds.unanswered.contains(&address);
-            if known || address == self.config.me.address {
+            let is_listed = self.seeds.unanswered.contains(&address);
+            if is_listed || address == self.config.me.address {
                 continue;
             }
             if self.seeds.unanswered.len() >= MAX_SEEDS {
@@ -93,12 +98,12 @@ impl Membership {
         }
 
         self.seeds.attempts = 0;
-        self.seeds.one_answered = false;
+        self.seeds.has_any_answered = false;
         self.try_to_join(now);
     }
 
-    pub(crate) fn join_due(&mut self, now: Time) {
-        if self.seeds.due.is_some_and(|due| due <= now) {
+    pub(crate) fn on_join_timer(&mut self, now: Time) {
+        if self.seeds.next_attempt_at.is_some_and(|due| due <= now) {
             self.try_to_join(now);
         }
     }
@@ -106,12 +111,14 @@ impl Membership {
     /// Requests the member table from the next few seeds that have not responded, and schedules the next
     /// attempt.
     fn try_to_join(&mut self, now: Time) {
-        self.seeds.due = None;
+        self.seeds.next_attempt_at = None;
         if !self.phase.is_running() {
             return;
         }
 
-        if self.seeds.attempts > 0 {
+        // Retry only the addresses at which no member is known.
+        let is_retry = self.seeds.attempts > 0;
+        if is_retry {
             self.drop_seeds_of_known_members();
         }
         if self.seeds.unanswered.is_empty() {
@@ -124,9 +131,9 @@ impl Membership {
 
         let wait = self.join_backoff();
         self.seeds.attempts = self.seeds.attempts.saturating_add(1);
-        let due = now + wait + self.jitter(wait / 2);
-        self.seeds.due = Some(due);
-        self.timers.set(due, Timer::Join);
+        let next_attempt_at = now + wait + self.jitter(wait / 2);
+        self.seeds.next_attempt_at = Some(next_attempt_at);
+        self.timers.set(next_attempt_at, Timer::Join);
     }
 
     fn drop_seeds_of_known_members(&mut self) {
@@ -142,9 +149,10 @@ impl Membership {
 
     /// Picks the seeds for one attempt, continuing where the last attempt stopped. There must be a seed.
     fn next_seeds(&mut self) -> Vec<SocketAddr> {
+        // The first attempt starts at a random seed, so that joining nodes spread over the seeds.
         let total = self.seeds.unanswered.len();
         let random_start = usize::try_from(self.rng.below(total as u64)).expect("below a length");
-        let first = self.seeds.next.unwrap_or(random_start);
+        let first = self.seeds.next_index.unwrap_or(random_start);
 
         // If an attempt has failed, most seeds may be dead. Try a 16th of them per attempt to cover them all.
         let wanted = if self.seeds.attempts > 0 {
@@ -154,7 +162,8 @@ impl Membership {
         };
         let end = first + wanted.min(total);
 
-        self.seeds.next = Some(end % total);
+        // The list wraps around.
+        self.seeds.next_index = Some(end % total);
         (first..end)
             .map(|index| self.seeds.unanswered[index % total])
             .collect()
@@ -165,7 +174,7 @@ impl Membership {
     /// may start at such an address later.
     fn join_backoff(&self) -> Duration {
         let probe_every = self.config.probe_every;
-        if self.seeds.one_answered {
+        if self.seeds.has_any_answered {
             return probe_every * 30;
         }
         let exponent = self.seeds.attempts.min(MAX_BACKOFF_EXPONENT);
@@ -177,7 +186,8 @@ impl Membership {
     /// the ping, because the sender may belong to another cluster.
     pub(crate) fn on_misdirected_ping(&mut self, now: Time, from: SocketAddr, sender: NodeId) {
         let is_unknown = self.table.get(sender).is_none();
-        let is_alone = self.table.size() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
+        let is_alone =
+            self.table.living_count() == 1 && self.seeds.attempts >= ATTEMPTS_UNTIL_ALONE;
         let is_joining = self.phase.is_running() && !self.seeds.unanswered.is_empty();
         if is_unknown && is_alone && is_joining {
             self.request_sync(now, from, ALL_BUCKETS);
@@ -201,39 +211,47 @@ impl Membership {
         }
     }
 
-    /// Merges the part of a peer's member table that `mask` selects, one bit per hash bucket. If the sync is
-    /// a request, sends back the updates that the peer lacks.
-    pub(crate) fn on_sync(
+    /// Merges a peer's response to this node's request for a sync of the buckets in `mask`.
+    pub(crate) fn on_sync_response(
         &mut self,
         now: Time,
-        origin: Origin,
+        sender: NodeId,
         mask: u64,
-        is_request: bool,
         claims: Vec<Claim>,
     ) {
+        self.merge(now, sender, claims, Source::Sync);
+
+        // The response to a join request would have revealed any other member with this node's
+        // name.
         let is_join = mask == ALL_BUCKETS;
-        if !is_request {
-            self.merge(now, origin.sender, claims, Source::Sync);
-            if is_join {
-                // This is the response to a join request. It would have revealed any other member with this
-                // node's name, so the name can now be marked as unique.
-                self.settle();
-            }
-            return;
+        if is_join {
+            self.mark_name_verified();
         }
+    }
 
-        let theirs = PeerRanks::of(&claims);
+    /// Merges `claims`, which are a peer's members in the buckets of `mask`, and sends back the
+    /// updates that the peer lacks.
+    pub(crate) fn on_sync_request(
+        &mut self,
+        now: Time,
+        sender: Sender,
+        mask: u64,
+        claims: Vec<Claim>,
+    ) {
+        let peer_ranks = PeerRanks::of(&claims);
+        let is_join = mask == ALL_BUCKETS;
         let source = if is_join { Source::Join } else { Source::Sync };
-        self.merge(now, origin.sender, claims, source);
+        self.merge(now, sender.id, claims, source);
 
-        // The peer waits for the response to a join request, so that one is sent even if it is empty.
         let missing: Vec<Claim> = self
             .claims_in(now, mask)
-            .filter(|claim| theirs.lacks(claim))
+            .filter(|claim| peer_ranks.lacks(claim))
             .collect();
+
+        // The peer waits for the response to a join request, so that one is sent even if it is empty.
         if is_join || !missing.is_empty() {
             let response = Message::Sync { mask, reply: false };
-            self.send_sync(origin.address, &response, &missing);
+            self.send_sync(sender.address, &response, &missing);
         }
     }
 
@@ -251,7 +269,7 @@ impl Membership {
         members
             .chain(removed)
             .filter(move |&id| mask & (1 << bucket(id)) != 0)
-            .filter_map(move |id| self.claim_on(now, id))
+            .filter_map(move |id| self.claim_about(now, id))
     }
 
     /// Sends a sync with all of `claims`, by datagram if they fit. A join request and its response always go

@@ -2,6 +2,13 @@
 //!
 //! SWIM's probe with Lifeguard's nacks. Every ping that this node initiates is a [`Probe`], whose
 //! [`Purpose`] decides what happens on a timeout. Does not know how claims are merged.
+//!
+//! A *pull* is a ping whose purpose is to compare member tables. A *helper* is a member that is
+//! asked to ping a target for this node (`probe/indirect.rs`). The *local health score*
+//! (`awareness.rs`) rises when this node seems to be slow or cut off itself, and lengthens its
+//! timeouts.
+
+mod indirect;
 
 use std::net::SocketAddr;
 
@@ -10,7 +17,7 @@ use base::{Duration, NodeId, Time, Way};
 use crate::message::{Claim, Message};
 use crate::table::Record;
 use crate::timers::Timer;
-use crate::{Defect, Incarnation, Membership, Origin, State};
+use crate::{Defect, Incarnation, Membership, Sender, State};
 
 /// The number of helpers: members asked to ping a target that missed a direct ping (SWIM's k).
 const HELPERS: usize = 3;
@@ -18,12 +25,6 @@ const HELPERS: usize = 3;
 const MAX_PROBES: usize = 256;
 /// The expected number of members that probe a new suspect, regardless of cluster size.
 const CONFIRMERS: u64 = 10;
-/// A member that ignores requests for indirect probes gets at most one extra probe in this many probe
-/// intervals.
-const SILENT_HELPER_INTERVALS: u32 = 60;
-/// A member that ignores a request for an indirect probe gets no extra probe while this many probes are in
-/// flight.
-const MAX_PROBES_FOR_SILENT_HELPERS: usize = 16;
 /// Acks to the pings that compare member tables ([`Purpose::Pull`]) improve the local health score only once
 /// this many in a row have arrived in time.
 const PULLS_IN_A_ROW: u8 = 3;
@@ -48,6 +49,25 @@ pub(crate) enum Purpose {
     Leave,
 }
 
+/// Which routes a probe has tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Only the direct ping has been sent.
+    Direct,
+    /// The direct ping has timed out. The probe now waits for a stream, and for this many helpers.
+    Indirect { helper_count: usize },
+}
+
+/// The fields of a received [`Message::Ack`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Ack {
+    pub(crate) seq: u32,
+    /// The hash of the probed member's table.
+    pub(crate) digest: u64,
+    /// Whether the probed member has verified that its name is unique.
+    pub(crate) is_name_verified: bool,
+}
+
 /// A running probe of one member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Probe {
@@ -58,31 +78,42 @@ pub(crate) struct Probe {
     incarnation: Incarnation,
     /// The target's incarnation when its process started, which breaks ties in name conflicts.
     pub(crate) born: Incarnation,
-    sent: Time,
+    sent_at: Time,
     timeout: Duration,
-    /// The number of members asked to probe indirectly, once the direct ping has failed. `silent`
-    /// lists those that have not responded.
-    helpers: Option<usize>,
-    silent: [Option<NodeId>; HELPERS],
+    stage: Stage,
+    /// The helpers that have been asked to ping the target, and have not responded.
+    silent_helpers: [Option<NodeId>; HELPERS],
 }
 
 impl Probe {
-    const fn new(record: &Record, purpose: Purpose, sent: Time, timeout: Duration) -> Self {
+    const fn new(record: &Record, purpose: Purpose, sent_at: Time, timeout: Duration) -> Self {
         Self {
             target: record.member.id,
             address: record.member.address,
             purpose,
             incarnation: record.member.incarnation,
             born: record.born,
-            sent,
+            sent_at,
             timeout,
-            helpers: None,
-            silent: [None; HELPERS],
+            stage: Stage::Direct,
+            silent_helpers: [None; HELPERS],
         }
     }
 
     pub(crate) fn is_for_name_conflict(&self) -> bool {
         self.purpose == Purpose::Name
+    }
+
+    /// By how much this probe worsens the local health score if it fails.
+    ///
+    /// A helper responds with a nack even if the target is dead. Silence suggests that this node is
+    /// at fault, so each silent helper counts. Without helpers, nothing shows whose fault it is, so
+    /// the failure itself counts once.
+    fn health_penalty(&self) -> usize {
+        match self.stage {
+            Stage::Direct | Stage::Indirect { helper_count: 0 } => 1,
+            Stage::Indirect { .. } => self.silent_helpers.iter().flatten().count(),
+        }
     }
 }
 
@@ -97,14 +128,15 @@ pub(crate) struct IndirectProbe {
 
 impl Membership {
     /// Starts SWIM's periodic probe of the next member, and schedules the one after it.
-    pub(crate) fn next_probe(&mut self, now: Time) {
+    pub(crate) fn on_probe_timer(&mut self, now: Time) {
         if now < self.next_probe_at {
+            // This timer is outdated.
             return;
         }
 
         // A node that may be slow itself uses longer timeouts. Lengthen the probe interval by the same
         // factor, so that probes never overlap.
-        let interval = self.config.probe_every * self.awareness.scale();
+        let interval = self.config.probe_every * self.awareness.timeout_multiplier();
         self.last_probe_at = now;
         self.next_probe_at = now + interval;
         self.timers.set(self.next_probe_at, Timer::Probe);
@@ -117,17 +149,19 @@ impl Membership {
     }
 
     /// Pings the next member to compare member tables with it, and schedules the next comparison.
-    pub(crate) fn next_pull(&mut self, now: Time) {
-        if now < self.pull_at {
+    pub(crate) fn on_pull_timer(&mut self, now: Time) {
+        if now < self.next_pull_at {
+            // This timer is outdated.
             return;
         }
 
-        self.pull_at = now + self.config.probe_every;
-        self.timers.set(self.pull_at, Timer::Pull);
+        self.next_pull_at = now + self.config.probe_every;
+        self.timers.set(self.next_pull_at, Timer::Pull);
 
-        // A node that no seed responds to, such as the first of a cluster, must settle its name too.
-        if now >= self.settle_by {
-            self.settle();
+        // Joining verifies that this node's name is unique. A node that finds nobody to join, such
+        // as the first of a cluster, assumes so after a while.
+        if now >= self.assume_name_unique_at {
+            self.mark_name_verified();
         }
 
         if self.phase.is_running()
@@ -141,11 +175,11 @@ impl Membership {
     /// shorter interval.
     fn improve_health(&mut self, now: Time, by: usize) {
         for _ in 0..by {
-            self.awareness.better();
+            self.awareness.improve();
         }
 
-        let every = self.config.probe_every * self.awareness.scale();
-        let due = (self.last_probe_at + every).max(now);
+        let interval = self.config.probe_every * self.awareness.timeout_multiplier();
+        let due = (self.last_probe_at + interval).max(now);
         if due < self.next_probe_at {
             self.timers
                 .reschedule(self.next_probe_at, due, Timer::Probe);
@@ -156,15 +190,16 @@ impl Membership {
     /// Improves the local health score when a dead member turns out to be alive. The failed probes of that
     /// member worsened the score, but were the network's fault and not this node's.
     pub(crate) fn on_member_recovered(&mut self, now: Time) {
+        // One failed probe worsens the score by at most the number of its helpers.
         self.improve_health(now, HELPERS);
     }
 
     /// Schedules the next comparison of member tables within a quarter of the probe interval.
     pub(crate) fn pull_soon(&mut self, now: Time) {
         let soon = now + self.config.probe_every / 4;
-        if soon < self.pull_at {
-            self.timers.reschedule(self.pull_at, soon, Timer::Pull);
-            self.pull_at = soon;
+        if soon < self.next_pull_at {
+            self.timers.reschedule(self.next_pull_at, soon, Timer::Pull);
+            self.next_pull_at = soon;
         }
     }
 
@@ -178,13 +213,14 @@ impl Membership {
         if dead_count == 0 || !self.phase.is_running() {
             return;
         }
-        let is_chosen = self.rng.below(self.table.size() as u64) < dead_count as u64;
+        let is_chosen = self.rng.below(self.table.living_count() as u64) < dead_count as u64;
         if !is_chosen {
             return;
         }
 
-        self.next_dead = (self.next_dead + 1) % dead_count;
-        let id = self.table.dead()[self.next_dead];
+        // The dead members take turns.
+        self.recontact_index = (self.recontact_index + 1) % dead_count;
+        let id = self.table.dead()[self.recontact_index];
         self.probe(now, id, Purpose::Recontact);
     }
 
@@ -196,52 +232,58 @@ impl Membership {
         let scale = match purpose {
             // Use the normal timeout, because a timely ack to this ping must show that this node is healthy.
             Purpose::Pull => 1,
-            _ => self.awareness.scale(),
+            _ => self.awareness.timeout_multiplier(),
         };
         let timeout = record.rtt.timeout(self.config.probe_every) * scale;
-        self.begin(Probe::new(record, purpose, now, timeout));
+        self.begin_probe(Probe::new(record, purpose, now, timeout));
     }
 
     /// Improves the local health score after timely acks to the pings that compare member tables
     /// ([`Purpose::Pull`]). Regular probes improve the score too, but a bad score slows them down. With those
     /// probes alone, the score would need 44 s to recover after a partition.
-    fn pull_answered(&mut self, now: Time) {
+    fn on_pull_acked(&mut self, now: Time) {
         if now < self.next_health_gain_at {
             return;
         }
         self.next_health_gain_at = now + self.config.probe_every;
-        self.pulls_answered = self.pulls_answered.saturating_add(1);
-        if self.pulls_answered >= PULLS_IN_A_ROW {
+        self.timely_pull_acks = self.timely_pull_acks.saturating_add(1);
+        if self.timely_pull_acks >= PULLS_IN_A_ROW {
             self.improve_health(now, 1);
         }
     }
 
     /// Probes another node with this node's name, which need not be in the table.
     pub(crate) fn probe_name_holder(&mut self, now: Time, other: &Record) {
-        let timeout = self.config.probe_every / 4 * self.awareness.scale();
-        self.begin(Probe::new(other, Purpose::Name, now, timeout));
+        let timeout = self.config.probe_every / 4 * self.awareness.timeout_multiplier();
+        self.begin_probe(Probe::new(other, Purpose::Name, now, timeout));
     }
 
     /// Sends the direct ping of `probe`, unless the same probe or too many others are in flight.
-    fn begin(&mut self, probe: Probe) {
-        let is_running = self
+    fn begin_probe(&mut self, probe: Probe) {
+        let is_duplicate = self
             .probes
             .values()
             .any(|other| other.target == probe.target && other.purpose == probe.purpose);
-        if is_running || self.probes.len() >= MAX_PROBES {
+        if is_duplicate || self.probes.len() >= MAX_PROBES {
             self.counters.probes_skipped += 1;
             return;
         }
 
         self.counters.probes += 1;
-        let seq = self.seq();
+        let seq = self.new_seq();
         self.probes.insert(seq, probe);
         self.timers
-            .set(probe.sent + probe.timeout, Timer::AckTimeout(seq));
-        self.ping(probe.sent, seq, probe.target, probe.address, Way::Datagram);
+            .set(probe.sent_at + probe.timeout, Timer::AckTimeout(seq));
+        self.ping(
+            probe.sent_at,
+            seq,
+            probe.target,
+            probe.address,
+            Way::Datagram,
+        );
     }
 
-    fn seq(&mut self) -> u32 {
+    fn new_seq(&mut self) -> u32 {
         self.next_seq = self.next_seq.wrapping_add(1);
         self.next_seq
     }
@@ -249,11 +291,13 @@ impl Membership {
     /// Sends a ping. A ping to a suspect carries the suspicion, so that it can refute at once
     /// (Lifeguard's buddy system).
     fn ping(&mut self, now: Time, seq: u32, to: NodeId, address: SocketAddr, way: Way) {
+        // The required claims go into the packet before any other gossip.
         let mut required = Vec::new();
         required.extend(self.claim_to_refute(now, to));
         // A leaving node announces its leave in its pings, so that an ack confirms the announcement.
-        if !self.phase.is_running() {
-            required.extend(self.claim_on(now, self.config.me.id));
+        let is_leaving = !self.phase.is_running();
+        if is_leaving {
+            required.extend(self.claim_about(now, self.config.me.id));
         }
 
         let message = Message::Ping {
@@ -270,14 +314,14 @@ impl Membership {
         if is_alive || Defect::NoBuddy.is_in(self.config.defect) {
             return None;
         }
-        self.claim_on(now, id)
+        self.claim_about(now, id)
     }
 
     /// Merges the claims of a ping for the member `to`, and acknowledges it if that member is this node.
     pub(crate) fn on_ping(
         &mut self,
         now: Time,
-        origin: Origin,
+        sender: Sender,
         seq: u32,
         to: NodeId,
         claims: Vec<Claim>,
@@ -285,85 +329,75 @@ impl Membership {
         let me = self.config.me.id;
         if to != me {
             // The ping is for a node that used to have this address. An ack would make that node seem alive.
-            self.on_misdirected_ping(now, origin.address, origin.sender);
+            self.on_misdirected_ping(now, sender.address, sender.id);
             return;
         }
 
         // Merging refutes any wrong claim about this node, so it must happen before the ack is built.
         let has_claim_about_me = claims.iter().any(|claim| claim.id() == me);
-        self.merge_gossip(now, origin.sender, claims);
+        self.merge_gossip(now, sender.id, claims);
 
         // The sender may not know that it is considered suspect or dead, so the ack tells it.
         let mut required = Vec::new();
-        required.extend(self.claim_to_refute(now, origin.sender));
+        required.extend(self.claim_to_refute(now, sender.id));
         // If the ping carries an update about this node, the ack must carry the refutation.
         if has_claim_about_me {
-            required.extend(self.claim_on(now, me));
+            required.extend(self.claim_about(now, me));
         }
 
         let ack = Message::Ack {
             seq,
             digest: self.table.digest(),
-            settled: self.is_settled,
+            settled: self.is_name_verified,
         };
-        self.send(now, origin.address, origin.way, &ack, &required);
+        self.send(now, sender.address, sender.way, &ack, &required);
     }
 
-    /// Ends the probe `seq` successfully, or forwards the ack if the ping was sent for another node.
-    pub(crate) fn on_ack(
-        &mut self,
-        now: Time,
-        origin: Origin,
-        seq: u32,
-        digest: u64,
-        settled: bool,
-    ) {
-        if let Some(indirect) = self.indirect_probes.remove(&seq) {
-            if origin.sender == indirect.target {
-                let ack = Message::Ack {
-                    seq: indirect.seq,
-                    digest,
-                    settled,
-                };
-                self.send(now, indirect.requester, Way::Datagram, &ack, &[]);
+    /// Handles an ack: ends its probe successfully, or forwards it if the ping was sent for another
+    /// node. If the ack shows that the target's member table differs, starts to compare the tables.
+    pub(crate) fn on_ack(&mut self, now: Time, sender: Sender, ack: Ack) {
+        if let Some(indirect) = self.indirect_probes.remove(&ack.seq) {
+            if sender.id == indirect.target {
+                self.forward_ack(now, indirect, ack);
             }
             return;
         }
-        let Some(probe) = self.probes.remove(&seq) else {
+        let Some(probe) = self.probes.remove(&ack.seq) else {
             return;
         };
 
         // An ack that does not come from the target was forwarded by a helper.
-        let is_direct = origin.sender == probe.target;
-        if is_direct && origin.way == Way::Datagram {
+        let is_from_target = sender.id == probe.target;
+        if is_from_target && sender.way == Way::Datagram {
             self.measure_round_trip(now, &probe);
         }
-        if !is_direct || probe.helpers.is_some() {
+        let was_answered_at_once = is_from_target && probe.stage == Stage::Direct;
+        if !was_answered_at_once {
             self.counters.probes_rescued += 1;
         }
 
         match probe.purpose {
-            Purpose::Periodic | Purpose::Confirm => self.awareness.better(),
-            Purpose::Pull if is_direct => self.pull_answered(now),
-            Purpose::Name => self.resolve_name_conflict(now, &probe, settled),
+            Purpose::Periodic | Purpose::Confirm => self.awareness.improve(),
+            Purpose::Pull if is_from_target => self.on_pull_acked(now),
+            Purpose::Name => self.resolve_name_conflict(now, &probe, ack),
             Purpose::Leave => self.on_leave_acked(),
             Purpose::Pull | Purpose::Recontact => {}
         }
 
-        let tables_differ = digest != self.table.digest();
-        if is_direct && tables_differ && self.phase.is_running() {
-            self.start_comparison(now, origin.address);
+        let tables_differ = ack.digest != self.table.digest();
+        if is_from_target && tables_differ && self.phase.is_running() {
+            self.start_comparison(now, sender.address);
         }
     }
 
     /// Measures the round trip of a direct UDP ping whose ack has just arrived.
     fn measure_round_trip(&mut self, now: Time, probe: &Probe) {
-        let Some(rtt) = self.table.rtt(probe.target) else {
+        let Some(rtt) = self.table.rtt_mut(probe.target) else {
             return;
         };
         // Include late acks, because a distant peer's acks may all be late. Cap the sample at the timeout,
         // because the peer may have stalled.
-        let sample = now.since(probe.sent).min(probe.timeout);
+        let sample = now.since(probe.sent_at).min(probe.timeout);
         rtt.add_sample(sample);
         self.rtt.add_sample(sample);
     }
@@ -379,14 +413,15 @@ impl Membership {
         self.pull_soon(now);
     }
 
-    /// Handles a timeout: first tries indirect probes and a stream, then suspects the member.
+    /// Handles a probe whose ack is overdue. After the first timeout, tries helpers and a stream.
+    /// After the second, the probe has failed.
     pub(crate) fn on_ack_timeout(&mut self, now: Time, seq: u32) {
         let Some(mut probe) = self.probes.remove(&seq) else {
             return;
         };
-        let has_tried_indirectly = probe.helpers.is_some();
+        let has_tried_indirectly = probe.stage != Stage::Direct;
         if has_tried_indirectly {
-            self.failed(now, probe);
+            self.on_probe_failed(now, probe);
             return;
         }
 
@@ -395,89 +430,29 @@ impl Membership {
             Purpose::Recontact | Purpose::Leave => return,
             // This node was recently slow or cut off and may have caused the timeout, so suspect no one.
             Purpose::Pull if self.awareness.score() > 0 => {
-                self.pulls_answered = 0;
+                self.timely_pull_acks = 0;
                 return;
             }
+            // This node is healthy, so the missing ack counts like that of a regular probe.
             Purpose::Pull => probe.purpose = Purpose::Periodic,
             Purpose::Periodic | Purpose::Confirm | Purpose::Name => {}
         }
         self.probe_indirectly(now, seq, probe);
     }
 
-    /// Tries other routes to a target that missed a direct ping, because only one route may be broken.
-    fn probe_indirectly(&mut self, now: Time, seq: u32, mut probe: Probe) {
-        let wait = self.indirect_timeout(probe.timeout);
-        let helpers = self.send_ping_reqs(now, seq, &probe, wait);
-
-        // Each helper counts as silent until its nack arrives.
-        probe.helpers = Some(helpers.len());
-        for (silent, helper) in probe.silent.iter_mut().zip(helpers) {
-            *silent = Some(helper);
-        }
-
-        // Also ping over TCP, in case only UDP is being lost.
-        self.ping(now, seq, probe.target, probe.address, Way::Stream);
-
-        self.probes.insert(seq, probe);
-        self.timers.set(now + wait, Timer::AckTimeout(seq));
-    }
-
-    /// How long to wait for an ack by another route, after a direct ping has timed out.
-    fn indirect_timeout(&self, direct_timeout: Duration) -> Duration {
-        let interval = self.config.probe_every * self.awareness.scale();
-        let wanted = (direct_timeout * 4).max(interval * 2 / 5);
-        // The direct and the indirect timeout together must fit the probe interval, or probes would overlap.
-        let available = interval.saturating_sub(direct_timeout);
-        wanted.min(available)
-    }
-
-    /// Asks a few random members to ping the target of `probe`, and returns these helpers.
-    fn send_ping_reqs(
-        &mut self,
-        now: Time,
-        seq: u32,
-        probe: &Probe,
-        wait: Duration,
-    ) -> Vec<NodeId> {
-        let helpers = self.table.random(&mut self.rng, HELPERS, probe.target);
-
-        // Give the helpers, which ping on this node's behalf, half of `wait` as their timeout. Their failure
-        // reports (nacks) then arrive before `wait` ends.
-        let patience_ms = u32::try_from((wait / 2).as_millis()).unwrap_or(u32::MAX);
-        let message = Message::Ask {
-            seq,
-            target: probe.target,
-            address: probe.address,
-            patience_ms,
-        };
-
-        for id in &helpers {
-            if let Some(helper) = self.table.get(*id) {
-                self.send(now, helper.member.address, Way::Datagram, &message, &[]);
-            }
-        }
-        helpers
-    }
-
     /// Handles a probe that got no ack by any route, and accuses its target.
-    fn failed(&mut self, now: Time, probe: Probe) {
+    fn on_probe_failed(&mut self, now: Time, probe: Probe) {
         self.counters.probes_failed += 1;
         if probe.purpose == Purpose::Name {
-            self.name_is_free(now, probe.target, probe.incarnation);
+            // The other node with this node's name is not running.
+            self.take_over_name(now, probe.target, probe.incarnation);
             return;
         }
 
-        // A member that was asked to ping the target (a helper) responds with a nack even if the target is
-        // dead. Silence suggests that this node is at fault, so each silent helper worsens its health score.
-        // Without helpers, nothing shows whose fault it is, so the failure itself counts once.
-        let had_helpers = probe.helpers.is_some_and(|count| count > 0);
-        let silent_count = probe.silent.iter().flatten().count();
-        let penalty = if had_helpers { silent_count } else { 1 };
-        self.awareness.worse(penalty);
-
-        // The helpers that did not respond may be dead too. Probe them now, because this node's worse health
-        // score has just delayed its regular probes.
-        for helper in probe.silent.into_iter().flatten() {
+        // The helpers that did not respond may be dead too. Probe them now, because the worse
+        // health score delays this node's regular probes.
+        self.awareness.worsen(probe.health_penalty());
+        for helper in probe.silent_helpers.into_iter().flatten() {
             self.probe_silent_helper(now, helper);
         }
 
@@ -491,81 +466,10 @@ impl Membership {
         }
     }
 
-    /// Pings `target` on behalf of `requester`, whose own ping `seq` has timed out.
-    pub(crate) fn on_ping_req(
-        &mut self,
-        now: Time,
-        requester: SocketAddr,
-        seq: u32,
-        target: NodeId,
-        address: SocketAddr,
-        timeout: Duration,
-    ) {
-        if self.indirect_probes.len() >= MAX_PROBES {
-            self.counters.indirect_probes_refused += 1;
-            return;
-        }
-
-        // The requester's sequence number may collide with one of this node's, so the ping gets its own.
-        let own_seq = self.seq();
-        let indirect = IndirectProbe {
-            target,
-            requester,
-            seq,
-        };
-        self.indirect_probes.insert(own_seq, indirect);
-
-        let max_timeout = self.config.probe_every * 10;
-        let deadline = now + timeout.min(max_timeout);
-        self.timers.set(deadline, Timer::IndirectProbe(own_seq));
-        self.ping(now, own_seq, target, address, Way::Datagram);
-    }
-
-    /// Sends a nack for a ping on behalf of another node, which shows that node that its own network works.
-    pub(crate) fn indirect_probe_failed(&mut self, now: Time, seq: u32) {
-        if let Some(indirect) = self.indirect_probes.remove(&seq)
-            && !Defect::NoNacks.is_in(self.config.defect)
-        {
-            let message = Message::Nack { seq: indirect.seq };
-            self.send(now, indirect.requester, Way::Datagram, &message, &[]);
-        }
-    }
-
-    /// Records that `helper` has responded, although it could not reach the target of the probe `seq`.
-    pub(crate) fn on_nack(&mut self, helper: NodeId, seq: u32) {
-        let Some(probe) = self.probes.get_mut(&seq) else {
-            return;
-        };
-        for silent in &mut probe.silent {
-            if *silent == Some(helper) {
-                *silent = None;
-            }
-        }
-    }
-
-    /// Probes a member that ignored a request for an indirect probe. Rate-limited, so that a member
-    /// which is unreachable only from this node is not suspected repeatedly.
-    fn probe_silent_helper(&mut self, now: Time, id: NodeId) {
-        let min_gap = self.config.probe_every * SILENT_HELPER_INTERVALS;
-        self.silent_helpers
-            .retain(|_, probed_at| now.since(*probed_at) < min_gap);
-        if self.silent_helpers.contains_key(&id) || Defect::NoNacks.is_in(self.config.defect) {
-            return;
-        }
-
-        let is_alive = self.table.state(id) == Some(State::Alive);
-        let is_being_probed = self.probes.values().any(|probe| probe.target == id);
-        let has_capacity = self.probes.len() < MAX_PROBES_FOR_SILENT_HELPERS;
-        if is_alive && !is_being_probed && has_capacity {
-            self.silent_helpers.insert(id, now);
-            self.probe(now, id, Purpose::Confirm);
-        }
-    }
-
     /// Probes a new suspect, with a probability such that about ten members of the cluster do so. The
     /// suspicion is then confirmed or refuted within a second.
-    pub(crate) fn confirm(&mut self, now: Time, id: NodeId) {
-        if self.rng.below(self.table.size() as u64) < CONFIRMERS {
+    pub(crate) fn maybe_confirm_suspicion(&mut self, now: Time, id: NodeId) {
+        if self.rng.below(self.table.living_count() as u64) < CONFIRMERS {
             self.probe(now, id, Purpose::Confirm);
         }
     }
@@ -584,13 +488,16 @@ impl Membership {
         }
 
         // A long stall shows that this node is slow. It must earn its health score back with timely acks.
-        self.awareness.worse(1);
+        self.awareness.worsen(1);
         self.next_health_gain_at = now + self.config.probe_every;
-        self.pulls_answered = 0;
+        self.timely_pull_acks = 0;
 
         // Peers may have suspected this node meanwhile. Their acks say so, and it can refute at once.
         let me = self.config.me.id;
-        for id in self.table.random(&mut self.rng, PULLS_AFTER_STALL, me) {
+        for id in self
+            .table
+            .random_peers(&mut self.rng, PULLS_AFTER_STALL, me)
+        {
             self.probe(now, id, Purpose::Pull);
         }
     }

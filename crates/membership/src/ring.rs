@@ -26,6 +26,7 @@ impl Ring {
             }
         }
 
+        // No member that was left in this round is live, so start the next one.
         self.shuffle(table, rng);
         self.round.pop()
     }
@@ -71,7 +72,7 @@ mod tests {
                 .collect();
             assert_eq!(round.len(), 30);
         }
-        table.take(NodeId(7));
+        table.remove(NodeId(7));
         let round: Vec<_> = (0..29)
             .filter_map(|_| ring.next(&table, &mut rng))
             .collect();

@@ -16,7 +16,8 @@ impl Rtt {
         self.mean_us > 0
     }
 
-    /// Adds a sample, capped at one minute.
+    /// Adds a measured round trip, capped at one minute. As in TCP, the mean moves by an eighth
+    /// towards the sample, and the deviation by a quarter towards the sample's error.
     pub(crate) fn add_sample(&mut self, sample: Duration) {
         let sample = u64::try_from(sample.as_micros())
             .unwrap_or(u64::MAX)
@@ -44,7 +45,7 @@ impl Rtt {
 
     /// The extra time that a distant suspect gets to refute the suspicion, because it may have to reconnect
     /// first. The time is zero for a nearby peer, and at most twice `probe_every`.
-    pub(crate) fn reconnection(&self, probe_every: Duration) -> Duration {
+    pub(crate) fn reconnection_time(&self, probe_every: Duration) -> Duration {
         let far = Duration::from_micros(self.mean_us).saturating_sub(probe_every / 20);
         (far * 8).min(probe_every * 2)
     }

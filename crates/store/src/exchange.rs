@@ -7,20 +7,23 @@
 //! does (van Renesse 2008), would lose writes here: see docs/internals/store.md.
 //!
 //! `exchange/sender.rs` and `exchange/receiver.rs` transfer the parts, as in specs/Transfer.tla.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A node's *claims* are the dots that it has on disk. A *closed*
+//! origin has no writer and no entries left.
 
 mod pace;
 mod receiver;
 mod sender;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use base::wire::Writer;
-use base::{Duration, NodeId, Origin, Way, hash64};
+use base::{Duration, NodeId, Origin, Way};
 
 use crate::claims::Claims;
-use crate::message::{DecodeError, Message, Sent, Vector, put_seen};
-use crate::{Defect, FlushId, OriginState, Output, Seen, Slot, Store};
+use crate::message::{DecodeError, Message, Sent, Vector};
+use crate::push::Push;
+use crate::{FlushId, Output, Seen, Slot, Store};
 
 pub(crate) use receiver::{Direction, Parts};
 use receiver::{Part, Requests};
@@ -31,9 +34,9 @@ const CONFIRM_EVERY: u32 = 4;
 /// The lowest part number that marks a probe. A part is one message of a sync, and a probe is an empty part.
 /// A stalled receiver echoes each probe, so that the sender can tell lost parts from slow ones. Older
 /// releases neither send nor echo probes.
-const PROBE: u32 = 1 << 31;
+const FIRST_PROBE: u32 = 1 << 31;
 /// A part (message) with this number tells the receiver that the sender cannot continue the sync.
-const UNKNOWN: u32 = u32::MAX;
+const ABORT: u32 = u32::MAX;
 /// The maximum size of one sync message, in bytes. Tests use a smaller limit, so that they reach it quickly.
 pub(crate) const PART_MAX: usize = if cfg!(test) {
     140_000
@@ -42,6 +45,9 @@ pub(crate) const PART_MAX: usize = if cfg!(test) {
 };
 /// The state of an exchange is dropped after this long without a message.
 const EXPIRY: Duration = Duration::from_mins(1);
+
+/// How many peers a node that had no live peer syncs with at once, when some become live.
+const PULLS_WHEN_ALONE: usize = 3;
 
 /// The entries in one message of an exchange, grouped by origin.
 pub(crate) type Entries = Vec<(Origin, Vec<Sent>)>;
@@ -68,14 +74,12 @@ pub(crate) struct DeferredMarker {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The progress of this node's garbage collection. Each push includes it, so that the receiver can tell
-/// whether it must sync before it can merge the pushed entries.
-#[derive(Debug)]
-pub(crate) struct GcState {
-    /// A hash of the [closed](Store::is_closed) origins (those with no writer and no entries), or 0 if none.
-    pub(crate) closings: u64,
-    /// For each origin that is not closed, the highest garbage-collected sequence number ([`Store::floor`]).
-    pub(crate) floors: Vec<(Origin, u64)>,
+/// The fields of a received [`Message::Vector`].
+struct ExchangeRequest {
+    exchange: u32,
+    /// Whether the peer asks this node to request an exchange in return, if it lacks anything.
+    wants_answer: bool,
+    vector: Vector,
 }
 
 /// A peer's version vector, with each origin replaced by its local index.
@@ -86,17 +90,14 @@ pub(crate) struct PeerVector {
 }
 
 impl PeerVector {
-    /// The sequence number up to which the peer has missed no write of the origin with the index `slot`.
-    fn reach(&self, slot: Slot) -> u64 {
-        let is_closed = self.closed.contains(&slot);
-        let seen = self.seen.get(&slot);
-        seen.map_or(0, |seen| {
-            if is_closed {
-                seen.last()
-            } else {
-                seen.prefix()
-            }
-        })
+    /// The sequence number up to which the peer has missed no write of an origin. Gaps in the dots
+    /// of a closed origin do not count as missed writes.
+    fn complete_up_to(&self, slot: Slot) -> u64 {
+        match self.seen.get(&slot) {
+            None => 0,
+            Some(dots) if self.closed.contains(&slot) => dots.last(),
+            Some(dots) => dots.prefix(),
+        }
     }
 }
 
@@ -110,7 +111,7 @@ struct Difference {
 }
 
 impl Store {
-    /// Updates the live peers and the set of peers that garbage collection waits for.
+    /// Updates the `live` peers, and the peers that garbage collection waits for (`frontier`).
     pub(crate) fn set_peers(&mut self, live: Vec<NodeId>, frontier: Vec<NodeId>) {
         let was_alone = self.live.is_empty();
         let me = self.config.me;
@@ -121,22 +122,25 @@ impl Store {
             .collect();
 
         self.live = live.into_iter().filter(|id| *id != me).collect();
-        self.alive = self.live.iter().copied().collect();
-        self.frontier = frontier.into_iter().filter(|id| *id != me).collect();
-        self.maybe_without_claims = self.frontier.first().copied();
+        self.live_set = self.live.iter().copied().collect();
+        self.gc_peers = frontier.into_iter().filter(|id| *id != me).collect();
+        // Restart the search of `has_peer_without_claims`.
+        self.maybe_without_claims = self.gc_peers.first().copied();
 
         // Forget the peers that are in neither list. A peer that is no longer live may make writes
         // that do not arrive here, so it stops counting as synced.
         self.peers
-            .retain(|id, _| self.alive.contains(id) || self.frontier.contains(id));
+            .retain(|id, _| self.live_set.contains(id) || self.gc_peers.contains(id));
         for (id, peer) in &mut self.peers {
-            peer.is_synced &= self.alive.contains(id);
+            if !self.live_set.contains(id) {
+                peer.is_synced = false;
+            }
         }
 
         // Sync with one newly live peer now, instead of waiting for periodic anti-entropy. If no peer
-        // was live before, sync with up to three.
-        let hash = self.hash();
-        let pulls = if was_alone { 3 } else { 1 };
+        // was live before, sync with several.
+        let hash = self.hash_of_claims();
+        let pulls = if was_alone { PULLS_WHEN_ALONE } else { 1 };
         for id in newly_live.into_iter().take(pulls) {
             self.send(id, Way::Datagram, &Message::Pull(hash));
         }
@@ -153,7 +157,7 @@ impl Store {
     /// syncs with the same peer is bounded.
     pub(crate) fn pull_one(&mut self) {
         let peer = self.next_peer_to_pull();
-        let hash = self.hash();
+        let hash = self.hash_of_claims();
         self.send(peer, Way::Datagram, &Message::Pull(hash));
     }
 
@@ -177,10 +181,11 @@ impl Store {
     /// Reports stalled exchanges to their senders, and frees abandoned ones.
     pub(crate) fn check_exchanges(&mut self) {
         for (id, peer) in &mut self.peers {
+            // Drop an outgoing exchange whose receiver has stopped responding.
             peer.transfer
                 .take_if(|transfer| transfer.is_expired(self.now));
-            if let Some(stall_report) = peer.requests.check(self.now)
-                && self.alive.contains(id)
+            if let Some(stall_report) = peer.requests.check_progress(self.now)
+                && self.live_set.contains(id)
             {
                 let send = Output::Send(*id, Way::Stream, stall_report.encode());
                 self.outputs.push_back(send);
@@ -193,85 +198,8 @@ impl Store {
             .push_back(Output::Send(to, way, message.encode()));
     }
 
-    /// Returns a hash of all dots on this node's disk, which peers compare to detect differences. Only the
-    /// origins that have changed since the last call are hashed again.
-    pub(crate) fn hash(&mut self) -> u64 {
-        if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            for slot in 0..self.known.len() {
-                self.claim_changed(Slot::try_from(slot).expect("a slot is an index"));
-            }
-        }
-
-        // The result is the sum of one hash per origin, so an outdated term can be replaced alone.
-        while let Some(slot) = self.unhashed.pop() {
-            let known = &self.known[usize::from(slot)];
-            let hash = self.hash_of(known);
-            let known = &mut self.known[usize::from(slot)];
-            known.is_unhashed = false;
-            let before = std::mem::replace(&mut known.hash, hash);
-            self.hashed = self.hashed.wrapping_sub(before).wrapping_add(hash);
-        }
-        self.hashed
-    }
-
-    /// Marks an origin's hash as outdated, so that [`Self::hash`] recomputes it. Call this when an origin is
-    /// added, or when more of its dots reach the disk.
-    pub(crate) fn claim_changed(&mut self, slot: Slot) {
-        let known = &mut self.known[usize::from(slot)];
-        if !known.is_unhashed {
-            known.is_unhashed = true;
-            self.unhashed.push(slot);
-        }
-    }
-
-    /// Hashes the dots of one origin that are on disk. An open origin without dots hashes to 0, so
-    /// that it makes no difference whether a node has heard of it.
-    pub(crate) fn hash_of(&self, known: &OriginState) -> u64 {
-        let claim = self.claim(known);
-        let mut writer = Writer::new();
-        writer.raw(&known.origin.0.to_le_bytes());
-        match &known.closed {
-            Some(all) if all.covers(claim) => {
-                // The extra byte distinguishes a closed origin from an open one with the same dots.
-                writer.raw(&[u8::MAX]);
-                put_seen(&mut writer, all);
-            }
-            _ if claim.last() == 0 => return 0,
-            _ => put_seen(&mut writer, claim),
-        }
-        hash64(&writer.finish())
-    }
-
-    /// The progress of garbage collection, cached until it changes.
-    pub(crate) fn gc_state(&mut self) -> Arc<GcState> {
-        if let Some(gc_state) = &self.gc_state {
-            return Arc::clone(gc_state);
-        }
-        let gc_state = Arc::new(GcState {
-            closings: self.closings(),
-            floors: self.floors_of(|known| !known.is_closed()),
-        });
-        self.gc_state = Some(Arc::clone(&gc_state));
-        gc_state
-    }
-
-    /// A hash of the closed origins and their dots, or 0 if there are none.
-    pub(crate) fn closings(&self) -> u64 {
-        let mut sum = 0_u64;
-        for known in &self.known {
-            if let Some(all) = &known.retired
-                && known.is_closed()
-            {
-                let mut writer = Writer::new();
-                writer.raw(&known.origin.0.to_le_bytes());
-                put_seen(&mut writer, all);
-                sum = sum.wrapping_add(hash64(&writer.finish()));
-            }
-        }
-        sum
-    }
-
-    /// Decodes and handles a message from a peer.
+    /// Decodes and handles a message from a peer. A message that is unreadable, or that would
+    /// exceed the limit on origins, is counted and dropped.
     pub(crate) fn receive(&mut self, from: NodeId, bytes: &[u8]) {
         let message = match Message::decode(bytes) {
             Ok(message) => message,
@@ -293,14 +221,16 @@ impl Store {
             return;
         }
 
+        // The handlers need state for the sender. Keep it afterwards only if the sender is a peer.
         self.peers.entry(from).or_default();
         self.dispatch(from, message);
-        if !self.is_live(from) && !self.frontier.contains(&from) {
-            // The sender is not a known peer, so drop the state that was created to handle its message.
+        let is_peer = self.is_live(from) || self.gc_peers.contains(&from);
+        if !is_peer {
             self.peers.remove(&from);
         }
     }
 
+    /// Passes a message to the handler of its kind.
     fn dispatch(&mut self, from: NodeId, message: Message) {
         match message {
             Message::Pull(hash) => self.on_pull(from, hash),
@@ -309,7 +239,14 @@ impl Store {
                 exchange,
                 answer,
                 vector,
-            } => self.compare(from, exchange, answer, &vector),
+            } => {
+                let request = ExchangeRequest {
+                    exchange,
+                    wants_answer: answer,
+                    vector,
+                };
+                self.on_vector(from, &request);
+            }
             Message::Part {
                 exchange,
                 number,
@@ -332,7 +269,15 @@ impl Store {
                 closings,
                 floors,
                 entries,
-            } => self.on_push(from, ack, closings, floors, &entries),
+            } => {
+                let push = Push {
+                    wants_ack: ack,
+                    closings,
+                    floors,
+                    entries,
+                };
+                self.on_push(from, push);
+            }
             Message::Ack(origin, seen) => self.on_ack(from, origin, seen),
         }
     }
@@ -340,7 +285,7 @@ impl Store {
     /// Compares a peer's hash with the local one. A hash does not show who lacks what, so a
     /// mismatch starts a sync in both directions.
     fn on_pull(&mut self, from: NodeId, hash: u64) {
-        if hash == self.hash() {
+        if hash == self.hash_of_claims() {
             self.on_same(from, hash);
             self.send(from, Way::Datagram, &Message::Same(hash));
         } else {
@@ -351,14 +296,15 @@ impl Store {
     /// Handles a peer whose `hash` matched this node's, which means that both have the same dots on disk.
     fn on_same(&mut self, from: NodeId, hash: u64) {
         // The match is out of date if more writes have reached this node's disk since it sent the hash.
-        if hash != self.hash() {
+        if hash != self.hash_of_claims() {
             return;
         }
-        let claims = self.claims_now(hash);
-        self.peer_claims(from, claims);
+        let claims = self.own_claims(hash);
+        self.set_peer_claims(from, claims);
         self.on_caught_up(from);
     }
 
+    /// Records that a peer has nothing that this node lacks, so no response to a request is due.
     fn on_caught_up(&mut self, from: NodeId) {
         self.peers
             .entry(from)
@@ -368,18 +314,21 @@ impl Store {
         self.mark_synced(from);
     }
 
-    /// Records that this node has caught up with a peer, and in which disk transaction.
+    /// Records that this node has caught up with a peer, and which disk transaction holds the last
+    /// of the received entries.
     pub(crate) fn mark_synced(&mut self, from: NodeId) {
+        // Changes that have not been submitted yet will be in the next transaction.
+        let flush = if self.batch.has_changes() {
+            self.next_flush()
+        } else {
+            FlushId(self.last_flush)
+        };
+
         if let Some(peer) = self.peers.get_mut(&from)
             && !peer.is_synced
         {
             peer.is_synced = true;
-            // Changes that have not been submitted yet will be in the next transaction.
-            peer.synced_in = if self.batch.has_changes() {
-                FlushId(self.flush + 1)
-            } else {
-                FlushId(self.flush)
-            };
+            peer.synced_in = flush;
         }
     }
 
@@ -387,9 +336,13 @@ impl Store {
     /// been reported as [`Output::Changed`].
     #[must_use]
     pub fn has_synced(&self, id: NodeId) -> bool {
-        let unwritten = self.pending_flushes.front().map(|(flush, _)| *flush);
-        let peer = self.peers.get(&id).filter(|peer| peer.is_synced);
-        peer.is_some_and(|peer| unwritten.is_none_or(|flush| flush > peer.synced_in))
+        let Some(peer) = self.peers.get(&id).filter(|peer| peer.is_synced) else {
+            return false;
+        };
+        match self.pending_flushes.front() {
+            Some(&(oldest_pending, _)) => peer.synced_in < oldest_pending,
+            None => true,
+        }
     }
 
     /// Whether a large full resync, or the first sync with a live peer, has begun but is not all on disk.
@@ -408,29 +361,7 @@ impl Store {
         self.pull_order.push(id);
     }
 
-    /// Returns the dots on this node's disk as [`Claims`]. The result is cached, so all peers that report the
-    /// same `hash` share one copy.
-    fn claims_now(&mut self, hash: u64) -> Claims {
-        // Adding an origin without dots does not change `hash`, so also key the cache by the origin count.
-        let key = (hash, self.slots.len());
-        if let Some((cached_key, claims)) = &self.cached_claims
-            && *cached_key == key
-        {
-            return claims.clone();
-        }
-
-        let claim_of = |slot: Slot| self.claim(&self.known[usize::from(slot)]).clone();
-        let on_disk = self
-            .slots
-            .values()
-            .map(|&slot| (slot, claim_of(slot)))
-            .collect();
-        let claims = Claims::of(&on_disk, &mut self.baseline);
-        self.cached_claims = Some((key, claims.clone()));
-        claims
-    }
-
-    const fn way(&self, len: usize) -> Way {
+    const fn way_for_size(&self, len: usize) -> Way {
         if len <= self.config.packet_size {
             Way::Datagram
         } else {
@@ -438,98 +369,96 @@ impl Store {
         }
     }
 
-    /// Compares a peer's version vector with the local one, then sends or requests the missing entries.
-    fn compare(&mut self, from: NodeId, exchange: u32, answer: bool, vector: &Vector) {
-        let has = self.by_slot(vector);
-        let difference = self.difference_from(&has);
+    /// Handles a peer's request for an exchange. Compares its version vector with the local one,
+    /// sends the entries that the peer lacks, and may request those that this node lacks.
+    fn on_vector(&mut self, from: NodeId, request: &ExchangeRequest) {
+        let peer_vector = self.peer_vector_of(&request.vector);
+        let difference = self.difference_from(&peer_vector);
 
-        let claims = Claims::of(&has.seen, &mut self.baseline);
-        self.peer_claims(from, claims);
+        // The vector of a request lists the dots on the peer's disk.
+        let claims = Claims::of(&peer_vector.seen, &mut self.baseline);
+        self.set_peer_claims(from, claims);
 
         if !difference.is_peer_ahead {
             self.on_caught_up(from);
         }
         if difference.is_peer_behind {
-            self.start_transfer(from, exchange, has);
+            self.start_transfer(from, request.exchange, peer_vector);
         }
-        if answer && difference.is_peer_ahead {
-            // If every version vector asked for one in return, the swap would not end.
+        if request.wants_answer && difference.is_peer_ahead {
+            // Do not ask for an answer in turn, or the nodes would never stop swapping vectors.
             self.request_exchange(from, Direction::ReceiveOnly);
         }
     }
 
+    /// Compares a peer's version vector with the local one, origin by origin.
     fn difference_from(&self, peer: &PeerVector) -> Difference {
         let mut difference = Difference::default();
         let no_dots = Seen::default();
 
         // Both lists are sorted by slot, so one pass pairs them up.
         let mut peer_origins = peer.seen.iter().peekable();
-        for (slot, known) in (0..).zip(&self.known) {
+        for (slot, state) in (0..).zip(&self.origins) {
             let listed = peer_origins.next_if(|&(&peer_slot, _)| peer_slot == slot);
-            let peer_seen = listed.map_or(&no_dots, |(_, seen)| seen);
-            let has_all_here = known.seen.covers(peer_seen);
-            let has_all_there = peer_seen.covers(&known.seen);
+            let peer_dots = listed.map_or(&no_dots, |(_, dots)| dots);
+            let peer_lacks_dots = !peer_dots.covers(&state.seen);
+            let peer_has_more_dots = !state.seen.covers(peer_dots);
 
-            // Even with equal dots, one node may have closed the origin (marked it as finished) while
-            // the other has not. Count that as a difference, so that a sync informs the other node.
-            let is_closed_here = known.is_closed();
-            let is_closed_there = peer.closed.contains(&slot);
-            let is_closed_only_here = is_closed_here && !is_closed_there;
-            let is_closed_only_there = is_closed_there && !is_closed_here;
-
-            difference.is_peer_behind |= !has_all_there || (has_all_here && is_closed_only_here);
-            difference.is_peer_ahead |= !has_all_here || (has_all_there && is_closed_only_there);
+            if peer_lacks_dots || peer_has_more_dots {
+                difference.is_peer_behind |= peer_lacks_dots;
+                difference.is_peer_ahead |= peer_has_more_dots;
+            } else {
+                // The dots are equal. If only one node has closed the origin, the other is behind,
+                // so that a sync informs it.
+                let is_closed_here = state.is_closed();
+                let is_closed_there = peer.closed.contains(&slot);
+                difference.is_peer_behind |= is_closed_here && !is_closed_there;
+                difference.is_peer_ahead |= is_closed_there && !is_closed_here;
+            }
         }
         difference
     }
 
-    /// Replaces the origins in a peer's version vector by their local indexes, and allocates
-    /// indexes for the origins that are new.
-    pub(crate) fn by_slot(&mut self, vector: &Vector) -> PeerVector {
-        // Look up each origin's local index. `slots` and `vector.seen` are sorted, so one pass suffices.
-        let mut slots = self.slots.iter().peekable();
-        let mut seen: Vec<(Slot, Seen)> = Vec::with_capacity(vector.seen.len());
+    /// Converts a peer's version vector from origins to slots, and allocates slots for the origins
+    /// that are new.
+    pub(crate) fn peer_vector_of(&mut self, vector: &Vector) -> PeerVector {
+        let mut peer_vector = PeerVector {
+            seen: self.dots_by_slot(&vector.seen),
+            closed: BTreeSet::new(),
+        };
+        for (origin, final_dots) in &vector.retired {
+            let slot = self.slot(*origin);
+            peer_vector.seen.insert(slot, final_dots.clone());
+            peer_vector.closed.insert(slot);
+        }
+        peer_vector
+    }
+
+    /// Replaces the origins in a list by their slots, and allocates slots for those that are new.
+    fn dots_by_slot(&mut self, list: &[(Origin, Seen)]) -> BTreeMap<Slot, Seen> {
+        let mut by_slot: Vec<(Slot, Seen)> = Vec::with_capacity(list.len());
         let mut not_found = Vec::new();
-        for (origin, dots) in &vector.seen {
-            // Skip the local origins that the peer does not list.
-            while slots.next_if(|&(local, _)| local < origin).is_some() {}
-            match slots.peek() {
-                Some(&(local, &slot)) if local == origin => seen.push((slot, dots.clone())),
+
+        // Both `list` and `self.slots` are sorted by origin, so one pass pairs them up.
+        let mut local_slots = self.slots.iter().peekable();
+        for (origin, dots) in list {
+            // Skip the local origins that the list does not have.
+            while local_slots.next_if(|&(local, _)| local < origin).is_some() {}
+            match local_slots.peek() {
+                Some(&(local, &slot)) if local == origin => by_slot.push((slot, dots.clone())),
                 _ => not_found.push((origin, dots)),
             }
         }
 
         for (origin, dots) in not_found {
-            seen.push((self.slot(*origin), dots.clone()));
+            by_slot.push((self.slot(*origin), dots.clone()));
         }
-
-        let mut has = PeerVector {
-            seen: seen.into_iter().collect(),
-            closed: BTreeSet::new(),
-        };
-        for (origin, all) in &vector.retired {
-            let slot = self.slot(*origin);
-            has.seen.insert(slot, all.clone());
-            has.closed.insert(slot);
-        }
-        has
-    }
-
-    /// The floors above 0 of the origins that `is_included` selects.
-    pub(crate) fn floors_of(
-        &self,
-        is_included: impl Fn(&OriginState) -> bool,
-    ) -> Vec<(Origin, u64)> {
-        self.known
-            .iter()
-            .filter(|known| known.floor > 0 && is_included(known))
-            .map(|known| (known.origin, known.floor))
-            .collect()
+        by_slot.into_iter().collect()
     }
 
     /// Records which dots a peer has on disk, and confirms this node's own writes among those dots.
-    pub(crate) fn peer_claims(&mut self, from: NodeId, claims: Claims) {
-        if let Some(seen) = self.mine.and_then(|mine| claims.get(mine)) {
+    pub(crate) fn set_peer_claims(&mut self, from: NodeId, claims: Claims) {
+        if let Some(seen) = self.own_slot.and_then(|own_slot| claims.get(own_slot)) {
             self.confirm_seen(&seen);
         }
         if let Some(peer) = self.peers.get_mut(&from) {

@@ -17,6 +17,7 @@
 //! - Superseded and deleted entries never return: a node that missed a collected write gets a full resync.
 //! - Once writes stop and peers can talk, all replicas converge and contexts become empty.
 
+mod batch;
 mod claims;
 mod config;
 mod exchange;
@@ -25,54 +26,47 @@ mod merge;
 mod message;
 mod origin_limit;
 mod push;
+mod read;
 mod record;
 mod reset;
+mod retire;
 mod rewrite;
 mod seen;
 mod stability;
 mod staged;
+mod summary;
 mod table;
 #[cfg(test)]
 mod tests;
+mod write;
 
 pub use config::{Config, ConfigError, Defect};
 pub use input::{FlushId, Input, Output, Record};
 pub use message::{CopyOf, DecodeError, Marker, Message, Sent, Vector, WIRE_VERSION};
 pub use origin_limit::ORIGINS_MAX;
+pub use read::Held;
 pub use seen::Seen;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use base::{NodeId, Origin, Rng, Time, Version};
+use base::{NodeId, Origin, Rng, Time};
 
-use claims::{Baseline, Claims};
-use exchange::{DeferredMarker, GcState, Peer};
-use merge::{Batch, Context};
+use batch::Batch;
+use claims::Baseline;
+use exchange::{DeferredMarker, Peer};
+use merge::Context;
 use push::PushQueue;
 use reset::Reset;
-use stability::Barrier;
+use stability::{Barrier, Uncollected};
 use staged::StagedWrites;
+use summary::{CachedClaims, GcState};
 use table::{EntryId, Table};
 
 /// The longest key, in bytes.
 pub const KEY_MAX: usize = 1_024;
 /// The longest value, in bytes.
 pub const VALUE_MAX: usize = 64 << 10;
-
-/// An entry under a key. Concurrent writes leave several, called siblings.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Held<'a> {
-    /// The dot of the write.
-    pub version: Version,
-    /// `None` for a delete.
-    pub value: Option<&'a [u8]>,
-    /// The number of other origins in the entry's causal context, or 0 once the context is garbage-collected.
-    pub context: usize,
-    /// If the entry was rewritten under a new origin, holds (the original write, the number of rewrites).
-    pub copy_of: Option<(Version, u64)>,
-}
 
 /// Event counts since startup, for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -102,8 +96,12 @@ pub struct Counters {
 /// An origin's index in the per-origin arrays.
 type Slot = u16;
 
-/// The dots on this node's disk as `Claims`, with their cache key: (hash of the dots, number of origins).
-type CachedClaims = ((u64, usize), Claims);
+/// The identity of a write: its origin, by local index, and its sequence number within that origin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Dot {
+    slot: Slot,
+    seq: u64,
+}
 
 /// The local state of one origin.
 #[derive(Clone, Debug, Default)]
@@ -114,47 +112,49 @@ struct OriginState {
     /// The part of `seen` that is on disk.
     durable: Seen,
     /// The value of `seen.prefix()` that was last submitted to the disk.
-    written: u64,
+    saved_prefix: u64,
     /// The dots that were seen after a gap in the sequence, but have no entry on disk. They get their own
     /// disk record, so that a restart does not forget them.
-    gone: Seen,
-    /// Whether the current `gone` has been submitted to the disk.
-    gone_written: bool,
+    entryless: Seen,
+    /// Whether the current `entryless` has been submitted to the disk.
+    is_entryless_saved: bool,
     /// The highest sequence number whose causal context or tombstone has been garbage-collected.
-    floor: u64,
+    gc_floor: u64,
     /// The sequence number up to which all peers that garbage collection waits for have this origin's writes
     /// on disk. It is computed on demand, and may be out of date.
-    stable: u64,
-    /// The node that was furthest behind on this origin's writes when `stable` was computed.
+    stable_prefix: u64,
+    /// The node that was furthest behind on this origin's writes when `stable_prefix` was computed.
     laggard: NodeId,
-    /// The hash of this origin's dots on disk, as added to `Store::hashed`. It is outdated if `is_unhashed`.
+    /// The hash of this origin's dots on disk, as added to `Store::hash_sum`. It is outdated if
+    /// `is_hash_stale`.
     hash: u64,
-    is_unhashed: bool,
+    is_hash_stale: bool,
     /// All dots of the origin at the time it was [closed](Store::is_closed), that is, marked as finished. If
     /// a write outside this set arrives, the origin counts as open again.
-    retired: Option<Seen>,
-    /// The value of `retired` that is on disk.
-    closed: Option<Seen>,
+    final_dots: Option<Seen>,
+    /// The value of `final_dots` that is on disk.
+    durable_final_dots: Option<Seen>,
     /// Whether to close the origin (mark it as finished) once it has no entries.
-    retiring: bool,
+    should_close: bool,
     /// Whether to rewrite the origin's entries under a live origin. If false, they stay until overwritten.
-    moves: bool,
+    should_move_entries: bool,
     /// Whether this node wrote under this origin before a restart.
     was_mine: bool,
 }
 
 impl OriginState {
-    /// Whether the origin was marked as finished (`retired`), and no further write of it has been seen since.
+    /// Whether the origin has been marked as finished, and no further write of it has been seen.
     fn is_closed(&self) -> bool {
-        let all = self.retired.as_ref();
-        all.is_some_and(|all| all.covers(&self.seen))
+        self.final_dots
+            .as_ref()
+            .is_some_and(|final_dots| final_dots.covers(&self.seen))
     }
 
-    /// The sequence number up to which this node has missed no write of the origin. If the origin was marked
-    /// as finished (`retired`), gaps in its final set of dots do not count as missed writes.
-    fn reach(&self) -> u64 {
-        let closed = self.retired.as_ref().map_or(0, Seen::last);
-        self.seen.prefix().max(closed)
+    /// The sequence number up to which this node has missed no write of the origin. Gaps in the
+    /// `final_dots` of a closed origin do not count as missed writes.
+    fn complete_up_to(&self) -> u64 {
+        let last_final = self.final_dots.as_ref().map_or(0, Seen::last);
+        self.seen.prefix().max(last_final)
     }
 }
 
@@ -165,33 +165,34 @@ pub struct Store {
     rng: Rng,
     now: Time,
     table: Table,
+    /// The causal contexts of the entries that have one.
     contexts: BTreeMap<EntryId, Context>,
-    /// The entries that await garbage collection (tombstones, and entries with a causal context), by dot. The
-    /// time is when the entry began to wait.
-    waiting: BTreeMap<(Slot, u64), (EntryId, Time)>,
+    /// The entries that await garbage collection (tombstones, and entries with a causal context).
+    uncollected: BTreeMap<Dot, Uncollected>,
     /// The entries to garbage-collect next, and the peers' writes that this node must receive first.
     barrier: Option<Barrier>,
     /// The state of each origin, indexed by [`Slot`].
-    known: Vec<OriginState>,
+    origins: Vec<OriginState>,
     slots: BTreeMap<Origin, Slot>,
     /// This process's origin; `None` before its first write.
-    mine: Option<Slot>,
+    own_slot: Option<Slot>,
+    /// The sequence number of the last write under `own_slot`.
     last_seq: u64,
     staged: StagedWrites,
     /// The changes that will go into the next disk transaction.
     batch: Batch,
     /// The number of the last transaction that was submitted. `batch` will get the next number.
-    flush: u64,
+    last_flush: u64,
     /// The batches that wait for the disk.
     pending_flushes: VecDeque<(FlushId, Batch)>,
     /// The last flush that the disk has confirmed.
-    on_disk: FlushId,
+    last_persisted: FlushId,
     /// The full resync that is being applied, a slice per tick.
     reset: Option<Box<Reset>>,
     /// The disk transaction of a full resync with several slices. It is set until the changes are reported.
     reset_flush: Option<FlushId>,
     /// When the next slice of a full resync is due to be applied, or to be reported as changed keys.
-    next_slice: Time,
+    next_slice_at: Time,
     /// The final messages of outgoing syncs, each waiting for a disk transaction. At most two per peer.
     deferred_markers: VecDeque<DeferredMarker>,
     /// The sequence numbers of local writes that are on disk here, but not yet known to be on a peer's.
@@ -201,20 +202,24 @@ pub struct Store {
     cached_claims: Option<CachedClaims>,
     /// The reference against which the peers' version vectors are compressed.
     baseline: Baseline,
-    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in `unhashed`.
-    hashed: u64,
-    unhashed: Vec<Slot>,
+    /// The hash of all dots on disk: the sum of one hash per origin. Stale for the origins in
+    /// `stale_hashes`.
+    hash_sum: u64,
+    stale_hashes: Vec<Slot>,
+    /// The cached result of [`Store::gc_state`], or `None` if it must be computed again.
     gc_state: Option<Arc<GcState>>,
+    /// The reachable peers.
     live: Vec<NodeId>,
     /// `live` as a set.
-    alive: BTreeSet<NodeId>,
+    live_set: BTreeSet<NodeId>,
     /// The peers that garbage collection waits for: the live ones and those that died recently.
-    frontier: BTreeSet<NodeId>,
-    /// The peer at which `has_peer_without_claims` resumes its search of `frontier`. All earlier peers have
-    /// already sent claims, that is, reported which dots they have on disk.
+    gc_peers: BTreeSet<NodeId>,
+    /// The peer at which `has_peer_without_claims` resumes its search of `gc_peers`. All earlier
+    /// peers have already sent claims, that is, reported which dots they have on disk.
     maybe_without_claims: Option<NodeId>,
-    /// Whether each origin's [`OriginState::stable`] has been computed in this round of garbage collection.
-    is_settled: bool,
+    /// Whether each origin's [`OriginState::stable_prefix`] has been computed in this round of
+    /// garbage collection.
+    has_stable_prefixes: bool,
     /// The peers left in this round of anti-entropy, taken from the end.
     pull_order: Vec<NodeId>,
     push_queue: PushQueue,
@@ -239,33 +244,33 @@ impl Store {
             now: Time::ZERO,
             table: Table::new(),
             contexts: BTreeMap::new(),
-            waiting: BTreeMap::new(),
+            uncollected: BTreeMap::new(),
             barrier: None,
-            known: Vec::new(),
+            origins: Vec::new(),
             slots: BTreeMap::new(),
-            mine: None,
+            own_slot: None,
             last_seq: 0,
             staged: StagedWrites::default(),
             batch: Batch::default(),
-            flush: 0,
+            last_flush: 0,
             pending_flushes: VecDeque::new(),
-            on_disk: FlushId(0),
+            last_persisted: FlushId(0),
             reset: None,
             reset_flush: None,
-            next_slice: Time::ZERO,
+            next_slice_at: Time::ZERO,
             deferred_markers: VecDeque::new(),
             unconfirmed: BTreeSet::new(),
             peers: BTreeMap::new(),
             cached_claims: None,
             baseline: Baseline::default(),
-            hashed: 0,
-            unhashed: Vec::new(),
+            hash_sum: 0,
+            stale_hashes: Vec::new(),
             gc_state: None,
             live: Vec::new(),
-            alive: BTreeSet::new(),
-            frontier: BTreeSet::new(),
+            live_set: BTreeSet::new(),
+            gc_peers: BTreeSet::new(),
             maybe_without_claims: None,
-            is_settled: false,
+            has_stable_prefixes: false,
             pull_order: Vec::new(),
             push_queue: PushQueue::default(),
             next_pull: Time::ZERO,
@@ -278,38 +283,50 @@ impl Store {
         Ok(store)
     }
 
-    /// Processes an input. Never fails or blocks.
+    /// Processes an input, runs the timers that are due, and submits the resulting changes to the
+    /// disk. Never fails or blocks.
     pub fn handle(&mut self, now: Time, input: Input) {
         self.now = self.now.max(now);
         match input {
-            Input::Tick => self.next_slice(),
+            Input::Tick => self.continue_full_resync(),
             // Messages are dropped during a full resync. That is safe, because peers repeat their
             // requests and anti-entropy repairs lost pushes.
-            Input::Received(..) if self.reset.is_some() => {}
+            Input::Received(..) if self.is_applying_reset() => {}
             Input::Received(from, _, bytes) => self.receive(from, &bytes),
             Input::Put(key, value) => self.write(key, Some(value)),
             Input::Delete(key) => self.write(key, None),
             Input::Peers { live, frontier } => self.set_peers(live, frontier),
-            Input::Persisted(flush) => {
-                self.on_disk = self.on_disk.max(flush).min(FlushId(self.flush));
-                // During a full resync (`reset`), do not apply the persisted writes yet. A write might move
-                // an old entry to this node's origin, and the resync might show that the entry is superseded.
-                if self.reset.is_none() {
-                    self.apply_persisted();
-                }
-            }
+            Input::Persisted(flush) => self.on_persisted(flush),
             Input::Retire(origin) => self.retire(origin),
         }
 
-        // A full resync must reach the disk as one transaction, so other work waits for its last slice.
-        if self.reset.is_none() {
+        // A full resync must reach the disk as one transaction, so other work waits for its last
+        // slice.
+        if !self.is_applying_reset() {
             self.run_timers();
             self.submit_batch(Vec::new());
         }
     }
 
+    /// Whether a reset (full resync) has slices left to apply.
+    const fn is_applying_reset(&self) -> bool {
+        self.reset.is_some()
+    }
+
+    /// Records that the transactions up to `flush` are on disk, and applies their effects.
+    fn on_persisted(&mut self, flush: FlushId) {
+        let last_submitted = FlushId(self.last_flush);
+        self.last_persisted = self.last_persisted.max(flush).min(last_submitted);
+
+        // During a full resync, the effects must wait. A persisted write might move an old entry to
+        // this node's origin, and the resync might show that the entry is superseded.
+        if !self.is_applying_reset() {
+            self.apply_persisted();
+        }
+    }
+
     /// Continues a full resync: applies its next slice, or reports more of its changed keys.
-    fn next_slice(&mut self) {
+    fn continue_full_resync(&mut self) {
         if let Some(reset) = self.reset.take() {
             self.continue_reset(reset);
         } else if self.has_unapplied_batch() {
@@ -327,24 +344,26 @@ impl Store {
         first
     }
 
-    /// When [`Input::Tick`] is due.
+    /// When [`Input::Tick`] is due: for the next slice of a full resync, or else for the earliest
+    /// periodic work.
     #[must_use]
     pub fn deadline(&self) -> Option<Time> {
-        if self.reset.is_some() || self.has_unapplied_batch() {
-            return Some(self.next_slice);
+        if self.is_applying_reset() || self.has_unapplied_batch() {
+            return Some(self.next_slice_at);
         }
 
-        let mut due = self.next_sweep;
+        let mut deadline = self.next_sweep;
         if !self.live.is_empty() {
-            due = due.min(self.next_pull);
-            if let Some(round) = self.push_queue.due() {
-                due = due.min(round);
+            deadline = deadline.min(self.next_pull);
+            if let Some(round) = self.push_queue.deadline() {
+                deadline = deadline.min(round);
             }
         }
-        Some(due)
+        Some(deadline)
     }
 
-    /// Runs the periodic work that is due.
+    /// Runs the periodic work that is due: garbage collection and, if a peer is live, anti-entropy
+    /// and the push of new entries.
     fn run_timers(&mut self) {
         if self.now >= self.next_sweep {
             self.next_sweep = self.now + stability::SWEEP_EVERY;
@@ -374,243 +393,32 @@ impl Store {
         self.counters
     }
 
-    /// The value under a key. If there are concurrent writes, a value wins over a tombstone. Among values,
-    /// the greatest version wins.
-    #[must_use]
-    pub fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        self.table.value(self.winner(key)?)
+    /// Converts a dot to the form that messages use, which names the origin by its id.
+    fn global_dot(&self, dot: Dot) -> (Origin, u64) {
+        (self.origin_of(dot.slot), dot.seq)
     }
 
-    /// Like [`Self::get`], but returns a shared buffer and the value's offset in it. Later writes
-    /// do not change the buffer.
-    pub fn share(&mut self, key: &[u8]) -> Option<(Arc<[u8]>, usize)> {
-        let winner = self.winner(key)?;
-        self.table.value(winner)?;
-        Some(self.table.share(winner))
+    /// The origin with the local index `slot`.
+    fn origin_of(&self, slot: Slot) -> Origin {
+        self.origins[usize::from(slot)].origin
     }
 
-    /// Like [`Self::share`], but for the entry with this version, even if a concurrent write wins over it.
-    pub fn share_write(&mut self, key: &[u8], version: Version) -> Option<(Arc<[u8]>, usize)> {
-        let has_version = |at: &EntryId| self.version_of(*at) == version;
-        let at = self.table.under(key).find(has_version)?;
-        Some(self.table.share(at))
+    /// Whether this process writes under the origin at `slot`.
+    fn is_own(&self, slot: Slot) -> bool {
+        self.own_slot == Some(slot)
     }
 
-    /// The entries under a key, sorted by version. Concurrent writes leave more than one.
-    #[must_use]
-    pub fn entries(&self, key: &[u8]) -> Vec<Held<'_>> {
-        let mut held: Vec<Held<'_>> = self.table.under(key).map(|at| self.held(at)).collect();
-        held.sort_by_key(|held| held.version);
-        held
-    }
-
-    /// Every entry with its key, in arbitrary order.
-    pub fn iter(&self) -> impl Iterator<Item = (Cow<'_, [u8]>, Held<'_>)> {
-        let all = self.table.iter();
-        all.map(|at| (self.table.key(at).whole(), self.held(at)))
-    }
-
-    /// The number of entries, including tombstones.
-    #[must_use]
-    pub const fn len(&self) -> usize {
-        self.table.len()
-    }
-
-    /// Whether there are no entries.
-    #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
-    /// Returns a clone that is ahead of the disk: local writes that are not on disk yet are visible in it.
-    #[must_use]
-    pub fn ahead(&self) -> Self {
-        let mut ahead = self.clone();
-        while let Some(staged) = ahead.staged.pop_if(|_| true) {
-            ahead.apply_staged(staged);
-        }
-        ahead.outputs.clear();
-        ahead
-    }
-
-    /// Whether there is no live peer, in which case the local disk alone confirms writes.
-    #[must_use]
-    pub const fn is_alone(&self) -> bool {
-        self.live.is_empty()
-    }
-
-    /// Whether this node has met a peer, that is, has caught up with at least one peer that is now live.
-    #[must_use]
-    pub fn has_met(&self) -> bool {
-        let is_synced = |id| self.peers.get(id).is_some_and(|peer| peer.is_synced);
-        self.live.iter().any(is_synced)
-    }
-
-    /// Whether the disk is behind, that is, whether some local writes have not reached it yet.
-    #[must_use]
-    pub fn is_behind(&self) -> bool {
-        !self.staged.is_empty()
-    }
-
-    /// The version vector: the dots that this node has seen.
-    #[must_use]
-    pub fn vector(&self) -> Vector {
-        self.vector_of(|known| &known.seen, |known| known.retired.as_ref())
-    }
-
-    /// The part of [`Self::vector`] that is on disk, which is what this node reports to its peers.
-    #[must_use]
-    pub fn claimed(&self) -> Vector {
-        self.vector_of(|known| self.claim(known), |known| known.closed.as_ref())
-    }
-
-    /// Counts the times that [`Self::claimed`] has grown. If the count is unchanged, so is that vector.
-    #[must_use]
-    pub const fn growths(&self) -> u64 {
-        self.growths
-    }
-
-    /// An origin's floor: the highest sequence number whose tombstone or causal context was
-    /// garbage-collected.
-    #[must_use]
-    pub fn floor(&self, origin: Origin) -> u64 {
-        self.slots
-            .get(&origin)
-            .map_or(0, |&slot| self.known[usize::from(slot)].floor)
-    }
-
-    /// This process's last write, which may not be on disk yet.
-    #[must_use]
-    pub fn version(&self) -> Option<Version> {
-        let origin = self.known[usize::from(self.mine?)].origin;
-        let seq = self.last_seq;
-        (seq > 0).then_some(Version { origin, seq })
-    }
-
-    /// This process's origin; `None` before its first write.
-    #[must_use]
-    pub fn origin(&self) -> Option<Origin> {
-        Some(self.known[usize::from(self.mine?)].origin)
-    }
-
-    /// The origins that this node has written under and that are not closed, with their entry counts.
-    #[must_use]
-    pub fn own_origins(&self) -> Vec<(Origin, usize)> {
-        let is_own = |slot: Slot| {
-            let known = &self.known[usize::from(slot)];
-            Some(slot) == self.mine || (known.was_mine && !known.is_closed())
-        };
-        self.slots
-            .iter()
-            .filter(|&(_, &slot)| is_own(slot))
-            .map(|(&origin, &slot)| (origin, self.table.count_of(slot)))
-            .collect()
-    }
-
-    /// Whether this node has closed an origin. An origin is closed once it has no writer and no entries left.
-    #[must_use]
-    pub fn is_closed(&self, origin: Origin) -> bool {
-        let slot = self.slots.get(&origin);
-        slot.is_some_and(|&slot| self.known[usize::from(slot)].is_closed())
-    }
-
-    /// Whether this node has seen the write `version`, and so holds that write or one that superseded it.
-    #[must_use]
-    pub fn is_satisfied(&self, version: Version) -> bool {
-        self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            known.is_closed() || known.seen.has(version.seq)
-        })
-    }
-
-    /// Whether this node has seen a write and all earlier writes of its origin.
-    #[must_use]
-    pub fn has_all_up_to(&self, version: Version) -> bool {
-        self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            known.is_closed() || known.seen.prefix() >= version.seq
-        })
-    }
-
-    /// Whether this node has seen a write, like [`Self::is_satisfied`], and has recorded that on disk.
-    #[must_use]
-    pub fn claims(&self, version: Version) -> bool {
-        let slot = self.slots.get(&version.origin);
-        slot.is_some_and(|&slot| self.claim(&self.known[usize::from(slot)]).has(version.seq))
-            || self.claims_all_up_to(version)
-    }
-
-    /// Like [`Self::has_all_up_to`], but counts only the writes that this node has recorded on disk.
-    #[must_use]
-    pub fn claims_all_up_to(&self, version: Version) -> bool {
-        self.slots.get(&version.origin).is_some_and(|&slot| {
-            let known = &self.known[usize::from(slot)];
-            let claim = self.claim(known);
-            let closed = known.closed.as_ref();
-            closed.is_some_and(|all| all.covers(claim)) || claim.prefix() >= version.seq
-        })
-    }
-
-    fn winner(&self, key: &[u8]) -> Option<EntryId> {
-        let under = self.table.under(key);
-        under.max_by_key(|&at| (self.table.value(at).is_some(), self.version_of(at)))
-    }
-
-    fn held(&self, at: EntryId) -> Held<'_> {
-        let context = self.contexts.get(&at);
-        let copy_of = context.and_then(|context| context.copy_of);
-        Held {
-            version: self.version_of(at),
-            value: self.table.value(at),
-            context: context.map_or(0, |context| context.over.len()),
-            copy_of: copy_of.map(|copy| {
-                let (origin, seq) = self.global_dot(copy.original);
-                (Version { origin, seq }, copy.times)
-            }),
-        }
-    }
-
-    fn version_of(&self, at: EntryId) -> Version {
-        let (origin, seq) = self.global_dot(self.table.dot(at));
-        Version { origin, seq }
-    }
-
-    /// Converts a dot from the origin's local index to its cluster-wide id.
-    fn global_dot(&self, dot: (Slot, u64)) -> (Origin, u64) {
-        let (slot, seq) = dot;
-        (self.known[usize::from(slot)].origin, seq)
-    }
-
-    /// Builds a version vector. For each origin, `dots_of` selects its dots, and `final_dots_of`
-    /// the dots with which it was closed, if any.
-    fn vector_of(
-        &self,
-        dots_of: impl for<'a> Fn(&'a OriginState) -> &'a Seen,
-        final_dots_of: impl for<'a> Fn(&'a OriginState) -> Option<&'a Seen>,
-    ) -> Vector {
-        let mut vector = Vector::default();
-        for (&origin, &slot) in &self.slots {
-            let known = &self.known[usize::from(slot)];
-            let seen = dots_of(known);
-
-            // The origin is closed, unless a dot outside the final set has reopened it.
-            if let Some(all) = final_dots_of(known)
-                && all.covers(seen)
-            {
-                vector.retired.push((origin, all.clone()));
-            } else if seen.last() > 0 {
-                vector.seen.push((origin, seen.clone()));
-            }
-        }
-        vector
+    /// The number that the current batch will get when it is submitted to the disk.
+    const fn next_flush(&self) -> FlushId {
+        FlushId(self.last_flush + 1)
     }
 
     /// The dots of an origin that this node may report to peers: those on disk.
-    fn claim<'a>(&self, known: &'a OriginState) -> &'a Seen {
+    fn claimed_dots<'a>(&self, state: &'a OriginState) -> &'a Seen {
         if Defect::ClaimsBeforeDisk.is_in(self.config.defect) {
-            &known.seen
+            &state.seen
         } else {
-            &known.durable
+            &state.durable
         }
     }
 
@@ -621,27 +429,28 @@ impl Store {
         }
 
         // Peers cannot add origins beyond the limit, so only this node's own restarts can use up the rest.
-        let slot = Slot::try_from(self.known.len()).expect(
+        let slot = Slot::try_from(self.origins.len()).expect(
             "the store has 65,536 origins and no room for that of this process; back up the data \
              directory, and restore it with `roundsman restore --reset-origins`",
         );
-        self.known.push(OriginState {
+        self.origins.push(OriginState {
             origin,
             ..OriginState::default()
         });
         self.slots.insert(origin, slot);
-        self.claim_changed(slot);
+        self.invalidate_hash(slot);
         slot
     }
 
     fn is_live(&self, id: NodeId) -> bool {
-        self.alive.contains(&id)
+        self.live_set.contains(&id)
     }
 
-    /// A new dot can reopen an origin that was closed (marked as finished). `gc_state` includes a hash of the
-    /// closed origins, so this clears that cache if the origin was ever closed.
-    fn on_dots_seen(&mut self, slot: Slot) {
-        if self.known[usize::from(slot)].retired.is_some() {
+    /// Clears the cached `gc_state` if an origin has ever been closed. Call this after adding dots
+    /// to the origin, because a new dot reopens it, and `gc_state` has a hash of the closed
+    /// origins.
+    fn invalidate_gc_state_if_closed(&mut self, slot: Slot) {
+        if self.origins[usize::from(slot)].final_dots.is_some() {
             self.gc_state = None;
         }
     }

@@ -1,13 +1,13 @@
-//! Garbage collection of causal contexts, tombstones and origins.
+//! Garbage collection of causal contexts and tombstones.
 //!
-//! Collection waits for the peers in `Store::frontier`. A write is *stable* once all of them have it on disk.
-//! A node that is away for long leaves that set, and may miss a delete whose tombstone is then collected.
-//! Each origin's *floor* records how far it was collected, so peers detect such a node and give it a full
-//! resync.
+//! Collection waits for the peers in `Store::gc_peers`. A write is *stable* once all of them have
+//! it on disk. A node that is away for long leaves that set, and may miss a delete whose tombstone
+//! is then collected. Each origin's *floor* records how far it was collected, so peers detect such
+//! a node and give it a full resync.
 //!
 //! A tombstone goes through these steps:
 //!
-//! 1. `Store::insert_entry` adds it to `Store::waiting`, on every node that stores it. Each node
+//! 1. `Store::insert_entry` adds it to `Store::uncollected`, on every node that stores it. Each node
 //!    collects its own replica.
 //! 2. Peers report which dots they have on disk (their *claims*) in acks and during anti-entropy.
 //!    The tombstone becomes stable once all claims cover it and its origin's earlier writes.
@@ -17,38 +17,49 @@
 //!    writes that the tombstone replaced are stable too, the sweep raises the floors and drops the
 //!    tombstone. Otherwise the tombstone keeps waiting, and returns to step 3.
 //!
-//! A tombstone that has waited for [`DELETE_MAX`] is dropped without steps 2 to 4, and raises the
-//! floors in the same way.
+//! A tombstone that has waited for [`TOMBSTONE_AGE_MAX`] is dropped without steps 2 to 4, and
+//! raises the floors in the same way.
 //!
 //! The deleted value cannot return afterwards. A node that has seen its dot never merges it again
 //! (`Store::merge`). A node that missed the delete is below the floor, so its next sync is a full
-//! resync (`Store::has_missed`), in which it drops the value (`reset.rs`).
+//! resync (`Store::needs_reset`), in which it drops the value (`reset.rs`).
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. An entry's *causal context* lists the writes that it replaces. A
+//! *closed* origin has no writer and no entries left (`retire.rs`).
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use base::{Duration, NodeId, Origin, Time};
+use base::{Duration, NodeId, Time};
 
 use crate::claims::Claims;
 use crate::exchange::Peer;
 use crate::table::{EntryId, EntryRef};
-use crate::{Defect, OriginState, Seen, Slot, Store, record};
+use crate::{Dot, OriginState, Seen, Slot, Store};
 
 /// How often garbage is collected.
 pub(crate) const SWEEP_EVERY: Duration = Duration::from_secs(1);
 /// A tombstone is collected after this long even if some peer still lacks it.
-const DELETE_MAX: Duration = Duration::from_hours(1);
+const TOMBSTONE_AGE_MAX: Duration = Duration::from_hours(1);
 /// The maximum number of entries that one sweep (round of garbage collection) examines.
-const SWEEP: usize = 4_000;
-/// The maximum number of entries that one sweep moves from a former origin to this process's.
-const COPIES: usize = 200;
+const SWEEP_ENTRIES_MAX: usize = 4_000;
 
-/// A planned garbage collection. `stable` lists entries that all peers have on disk. Their tombstones and
-/// causal contexts are collected once this node has the peers' writes in `wanted` on its own disk.
+/// An entry that awaits garbage collection: a tombstone, or an entry with a causal context.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Uncollected {
+    pub(crate) entry_id: EntryId,
+    /// When the entry began to wait.
+    pub(crate) since: Time,
+}
+
+/// A planned garbage collection. `stable` lists entries that all peers have on disk. Their
+/// tombstones and causal contexts are collected once this node has the peers' writes in
+/// `required_dots` on its own disk.
 #[derive(Clone, Debug)]
 pub(crate) struct Barrier {
     stable: Vec<EntryRef>,
-    wanted: BTreeMap<Slot, Seen>,
+    required_dots: BTreeMap<Slot, Seen>,
 }
 
 /// Why an entry is considered for collection.
@@ -56,54 +67,45 @@ pub(crate) struct Barrier {
 enum Trigger {
     /// The entry was in a [`Barrier`] that this node has passed.
     BarrierPassed,
-    /// The entry has waited for longer than [`DELETE_MAX`].
+    /// The entry has waited for longer than [`TOMBSTONE_AGE_MAX`].
     Overdue,
 }
 
 impl Store {
-    /// Marks an origin whose node is gone for good. Garbage collection later rewrites the origin's entries
-    /// under a live origin, and then closes the old origin (marks it as finished).
-    pub(crate) fn retire(&mut self, origin: Origin) {
-        if !self.can_admit_origin(origin) {
-            return;
-        }
-        let slot = self.slot(origin);
-        if Some(slot) != self.mine {
-            let known = &mut self.known[usize::from(slot)];
-            known.retiring = true;
-            known.moves = true;
-        }
-    }
-
     /// Runs one round of garbage collection.
     pub(crate) fn sweep(&mut self) {
         // The peers' claims may have changed since the last round.
-        self.is_settled = false;
-        self.clear_contexts_and_deletes();
-        self.move_and_close();
+        self.has_stable_prefixes = false;
+        self.collect_garbage();
+        self.retire_origins();
     }
 
-    /// For each origin, computes `stable`: the sequence number up to which this node and all peers in
-    /// `frontier` have the origin's writes on disk. This costs O(peers × origins), so it runs on demand and
-    /// at most once per round of garbage collection.
+    /// Computes each origin's `stable_prefix`: the sequence number up to which this node and all
+    /// `gc_peers` have its writes on disk. Also records the `laggard`, the node that is furthest
+    /// behind.
+    ///
+    /// This costs O(peers × origins), so it runs on demand, and at most once per sweep.
     fn compute_stable_prefixes(&mut self) {
-        if self.is_settled {
+        if self.has_stable_prefixes {
             return;
         }
-        self.is_settled = true;
+        self.has_stable_prefixes = true;
 
-        // Start with what this node has on disk, and lower it to the peer that is furthest behind.
-        for known in &mut self.known {
-            known.stable = known.durable.prefix();
-            known.laggard = self.config.me;
+        // Start with what this node has on disk.
+        for state in &mut self.origins {
+            state.stable_prefix = state.durable.prefix();
+            state.laggard = self.config.me;
         }
-        for id in &self.frontier {
+
+        // Lower it to what each peer has. A peer that has reported nothing counts as having
+        // nothing.
+        for id in &self.gc_peers {
             let claims = self.peers.get(id).map(|peer| &peer.claims);
-            for (slot, known) in (0..).zip(&mut self.known) {
+            for (slot, state) in (0..).zip(&mut self.origins) {
                 let peer_prefix = claims.map_or(0, |claims| claims.prefix(slot));
-                if peer_prefix < known.stable {
-                    known.stable = peer_prefix;
-                    known.laggard = *id;
+                if peer_prefix < state.stable_prefix {
+                    state.stable_prefix = peer_prefix;
+                    state.laggard = *id;
                 }
             }
         }
@@ -111,34 +113,36 @@ impl Store {
 
     /// Whether this node and every peer that garbage collection waits for have a write on disk,
     /// along with all earlier writes of its origin. Every write of a closed origin counts as stable.
-    fn is_stable(&mut self, dot: (Slot, u64)) -> bool {
-        let (slot, seq) = dot;
-        let known = &self.known[usize::from(slot)];
-        if known.is_closed() {
+    fn is_stable(&mut self, dot: Dot) -> bool {
+        let state = &self.origins[usize::from(dot.slot)];
+        if state.is_closed() {
             return true;
         }
 
-        // Fast path: `laggard` is the peer that was furthest behind in the last scan of all peers.
-        // That peer usually lacks the write, in which case no new scan is needed.
-        if !self.is_settled {
-            let is_missing_here = known.durable.prefix() < seq;
-            if is_missing_here || self.lags(known.laggard, slot, seq) {
+        // Try to avoid a scan of all peers. The node that was furthest behind in the last scan
+        // usually still lacks the write.
+        let needs_scan = !self.has_stable_prefixes;
+        if needs_scan {
+            let is_missing_here = state.durable.prefix() < dot.seq;
+            if is_missing_here || self.lags_behind(state.laggard, dot) {
                 return false;
             }
+            self.compute_stable_prefixes();
         }
 
-        self.compute_stable_prefixes();
-        self.known[usize::from(slot)].stable >= seq
+        dot.seq <= self.origins[usize::from(dot.slot)].stable_prefix
     }
 
-    /// Whether garbage collection waits for peer `id`, and that peer lacks a write of the origin up to `seq`.
-    fn lags(&self, id: NodeId, slot: Slot, seq: u64) -> bool {
-        let prefix = |peer: &Peer| peer.claims.prefix(slot);
-        self.frontier.contains(&id) && self.peers.get(&id).map_or(0, prefix) < seq
+    /// Whether garbage collection waits for peer `id`, and that peer lacks the write `dot` or an
+    /// earlier one of its origin.
+    fn lags_behind(&self, id: NodeId, dot: Dot) -> bool {
+        let prefix = |peer: &Peer| peer.claims.prefix(dot.slot);
+        self.gc_peers.contains(&id) && self.peers.get(&id).map_or(0, prefix) < dot.seq
     }
 
-    /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer blocks all
-    /// collection, except for closed (finished) origins and for tombstones older than [`DELETE_MAX`].
+    /// Whether garbage collection waits for a peer that has not reported any dots yet. Such a peer
+    /// blocks all collection, except for closed (finished) origins and for tombstones older than
+    /// [`TOMBSTONE_AGE_MAX`].
     fn has_peer_without_claims(&mut self) -> bool {
         // The search resumes at the peer where the last call stopped.
         while let Some(id) = self.maybe_without_claims {
@@ -148,16 +152,18 @@ impl Store {
             }
 
             let later_ids = (Bound::Excluded(id), Bound::Unbounded);
-            self.maybe_without_claims = self.frontier.range(later_ids).next().copied();
+            self.maybe_without_claims = self.gc_peers.range(later_ids).next().copied();
         }
         false
     }
 
-    /// Garbage-collects tombstones and causal contexts in two steps. The first selects the entries that all
-    /// peers have. The second collects them, once this node has every write that the peers had at the first
-    /// step. The wait is needed because a peer may have moved an entry to its own origin before it saw the
-    /// entry's delete. The tombstone must be here when that copy arrives, to supersede the copy.
-    fn clear_contexts_and_deletes(&mut self) {
+    /// Garbage-collects tombstones and causal contexts, in two steps that take separate sweeps.
+    ///
+    /// The first step selects the entries that all peers have, as a [`Barrier`]. The second
+    /// collects them, once this node has every write that the peers had at the first step. The wait
+    /// is needed because a peer may have copied an entry to its own origin before it saw the
+    /// entry's delete. The tombstone must still be here when that copy arrives, to supersede it.
+    fn collect_garbage(&mut self) {
         // Finish the collection that an earlier sweep planned.
         if let Some(barrier) = self.take_passed_barrier() {
             for entry in barrier.stable {
@@ -167,14 +173,13 @@ impl Store {
 
         self.collect_overdue();
 
-        // Plan the next collection. A barrier that waits for writes that all peers have lost would
-        // never be passed, so replace it.
-        let needs_barrier = self
-            .barrier
-            .as_ref()
-            .is_none_or(|barrier| self.is_lost(barrier));
+        // Plan the next collection, unless one is still waiting and can succeed.
+        let needs_barrier = match &self.barrier {
+            Some(barrier) => self.is_unpassable(barrier),
+            None => true,
+        };
         if needs_barrier {
-            self.barrier = self.raise_barrier();
+            self.barrier = self.plan_barrier();
         }
     }
 
@@ -184,29 +189,31 @@ impl Store {
         if !self.staged.is_empty() {
             return None;
         }
+
         self.barrier.take_if(|barrier| {
-            barrier
-                .wanted
-                .iter()
-                .all(|(&slot, wanted)| self.known[usize::from(slot)].durable.covers(wanted))
+            barrier.required_dots.iter().all(|(&slot, required)| {
+                let on_disk = &self.origins[usize::from(slot)].durable;
+                on_disk.covers(required)
+            })
         })
     }
 
-    /// Collects tombstones older than [`DELETE_MAX`], whether or not they are stable. An equally
-    /// old entry with a value loses its causal context only if it is stable.
+    /// Collects tombstones older than [`TOMBSTONE_AGE_MAX`], whether or not they are stable. An
+    /// equally old entry with a value loses its causal context only if it is stable.
     fn collect_overdue(&mut self) {
-        let is_overdue = |since| self.now.since(since) > DELETE_MAX;
-        if !is_overdue(Time::ZERO) {
-            // The process has run for less than `DELETE_MAX`, so nothing can be overdue.
+        let is_overdue = |since: Time| self.now.since(since) > TOMBSTONE_AGE_MAX;
+        let process_start = Time::ZERO;
+        if !is_overdue(process_start) {
+            // No entry has waited for longer than the process has run, so skip the scan.
             return;
         }
 
         let overdue: Vec<EntryRef> = self
-            .waiting
+            .uncollected
             .iter()
-            .filter(|&(_, &(_, since))| is_overdue(since))
-            .map(|(&(slot, seq), &(at, _))| EntryRef { at, slot, seq })
-            .take(SWEEP)
+            .filter(|(_, waiting)| is_overdue(waiting.since))
+            .map(|(&dot, waiting)| EntryRef::new(waiting.entry_id, dot))
+            .take(SWEEP_ENTRIES_MAX)
             .collect();
         for entry in overdue {
             self.collect_metadata(entry, Trigger::Overdue);
@@ -214,125 +221,140 @@ impl Store {
     }
 
     /// Whether `barrier` waits for writes that no peer has any more, as after a disk rollback.
-    fn is_lost(&self, barrier: &Barrier) -> bool {
+    fn is_unpassable(&self, barrier: &Barrier) -> bool {
         barrier
-            .wanted
+            .required_dots
             .iter()
-            .any(|(&slot, wanted)| !self.is_obtainable(slot, wanted))
+            .any(|(&slot, required)| !self.is_obtainable(slot, required))
     }
 
-    /// Whether each of an origin's `wanted` dots is on the disk of this node or of an awaited peer.
-    fn is_obtainable(&self, slot: Slot, wanted: &Seen) -> bool {
-        let mut available = self.known[usize::from(slot)].durable.clone();
-        if available.covers(wanted) {
+    /// Whether each of the `required` dots of an origin is on the disk of this node, or of a peer
+    /// that garbage collection waits for.
+    fn is_obtainable(&self, slot: Slot, required: &Seen) -> bool {
+        let mut available = self.origins[usize::from(slot)].durable.clone();
+        if available.covers(required) {
             return true;
         }
 
-        for claimed in self
-            .awaited_peers()
-            .filter_map(|peer| peer.claims.get(slot))
-        {
-            available.join(&claimed);
+        for peer in self.gc_peer_states() {
+            if let Some(peer_dots) = peer.claims.get(slot) {
+                available.join(&peer_dots);
+            }
         }
-        available.covers(wanted)
+        available.covers(required)
     }
 
-    /// The peers in `frontier` for which this node has replication state.
-    fn awaited_peers(&self) -> impl Iterator<Item = &Peer> {
-        self.frontier.iter().filter_map(|id| self.peers.get(id))
+    /// The peers in `gc_peers` for which this node has replication state.
+    fn gc_peer_states(&self) -> impl Iterator<Item = &Peer> {
+        self.gc_peers.iter().filter_map(|id| self.peers.get(id))
     }
 
     /// Selects the entries that all peers have, to be collected once the peers' current writes have arrived.
-    fn raise_barrier(&mut self) -> Option<Barrier> {
-        let stable = self.stable_waiting();
+    fn plan_barrier(&mut self) -> Option<Barrier> {
+        let stable = self.stable_uncollected();
         (!stable.is_empty()).then(|| Barrier {
             stable,
-            wanted: self.all_wanted(),
+            required_dots: self.dots_missing_here(),
         })
     }
 
-    /// The entries that await collection and that all peers have on disk, in dot order. Skips an origin if
-    /// some peer lacks the origin's oldest waiting entry.
-    fn stable_waiting(&mut self) -> Vec<EntryRef> {
-        let mut stable = Vec::new();
+    /// Returns up to [`SWEEP_ENTRIES_MAX`] entries that await collection and that all peers have on
+    /// disk, in the order of their dots.
+    fn stable_uncollected(&mut self) -> Vec<EntryRef> {
         // Fast path: while a peer has reported nothing, only writes of closed origins are stable.
-        if self.has_peer_without_claims() && !self.known.iter().any(OriginState::is_closed) {
-            return stable;
+        if self.has_peer_without_claims() && !self.origins.iter().any(OriginState::is_closed) {
+            return Vec::new();
         }
 
-        // `waiting` is sorted by origin, so each iteration jumps to the next origin that has entries.
-        let mut next_slot = Some(0);
-        while let Some(from_slot) = next_slot {
-            let Some((&(slot, oldest), _)) = self.waiting.range((from_slot, 0)..).next() else {
-                break;
-            };
-            next_slot = slot.checked_add(1);
-            if !self.is_stable((slot, oldest)) {
-                continue;
+        // Visit each origin that has waiting entries. If its oldest one is not stable, none is.
+        let mut stable = Vec::new();
+        let mut next_origin_oldest = self.uncollected.keys().next().copied();
+        while let Some(oldest) = next_origin_oldest {
+            if self.is_stable(oldest) {
+                stable.extend(self.stable_entries_from(oldest));
             }
-
-            let known = &self.known[usize::from(slot)];
-            let last_stable = if known.is_closed() {
-                u64::MAX
-            } else {
-                known.stable
-            };
-            let entries = self.waiting.range((slot, oldest)..=(slot, last_stable));
-            for (&(_, seq), &(at, _)) in entries.take(SWEEP) {
-                stable.push(EntryRef { at, slot, seq });
-            }
+            next_origin_oldest = self.oldest_uncollected_after(oldest.slot);
         }
 
-        stable.truncate(SWEEP);
+        stable.truncate(SWEEP_ENTRIES_MAX);
         stable
     }
 
+    /// The dot of the oldest waiting entry in the next origin after `slot` that has any.
+    fn oldest_uncollected_after(&self, slot: Slot) -> Option<Dot> {
+        let start = Dot {
+            slot: slot.checked_add(1)?,
+            seq: 0,
+        };
+        self.uncollected.range(start..).next().map(|(&dot, _)| dot)
+    }
+
+    /// The stable entries of one origin that await collection, starting at `oldest`, for which
+    /// [`Self::is_stable`] must have returned true in this sweep.
+    fn stable_entries_from(&self, oldest: Dot) -> impl Iterator<Item = EntryRef> {
+        let state = &self.origins[usize::from(oldest.slot)];
+        // Every write of a closed origin is stable.
+        let seq = if state.is_closed() {
+            u64::MAX
+        } else {
+            state.stable_prefix
+        };
+        let last_stable = Dot { seq, ..oldest };
+
+        self.uncollected
+            .range(oldest..=last_stable)
+            .map(|(&dot, waiting)| EntryRef::new(waiting.entry_id, dot))
+            .take(SWEEP_ENTRIES_MAX)
+    }
+
     /// Returns the dots that this node must have before it collects garbage. These are the dots on the disks
-    /// of the peers in `frontier`, for each origin on which a peer is ahead of this node.
-    fn all_wanted(&self) -> BTreeMap<Slot, Seen> {
-        let mut wanted: BTreeMap<Slot, Seen> = BTreeMap::new();
+    /// of the peers in `gc_peers`, for each origin on which a peer is ahead of this node.
+    fn dots_missing_here(&self) -> BTreeMap<Slot, Seen> {
+        let mut required: BTreeMap<Slot, Seen> = BTreeMap::new();
         let mut previous: Option<&Claims> = None;
-        for peer in self.awaited_peers() {
+        for peer in self.gc_peer_states() {
             // Peers that are in sync share one copy of their claims, which needs only one scan.
             let claims = &peer.claims;
-            let is_repeated = previous.is_some_and(|previous| previous.is_shared_with(claims));
+            let is_same_as_previous =
+                previous.is_some_and(|previous| previous.is_shared_with(claims));
             previous = Some(claims);
-            if is_repeated {
+            if is_same_as_previous {
                 continue;
             }
 
-            for (slot, known) in (0..).zip(&self.known).take(claims.end()) {
-                if let Some(claimed) = claims.get(slot)
-                    && !known.durable.covers(&claimed)
-                {
-                    wanted.entry(slot).or_default().join(&claimed);
+            for (slot, state) in (0..).zip(&self.origins).take(claims.slot_count()) {
+                let Some(peer_dots) = claims.get(slot) else {
+                    continue;
+                };
+                let is_peer_ahead = !state.durable.covers(&peer_dots);
+                if is_peer_ahead {
+                    required.entry(slot).or_default().join(&peer_dots);
                 }
             }
         }
-        wanted
+        required
     }
 
     /// Collects an entry's causal context, and the entry itself if it is a tombstone. If the context
-    /// is still needed, the entry stays in `waiting` for a later sweep.
+    /// is still needed, the entry stays in `uncollected` for a later sweep.
     fn collect_metadata(&mut self, entry: EntryRef, trigger: Trigger) {
-        let EntryRef { at, slot, seq } = entry;
-        if !self.table.is(at, slot, seq) {
+        let EntryRef { entry_id, dot } = entry;
+        if !self.table.holds(entry_id, dot) {
             // The entry was removed after it was selected.
             return;
         }
-        let is_tombstone = self.table.value(at).is_none();
+        let is_tombstone = self.table.value(entry_id).is_none();
 
-        let replaced = self
-            .contexts
-            .get(&at)
-            .map_or_else(Vec::new, |context| context.over.clone());
+        let context = self.contexts.get(&entry_id);
+        let replaced = context.map_or_else(Vec::new, |context| context.replaced.clone());
         if !replaced.is_empty() {
             // Keep the context until all peers have both this write and the writes that it replaces.
             // Otherwise a replaced write could still arrive and look new.
             let are_all_stable =
-                self.is_stable((slot, seq)) && replaced.iter().all(|&dot| self.is_stable(dot));
+                self.is_stable(dot) && replaced.iter().all(|&other| self.is_stable(other));
             let is_overdue_tombstone = is_tombstone && trigger == Trigger::Overdue;
-            if !are_all_stable && !is_overdue_tombstone {
+            let may_collect = are_all_stable || is_overdue_tombstone;
+            if !may_collect {
                 return;
             }
             self.collect_context(entry, &replaced);
@@ -341,212 +363,52 @@ impl Store {
         if is_tombstone {
             self.collect_tombstone(entry);
         } else {
-            self.waiting.remove(&(slot, seq));
+            self.uncollected.remove(&dot);
         }
     }
 
     /// Removes an entry's list of `replaced` writes from memory and from the disk.
-    fn collect_context(&mut self, entry: EntryRef, replaced: &[(Slot, u64)]) {
-        self.clear_context(entry.at);
-        self.write_entry(entry.at);
-        self.mark_collected(entry.slot, entry.seq);
+    fn collect_context(&mut self, entry: EntryRef, replaced: &[Dot]) {
+        self.clear_context(entry.entry_id);
+        self.save_entry(entry.entry_id);
+        self.mark_collected(entry.dot);
 
         // The context is gone, so a node that never saw the replaced writes would accept them as
         // new. Mark those writes as garbage-collected too, so that such a node gets a full resync.
-        for &(slot, seq) in replaced {
-            self.mark_collected(slot, seq);
+        for &dot in replaced {
+            self.mark_collected(dot);
         }
     }
 
     /// Removes a tombstone from memory and from the disk. It does so even if the key has a
     /// concurrent write, because a delete never supersedes such a write.
     fn collect_tombstone(&mut self, tombstone: EntryRef) {
-        self.mark_collected(tombstone.slot, tombstone.seq);
-        self.drop_entry(tombstone.at);
+        self.mark_collected(tombstone.dot);
+        self.drop_entry(tombstone.entry_id);
     }
 
-    /// Raises an origin's floor to `seq`, so that a peer that lacks this write gets a full resync.
-    fn mark_collected(&mut self, slot: Slot, seq: u64) {
-        let origin = self.known[usize::from(slot)].origin;
-        self.raise_floor(origin, seq);
+    /// Raises the floor of a write's origin to that write, so that a peer that lacks it gets a full
+    /// resync.
+    fn mark_collected(&mut self, dot: Dot) {
+        self.raise_gc_floor(self.origin_of(dot.slot), dot.seq);
     }
 
     /// Clears the list of writes that an entry replaces. If the entry was moved from another origin, keeps
     /// `copy_of`: an overwrite of the original can arrive at any time, and must supersede the moved entry
     /// too.
-    fn clear_context(&mut self, at: EntryId) {
-        if let Some(context) = self.contexts.get_mut(&at) {
-            context.over.clear();
+    fn clear_context(&mut self, entry_id: EntryId) {
+        if let Some(context) = self.contexts.get_mut(&entry_id) {
+            context.replaced.clear();
             if context.copy_of.is_none() {
-                self.contexts.remove(&at);
+                self.contexts.remove(&entry_id);
             }
         }
-    }
-
-    /// Rewrites the entries of retired origins under this process's origin, and closes the empty origins.
-    fn move_and_close(&mut self) {
-        for index in 0..self.known.len() {
-            let slot = Slot::try_from(index).expect("a slot is an index");
-            let known = &self.known[index];
-            if Some(slot) == self.mine || known.is_closed() {
-                continue;
-            }
-
-            // The origin is not closed now. If it once was, a late write has reopened it.
-            let is_reopened = known.retired.is_some();
-            if !known.retiring && !is_reopened {
-                continue;
-            }
-
-            let has_entries = self.table.count_of(slot) > 0;
-            if has_entries && self.is_up_to_date() {
-                // To avoid duplicate work, only the origin's former writer or the live node with the
-                // lowest id moves the entries. No harm results if several nodes move the same entry.
-                let has_lowest_id = self.live.iter().all(|id| *id > self.config.me);
-                let is_responsible = known.was_mine || has_lowest_id;
-                let needs_move = known.moves || is_reopened;
-                if needs_move && is_responsible {
-                    self.move_entries(slot);
-                }
-            } else if !has_entries && self.may_close(slot) {
-                let all = known.seen.clone();
-                self.close(slot, all);
-            }
-        }
-    }
-
-    /// Whether this node has caught up with every peer in `frontier`, and so knows which entries those peers
-    /// have superseded. False if `frontier` is empty, unless the store has never had a peer.
-    fn is_up_to_date(&self) -> bool {
-        let is_synced =
-            |id| self.alive.contains(id) && self.peers.get(id).is_some_and(|peer| peer.is_synced);
-        let has_frontier = !self.frontier.is_empty() || self.config.is_sole;
-        has_frontier && self.frontier.iter().all(is_synced)
-    }
-
-    /// Copies up to [`COPIES`] entries of an origin to this process's origin.
-    fn move_entries(&mut self, slot: Slot) {
-        // Skip tombstones, because garbage collection removes them. A tombstone after a gap in the
-        // origin's sequence numbers cannot be collected under that origin, so move it like any
-        // other entry.
-        let prefix = self.known[usize::from(slot)].seen.prefix();
-        let needs_move = |&at: &EntryId| {
-            let has_value = self.table.value(at).is_some();
-            has_value || self.table.seq(at) > prefix
-        };
-        let entries: Vec<EntryId> = self
-            .table
-            .of_origin(slot)
-            .filter(needs_move)
-            .take(COPIES)
-            .collect();
-
-        for at in entries {
-            if self.may_copy(at) {
-                self.copy(at);
-            }
-        }
-    }
-
-    /// Whether an entry may be copied to this process's origin. Returns false if that origin has a concurrent
-    /// entry for the key, because the copy would supersede the concurrent entry. Also returns false if a
-    /// write to the key is waiting for the disk, because that write might already copy or replace the entry.
-    fn may_copy(&self, at: EntryId) -> bool {
-        let key = &self.table.key(at).whole();
-        let is_mine = |other: EntryId| {
-            let (slot, _) = self.table.dot(other);
-            Some(slot) == self.mine
-        };
-        !self.table.under(key).any(is_mine) && !self.staged.has(key)
-    }
-
-    /// Whether an origin may be closed (marked as finished). That requires this node and every peer in
-    /// `frontier` to have exactly the same writes of the origin on disk.
-    fn may_close(&self, slot: Slot) -> bool {
-        let known = &self.known[usize::from(slot)];
-        if Defect::RetireEarly.is_in(self.config.defect) {
-            return true;
-        }
-
-        let has_same_dots = |id: &NodeId| {
-            let claimed = self.peers.get(id).and_then(|peer| peer.claims.get(slot));
-            claimed.is_some_and(|claimed| claimed == known.durable)
-        };
-        self.is_up_to_date()
-            && known.seen == known.durable
-            && self.frontier.iter().all(has_same_dots)
-    }
-
-    /// Closes an origin that has no writer and no entries left.
-    fn close(&mut self, slot: Slot, all: Seen) {
-        let known = &mut self.known[usize::from(slot)];
-        let origin = known.origin;
-        self.batch.closed.push((slot, all.clone()));
-        let (record_key, content) = record::retired(origin, &all);
-        self.batch.writes.insert(record_key, Some(content));
-        known.retired = Some(all);
-        self.gc_state = None;
-
-        if known.is_closed() {
-            // The new record lists the seen dots, so it replaces the origin's other records of dots.
-            known.gone = Seen::default();
-            known.gone_written = true;
-            self.batch.writes.insert(record::gone_key(origin), None);
-            self.batch.writes.insert(record::prefix_key(origin), None);
-        }
-
-        if self.config.is_sole {
-            // This store never had a peer that could resend the origin's writes, so delete all its records.
-            let deletions = record::keys_of(origin).map(|record_key| (record_key, None));
-            self.batch.writes.extend(deletions);
-        }
-    }
-
-    /// Closes an origin (marks it as finished) after a complete sync with a peer that has closed it. `all`
-    /// holds the origin's dots on that peer. If this node has entries with other dots, it later moves them to
-    /// a live origin and closes the old origin again.
-    pub(crate) fn adopt_retired(&mut self, origin: Origin, mut all: Seen) {
-        let slot = self.slot(origin);
-        let known = &mut self.known[usize::from(slot)];
-        let is_adopted = known
-            .retired
-            .as_ref()
-            .is_some_and(|retired| retired.covers(&all));
-        if is_adopted {
-            return;
-        }
-
-        if Some(slot) == self.mine {
-            if !self.staged.is_empty() {
-                // Local writes under this origin are waiting for the disk, so close it in a later sync.
-                return;
-            }
-            // A peer has marked this node's origin as finished, so the next write must use a new origin.
-            self.mine = None;
-            known.was_mine = true;
-            self.last_seq = 0;
-            self.unconfirmed.clear();
-        }
-
-        if let Some(retired) = &known.retired {
-            all.join(retired);
-        }
-        known.seen.join(&all);
-        self.gc_state = None;
-
-        // A closed origin has no entries, so those with these dots were moved or superseded.
-        for at in self.table.of_origin(slot).collect::<Vec<_>>() {
-            if all.has(self.table.seq(at)) {
-                self.drop_entry(at);
-            }
-        }
-        self.close(slot, all);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use base::Rng;
+    use base::{Origin, Rng};
 
     use super::*;
     use crate::Config;
@@ -571,8 +433,8 @@ mod tests {
             }
             1..=3 => {
                 let slot = below(rng, ORIGINS);
-                let next = store.known[slot].durable.prefix() + 1 + rng.below(2);
-                store.known[slot].durable.add(next, next);
+                let next = store.origins[slot].durable.prefix() + 1 + rng.below(2);
+                store.origins[slot].durable.add(next, next);
             }
             _ => {
                 let from = NodeId(2 + rng.below(PEERS));
@@ -583,19 +445,19 @@ mod tests {
                 }
                 store.peers.entry(from).or_default();
                 let claims = Claims::of(&reported, &mut store.baseline);
-                store.peer_claims(from, claims);
+                store.set_peer_claims(from, claims);
             }
         }
     }
 
     fn least(store: &Store, slot: Slot) -> u64 {
-        let own = store.known[usize::from(slot)].durable.prefix();
+        let own = store.origins[usize::from(slot)].durable.prefix();
         let theirs = |id| {
             let peer: Option<&Peer> = store.peers.get(id);
             peer.and_then(|peer| peer.claims.get(slot))
                 .map_or(0, |seen| seen.prefix())
         };
-        let all = store.frontier.iter().map(theirs);
+        let all = store.gc_peers.iter().map(theirs);
         all.chain([own]).min().expect("its own")
     }
 
@@ -615,13 +477,17 @@ mod tests {
                 if rng.chance(50) {
                     continue;
                 }
-                store.is_settled = false;
+                store.has_stable_prefixes = false;
                 let has_peer_without_claims = store.has_peer_without_claims();
                 for _ in 0..6 {
                     let slot = Slot::try_from(rng.below(ORIGINS)).expect("small");
                     let seq = 1 + rng.below(9);
                     let least = least(&store, slot);
-                    assert_eq!(store.is_stable((slot, seq)), seq <= least, "seed {seed}");
+                    assert_eq!(
+                        store.is_stable(Dot { slot, seq }),
+                        seq <= least,
+                        "seed {seed}"
+                    );
                     assert!(!has_peer_without_claims || least == 0, "seed {seed}");
                 }
             }

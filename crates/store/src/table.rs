@@ -5,18 +5,23 @@
 //! again. The entries of each key form a linked list. The entries of each origin form another, ordered by
 //! sequence number, so finding what a peer lacks needs no full scan. This module does not know when an entry
 //! is superseded.
+//!
+//! An entry is identified by its *dot*: its origin, given as a local index (`Slot`), and its
+//! sequence number within that origin.
+
+mod index;
+#[cfg(test)]
+mod tests;
 
 use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use base::hash64;
-
-use crate::Slot;
+use crate::{Dot, Slot};
 
 /// The entry index that marks the end of a list or an empty bucket.
 const NONE: u32 = u32::MAX;
-/// The bit of `Entry::key_len` that marks a tombstone.
+/// The bit of `Entry::key_len_and_flag` that marks a tombstone.
 const DELETED: u16 = 1 << 15;
 /// How many offsets at the start of a value are searched for its key, to avoid storing the key twice.
 const SEARCH_OFFSETS: usize = 16;
@@ -32,13 +37,18 @@ impl EntryId {
     }
 }
 
-/// An entry's index together with its dot. The table reuses indexes, so check with [`Table::is`]
+/// An entry's index together with its dot. The table reuses indexes, so check with [`Table::holds`]
 /// that the entry still exists before using a saved reference.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct EntryRef {
-    pub(crate) at: EntryId,
-    pub(crate) slot: Slot,
-    pub(crate) seq: u64,
+    pub(crate) entry_id: EntryId,
+    pub(crate) dot: Dot,
+}
+
+impl EntryRef {
+    pub(crate) const fn new(entry_id: EntryId, dot: Dot) -> Self {
+        Self { entry_id, dot }
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -77,8 +87,8 @@ struct Entry {
     seq: u64,
     content: Content,
     /// The key's length, combined with the [`DELETED`] bit. It is 0 in a free entry.
-    key_len: u16,
-    origin: u16,
+    key_len_and_flag: u16,
+    origin: Slot,
     /// The next entry under the same key, or the next one in the free list.
     next: u32,
     /// The neighbours in the origin's list.
@@ -86,11 +96,28 @@ struct Entry {
     newer: u32,
 }
 
-/// The ends and length of one origin's linked list of entries. `hint` is the entry that was inserted last.
+impl Entry {
+    fn key_len(&self) -> usize {
+        usize::from(self.key_len_and_flag & !DELETED)
+    }
+
+    const fn is_tombstone(&self) -> bool {
+        self.key_len_and_flag & DELETED != 0
+    }
+
+    /// Whether the entry holds a write. Keys are never empty, so length 0 marks a free entry.
+    const fn is_in_use(&self) -> bool {
+        self.key_len_and_flag != 0
+    }
+}
+
+/// The ends and length of one origin's linked list of entries.
 #[derive(Clone, Copy, Debug)]
 struct List {
     oldest: u32,
     newest: u32,
+    /// The entry that was inserted last, or a neighbour of it. The next insertion searches from
+    /// here.
     hint: u32,
     len: u32,
 }
@@ -106,28 +133,30 @@ const EMPTY_LIST: List = List {
 /// keys, each of which would be a cache miss.
 #[derive(Clone, Copy, Debug)]
 struct Bucket {
+    /// The first entry under the key, or [`NONE`] if the bucket is empty.
     first: u32,
     hash: u32,
 }
 
-const EMPTY: Bucket = Bucket {
+const EMPTY_BUCKET: Bucket = Bucket {
     first: NONE,
     hash: 0,
 };
 
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
+    /// All entries, in blocks of [`BLOCK`].
     entries: Vec<Vec<Entry>>,
     /// The number of allocated entries, including free ones.
-    count: u32,
+    allocated: u32,
     /// The first entry in the free list.
-    free: u32,
+    first_free: u32,
     /// The number of entries in use.
-    live: usize,
+    len: usize,
     /// A hash table with open addressing, which maps each key to its first entry.
     index: Vec<Bucket>,
     /// The number of distinct keys, which is the number of occupied buckets.
-    keys: usize,
+    key_count: usize,
     /// Each origin's list of entries, by the origin's local index.
     lists: Vec<List>,
 }
@@ -141,22 +170,23 @@ impl Table {
     pub(crate) fn new() -> Self {
         Self {
             entries: Vec::new(),
-            count: 0,
-            free: NONE,
-            live: 0,
-            index: vec![EMPTY; 16],
-            keys: 0,
+            allocated: 0,
+            first_free: NONE,
+            len: 0,
+            index: vec![EMPTY_BUCKET; 16],
+            key_count: 0,
             lists: Vec::new(),
         }
     }
 
     pub(crate) const fn len(&self) -> usize {
-        self.live
+        self.len
     }
 
-    pub(crate) fn key(&self, at: EntryId) -> KeyRef<'_> {
-        let entry = self.entry(at.0);
-        let len = usize::from(entry.key_len & !DELETED);
+    /// An entry's key, which may be stored in two slices.
+    pub(crate) fn key(&self, id: EntryId) -> KeyRef<'_> {
+        let entry = self.entry(id.0);
+        let len = entry.key_len();
         let (head, tail): (&[u8], &[u8]) = match &entry.content {
             Content::Own(bytes) => (&bytes[..len], &[]),
             Content::Shared(bytes) => (&bytes[..len], &[]),
@@ -169,51 +199,57 @@ impl Table {
     }
 
     /// The value; `None` for a delete.
-    pub(crate) fn value(&self, at: EntryId) -> Option<&[u8]> {
-        let entry = self.entry(at.0);
-        let key_len = usize::from(entry.key_len & !DELETED);
-        (entry.key_len & DELETED == 0).then(|| match &entry.content {
+    pub(crate) fn value(&self, id: EntryId) -> Option<&[u8]> {
+        let entry = self.entry(id.0);
+        let key_len = entry.key_len();
+        (!entry.is_tombstone()).then(|| match &entry.content {
             Content::Own(bytes) => &bytes[key_len..],
             Content::Shared(bytes) => &bytes[key_len..],
             Content::Inside(value, ..) => value,
         })
     }
 
-    /// Shares an entry's bytes with a reader, and returns them with the offset of the value.
-    pub(crate) fn share(&mut self, at: EntryId) -> (Arc<[u8]>, usize) {
-        let entry = self.entry_mut(at.0);
-        let key_len = usize::from(entry.key_len & !DELETED);
+    /// Returns a shared buffer with an entry's value, and the offset of the value in it. The first
+    /// call moves the entry's bytes into that buffer, so that they are in memory only once.
+    pub(crate) fn share(&mut self, id: EntryId) -> (Arc<[u8]>, usize) {
+        let entry = self.entry_mut(id.0);
+        let key_len = entry.key_len();
         if let Content::Own(bytes) = &entry.content {
+            // Many values repeat their key, except for its first byte. In that case, keep only the
+            // value and that byte.
             let (key, value) = bytes.split_at(key_len);
-            // Keys are never empty. If the value repeats the rest of the key, keep only the value.
-            entry.content = match find_within(value, &key[1..]) {
-                Some(offset) => Content::Inside(value.into(), key[0], offset),
+            let (&first_byte, rest_of_key) = key.split_first().expect("keys are never empty");
+            entry.content = match find_within(value, rest_of_key) {
+                Some(offset) => Content::Inside(value.into(), first_byte, offset),
                 None => Content::Shared(bytes[..].into()),
             };
         }
 
         match &entry.content {
-            Content::Shared(bytes) => (Arc::clone(bytes), key_len),
+            Content::Shared(key_and_value) => (Arc::clone(key_and_value), key_len),
             Content::Inside(value, ..) => (Arc::clone(value), 0),
             Content::Own(_) => unreachable!("it was just shared"),
         }
     }
 
     /// The entry's origin and sequence number.
-    pub(crate) fn dot(&self, at: EntryId) -> (u16, u64) {
-        let entry = self.entry(at.0);
-        (entry.origin, entry.seq)
+    pub(crate) fn dot(&self, id: EntryId) -> Dot {
+        let entry = self.entry(id.0);
+        Dot {
+            slot: entry.origin,
+            seq: entry.seq,
+        }
     }
 
     /// The entry's sequence number.
-    pub(crate) fn seq(&self, at: EntryId) -> u64 {
-        self.entry(at.0).seq
+    pub(crate) fn seq(&self, id: EntryId) -> u64 {
+        self.entry(id.0).seq
     }
 
     /// The entries under a key.
     pub(crate) fn under(&self, key: &[u8]) -> impl Iterator<Item = EntryId> {
-        let (place, _) = self.find(key);
-        self.walk(self.index[place].first, |entry| entry.next)
+        let (bucket_index, _) = self.find_bucket(key);
+        self.walk(self.index[bucket_index].first, |entry| entry.next)
     }
 
     /// Iterates over a linked list from the entry `first`. `link` selects an entry's successor.
@@ -229,45 +265,46 @@ impl Table {
         })
     }
 
-    fn list(&self, origin: u16) -> List {
+    fn list(&self, origin: Slot) -> List {
         self.lists
             .get(usize::from(origin))
             .copied()
             .unwrap_or(EMPTY_LIST)
     }
 
-    /// Whether `at` holds the write with this origin and sequence number. Use this to validate a saved index,
-    /// because the table reuses the indexes of removed entries.
-    pub(crate) fn is(&self, at: EntryId, origin: u16, seq: u64) -> bool {
-        let entry = self.entry(at.0);
-        entry.key_len != 0 && entry.origin == origin && entry.seq == seq
+    /// Whether `id` holds the write `dot`. Use this to validate a saved index, because the table
+    /// reuses the indexes of removed entries.
+    pub(crate) fn holds(&self, id: EntryId, dot: Dot) -> bool {
+        let entry = self.entry(id.0);
+        entry.is_in_use() && entry.origin == dot.slot && entry.seq == dot.seq
     }
 
     /// Live entries of an origin, newest first.
-    pub(crate) fn of_origin(&self, origin: u16) -> impl Iterator<Item = EntryId> {
+    pub(crate) fn of_origin(&self, origin: Slot) -> impl Iterator<Item = EntryId> {
         self.walk(self.list(origin).newest, |entry| entry.older)
     }
 
-    /// The entries of an origin with sequence number `first` or higher, oldest first. The search starts at
-    /// the hint `near`, or at the newest entry if `near` no longer belongs to the origin.
+    /// The entries of an origin with sequence number `first` or higher, oldest first. `hint` may
+    /// name an entry near the first of them, which shortens the search.
     pub(crate) fn since(
         &self,
-        origin: u16,
+        origin: Slot,
         first: u64,
-        near: Option<EntryId>,
+        hint: Option<EntryId>,
     ) -> impl Iterator<Item = EntryId> {
         let list = self.list(origin);
-        let is_wanted = |at: u32| at != NONE && self.entry(at).seq >= first;
+        let is_wanted = |id: u32| id != NONE && self.entry(id).seq >= first;
 
         // The hinted entry may have been removed, or reused for another origin.
-        let valid_hint = near.filter(|&at| self.is(at, origin, self.seq(at)));
-        let hint = valid_hint.map_or(NONE, EntryId::position);
+        let is_of_origin =
+            |&id: &u32| self.entry(id).is_in_use() && self.entry(id).origin == origin;
+        let hint = hint.map(EntryId::position).filter(is_of_origin);
 
         // Start at any wanted entry, and walk back to the oldest wanted one.
-        let candidates = [list.oldest, hint, list.newest];
+        let candidates = [list.oldest, hint.unwrap_or(NONE), list.newest];
         let mut start = candidates
             .into_iter()
-            .find(|&at| is_wanted(at))
+            .find(|&id| is_wanted(id))
             .unwrap_or(NONE);
         while start != NONE && is_wanted(self.entry(start).older) {
             start = self.entry(start).older;
@@ -277,7 +314,7 @@ impl Table {
     }
 
     /// How many live entries an origin has.
-    pub(crate) fn count_of(&self, origin: u16) -> usize {
+    pub(crate) fn count_of(&self, origin: Slot) -> usize {
         self.list(origin).len as usize
     }
 
@@ -288,40 +325,41 @@ impl Table {
 
     /// The position after the last entry.
     pub(crate) const fn end(&self) -> u32 {
-        self.count
+        self.allocated
     }
 
     /// The entries at these positions. An entry keeps its position until it is removed.
     pub(crate) fn within(&self, positions: Range<u32>) -> impl Iterator<Item = EntryId> {
         positions
-            .filter(|&at| self.entry(at).key_len != 0)
+            .filter(|&id| self.entry(id).is_in_use())
             .map(EntryId)
     }
 
-    /// Inserts an entry, whose dot must not be in the table yet.
+    /// Inserts an entry into the lists of its key and of its origin, and returns its index. A
+    /// `value` of `None` is a tombstone. The entry's dot must not be in the table yet.
     pub(crate) fn insert(
         &mut self,
-        origin: u16,
+        origin: Slot,
         seq: u64,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> EntryId {
         // Keep the index at most three quarters full.
-        if (self.keys + 1) * 4 > self.index.len() * 3 {
-            self.grow();
+        if (self.key_count + 1) * 4 > self.index.len() * 3 {
+            self.grow_index();
         }
 
-        let flag = if value.is_none() { DELETED } else { 0 };
-        let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes") | flag;
+        let key_len = u16::try_from(key.len()).expect("keys are at most 1,024 bytes");
+        let tombstone_flag = if value.is_none() { DELETED } else { 0 };
         let bytes = [key, value.unwrap_or_default()].concat().into_boxed_slice();
 
         // The new entry becomes the head of its key's list.
-        let (place, hash) = self.find(key);
-        let next = self.index[place].first;
-        let at = self.allocate(Entry {
+        let (bucket_index, hash) = self.find_bucket(key);
+        let next = self.index[bucket_index].first;
+        let id = self.allocate(Entry {
             seq,
             content: Content::Own(bytes),
-            key_len,
+            key_len_and_flag: key_len | tombstone_flag,
             origin,
             next,
             older: NONE,
@@ -329,72 +367,55 @@ impl Table {
         });
 
         let is_new_key = next == NONE;
-        self.keys += usize::from(is_new_key);
-        self.index[place] = Bucket { first: at, hash };
-        self.live += 1;
-        self.link(at);
-        EntryId(at)
-    }
-
-    pub(crate) fn remove(&mut self, at: EntryId) {
-        self.unlink(at.0);
-        self.remove_from_index(at.0);
-        self.release(at.0);
-        self.live -= 1;
-    }
-
-    /// Removes an entry from its key's list, and the key from the index if the list becomes empty.
-    fn remove_from_index(&mut self, at: u32) {
-        let (place, _) = self.find(&self.key(EntryId(at)).whole());
-        let head = self.index[place].first;
-        let next = self.entry(at).next;
-
-        if head == at {
-            self.index[place].first = next;
-            if next == NONE {
-                self.keys -= 1;
-                self.close_gap(place);
-            }
-        } else {
-            let mut before = head;
-            while self.entry(before).next != at {
-                before = self.entry(before).next;
-            }
-            self.entry_mut(before).next = next;
+        if is_new_key {
+            self.key_count += 1;
         }
+        self.index[bucket_index] = Bucket { first: id, hash };
+        self.len += 1;
+        self.link_to_origin(id);
+        EntryId(id)
+    }
+
+    pub(crate) fn remove(&mut self, id: EntryId) {
+        self.unlink_from_origin(id.0);
+        self.remove_from_index(id.0);
+        self.release(id.0);
+        self.len -= 1;
     }
 
     /// Frees an entry's bytes, and adds the entry to the free list.
-    fn release(&mut self, at: u32) {
-        let next_free = self.free;
-        let entry = self.entry_mut(at);
+    fn release(&mut self, id: u32) {
+        let next_free = self.first_free;
+        let entry = self.entry_mut(id);
         entry.content = Content::Own(Box::default());
         // Keys are never empty, so length 0 marks a free entry.
-        entry.key_len = 0;
+        entry.key_len_and_flag = 0;
         entry.next = next_free;
-        self.free = at;
+        self.first_free = id;
     }
 
-    fn entry(&self, at: u32) -> &Entry {
-        &self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
+    fn entry(&self, id: u32) -> &Entry {
+        &self.entries[(id / BLOCK) as usize][(id % BLOCK) as usize]
     }
 
-    fn entry_mut(&mut self, at: u32) -> &mut Entry {
-        &mut self.entries[(at / BLOCK) as usize][(at % BLOCK) as usize]
+    fn entry_mut(&mut self, id: u32) -> &mut Entry {
+        &mut self.entries[(id / BLOCK) as usize][(id % BLOCK) as usize]
     }
 
     /// Stores an entry in a free position, or else at the end, and returns that position.
     fn allocate(&mut self, entry: Entry) -> u32 {
-        if self.free != NONE {
-            let at = self.free;
-            self.free = self.entry(at).next;
-            *self.entry_mut(at) = entry;
-            return at;
+        if self.first_free != NONE {
+            // Free entries form a list through their `next` fields.
+            let id = self.first_free;
+            self.first_free = self.entry(id).next;
+            *self.entry_mut(id) = entry;
+            return id;
         }
 
-        let at = self.count;
-        assert!(at < NONE, "four billion entries");
-        if at.is_multiple_of(BLOCK) {
+        let id = self.allocated;
+        assert!(id < NONE, "four billion entries");
+        let starts_block = id.is_multiple_of(BLOCK);
+        if starts_block {
             self.entries.push(Vec::new());
         }
 
@@ -403,86 +424,13 @@ impl Table {
             last.reserve_exact(GROWTH);
         }
         last.push(entry);
-        self.count += 1;
-        at
-    }
-
-    /// Returns the position of the bucket for `key`, and the key's hash. The bucket is empty if the key is
-    /// absent.
-    fn find(&self, key: &[u8]) -> (usize, u32) {
-        let mask = self.index.len() - 1;
-        let hash = u32::try_from(hash64(key) & u64::from(u32::MAX)).expect("32 bits");
-
-        // Probe linearly. The index is never full, so the loop ends.
-        let mut place = hash as usize & mask;
-        loop {
-            let bucket = self.index[place];
-            let is_empty = bucket.first == NONE;
-            if is_empty || (bucket.hash == hash && self.is_under(bucket.first, key)) {
-                return (place, hash);
-            }
-            place = (place + 1) & mask;
-        }
-    }
-
-    /// Whether the entry `at` has this key.
-    fn is_under(&self, at: u32, key: &[u8]) -> bool {
-        let entry = self.entry(at);
-        if usize::from(entry.key_len & !DELETED) != key.len() {
-            return false;
-        }
-
-        match &entry.content {
-            Content::Own(bytes) => bytes[..key.len()] == *key,
-            Content::Shared(bytes) => bytes[..key.len()] == *key,
-            Content::Inside(..) => {
-                let KeyRef { head, tail } = self.key(EntryId(at));
-                key.strip_prefix(head) == Some(tail)
-            }
-        }
-    }
-
-    fn grow(&mut self) {
-        let old = std::mem::take(&mut self.index);
-        self.index = vec![EMPTY; old.len() * 2];
-        let mask = self.index.len() - 1;
-        for bucket in old.into_iter().filter(|bucket| bucket.first != NONE) {
-            let mut place = bucket.hash as usize & mask;
-            while self.index[place].first != NONE {
-                place = (place + 1) & mask;
-            }
-            self.index[place] = bucket;
-        }
-    }
-
-    /// Fills the emptied bucket `gap` by shifting later buckets back, so that linear probing can find them
-    /// (Knuth, volume 3, algorithm R).
-    fn close_gap(&mut self, mut gap: usize) {
-        let mask = self.index.len() - 1;
-        let mut place = gap;
-        loop {
-            place = (place + 1) & mask;
-            let bucket = self.index[place];
-            if bucket.first == NONE {
-                return;
-            }
-
-            // A search for the bucket starts at its ideal position, and would stop at the gap if
-            // the gap lies on its way. Distances wrap around the end of the index.
-            let ideal = bucket.hash as usize & mask;
-            let distance_from_ideal = place.wrapping_sub(ideal) & mask;
-            let distance_from_gap = place.wrapping_sub(gap) & mask;
-            if distance_from_gap <= distance_from_ideal {
-                self.index[gap] = bucket;
-                self.index[place] = EMPTY;
-                gap = place;
-            }
-        }
+        self.allocated += 1;
+        id
     }
 
     /// Inserts an entry into its origin's list, which is ordered by sequence number.
-    fn link(&mut self, at: u32) {
-        let Entry { origin, seq, .. } = *self.entry(at);
+    fn link_to_origin(&mut self, id: u32) {
+        let Entry { origin, seq, .. } = *self.entry(id);
         let origin = usize::from(origin);
         if self.lists.len() <= origin {
             self.lists.resize(origin + 1, EMPTY_LIST);
@@ -496,20 +444,21 @@ impl Table {
             self.entry(older).newer
         };
 
-        self.entry_mut(at).older = older;
-        self.entry_mut(at).newer = newer;
+        // Put the entry between its two neighbours. Without a neighbour, it ends the list.
+        self.entry_mut(id).older = older;
+        self.entry_mut(id).newer = newer;
         if older == NONE {
-            self.lists[origin].oldest = at;
+            self.lists[origin].oldest = id;
         } else {
-            self.entry_mut(older).newer = at;
+            self.entry_mut(older).newer = id;
         }
         if newer == NONE {
-            self.lists[origin].newest = at;
+            self.lists[origin].newest = id;
         } else {
-            self.entry_mut(newer).older = at;
+            self.entry_mut(newer).older = id;
         }
 
-        self.lists[origin].hint = at;
+        self.lists[origin].hint = id;
         self.lists[origin].len += 1;
     }
 
@@ -517,34 +466,35 @@ impl Table {
     fn predecessor(&self, list: List, seq: u64) -> u32 {
         // Search from the last insertion point, unless the entry belongs at the end.
         let is_newest = list.newest != NONE && self.entry(list.newest).seq < seq;
-        let mut at = if is_newest || list.hint == NONE {
+        let mut id = if is_newest || list.hint == NONE {
             list.newest
         } else {
             list.hint
         };
 
         // Walk back past the higher numbers, and then forward past the lower ones.
-        while at != NONE && self.entry(at).seq > seq {
-            at = self.entry(at).older;
+        while id != NONE && self.entry(id).seq > seq {
+            id = self.entry(id).older;
         }
-        while at != NONE {
-            let newer = self.entry(at).newer;
+        while id != NONE {
+            let newer = self.entry(id).newer;
             if newer == NONE || self.entry(newer).seq > seq {
                 break;
             }
-            at = newer;
+            id = newer;
         }
-        at
+        id
     }
 
     /// Removes an entry from its origin's list.
-    fn unlink(&mut self, at: u32) {
+    fn unlink_from_origin(&mut self, id: u32) {
         let Entry {
             origin,
             older,
             newer,
             ..
-        } = *self.entry(at);
+        } = *self.entry(id);
+        // Link the entry's neighbours to each other.
         if older != NONE {
             self.entry_mut(older).newer = newer;
         }
@@ -552,14 +502,15 @@ impl Table {
             self.entry_mut(newer).older = older;
         }
 
+        // Wherever the list itself refers to the entry, a neighbour takes its place.
         let list = &mut self.lists[usize::from(origin)];
-        if list.oldest == at {
+        if list.oldest == id {
             list.oldest = newer;
         }
-        if list.newest == at {
+        if list.newest == id {
             list.newest = older;
         }
-        if list.hint == at {
+        if list.hint == id {
             list.hint = if older != NONE { older } else { newer };
         }
         list.len -= 1;
@@ -571,114 +522,8 @@ fn find_within(value: &[u8], rest: &[u8]) -> Option<u16> {
     if rest.is_empty() || rest.len() > value.len() {
         return None;
     }
-    let mut places = value.windows(rest.len()).take(SEARCH_OFFSETS);
-    places
-        .position(|place| place == rest)
-        .and_then(|at| u16::try_from(at).ok())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::collections::BTreeMap;
-
-    use base::Rng;
-
-    use super::*;
-
-    #[test]
-    fn sharing_a_value_preserves_it_and_keeps_one_copy_in_memory() {
-        let values: [(&[u8], &[u8], usize); 4] = [
-            (b"key", b"value", 3),
-            // The key "fname" reuses "name" from its value. For "sname", "name" starts too late in the value.
-            (b"fname", b"..name and more", 0),
-            (b"sname", b"0123456789012345name", 5),
-            (b"f", b"", 1),
-        ];
-        for (key, value, from) in values {
-            let mut table = Table::new();
-            let at = table.insert(0, 1, key, Some(value));
-            let other = table.insert(0, 2, b"other", None);
-            let (shared, begins) = table.share(at);
-            assert_eq!((&shared[begins..], begins), (value, from));
-            assert!(Arc::ptr_eq(&shared, &table.share(at).0));
-            assert_eq!(
-                (&*table.key(at).whole(), table.key(at).len()),
-                (key, key.len())
-            );
-            assert_eq!(table.value(at), Some(value));
-            assert_eq!(table.under(key).collect::<Vec<_>>(), [at]);
-            for n in 0..99 {
-                table.insert(1, n + 1, format!("k{n}").as_bytes(), None);
-            }
-            assert_eq!(
-                table.under(key).collect::<Vec<_>>(),
-                [at],
-                "the index has grown"
-            );
-            table.share(other);
-            assert_eq!(
-                (&*table.key(other).whole(), table.value(other)),
-                (&b"other"[..], None)
-            );
-            table.remove(at);
-            assert_eq!((&shared[begins..], Arc::strong_count(&shared)), (value, 1));
-            assert_eq!(table.under(key).count(), 0);
-        }
-    }
-
-    #[test]
-    fn an_entry_takes_forty_eight_bytes() {
-        assert_eq!(size_of::<Entry>(), 48);
-    }
-
-    /// A reference model of the table, which maps each dot to (key, value, index).
-    type Model = BTreeMap<(u16, u64), (Vec<u8>, Option<Vec<u8>>, EntryId)>;
-
-    #[test]
-    fn the_table_behaves_like_a_plain_map() {
-        for seed in 0..200 {
-            let mut rng = Rng::new(seed);
-            let mut table = Table::new();
-            let mut model = Model::new();
-            for _ in 0..400 {
-                let origin = u16::try_from(rng.below(3)).expect("small");
-                let seq = rng.below(200) + 1;
-                if let Some((_, _, at)) = model.remove(&(origin, seq)) {
-                    table.remove(at);
-                } else {
-                    let key = format!("k{}", rng.below(40)).into_bytes();
-                    let value = rng.chance(70).then(|| {
-                        if rng.chance(50) {
-                            vec![7; rng.below(9) as usize]
-                        } else {
-                            [b".", &key[1..], b"!"].concat()
-                        }
-                    });
-                    let at = table.insert(origin, seq, &key, value.as_deref());
-                    if rng.chance(50) {
-                        table.share(at);
-                    }
-                    model.insert((origin, seq), (key, value, at));
-                }
-            }
-            assert_eq!(table.len(), model.len(), "seed {seed}");
-            assert_eq!(table.iter().count(), model.len(), "seed {seed}");
-            for (dot, (key, value, at)) in &model {
-                assert_eq!(table.dot(*at), *dot);
-                assert_eq!(table.value(*at), value.as_deref());
-                assert!(table.under(key).any(|found| found == *at), "seed {seed}");
-            }
-            for origin in 0..3 {
-                let listed: Vec<u64> = table.of_origin(origin).map(|at| table.dot(at).1).collect();
-                let expected: Vec<u64> = model
-                    .keys()
-                    .rev()
-                    .filter(|dot| dot.0 == origin)
-                    .map(|dot| dot.1)
-                    .collect();
-                assert_eq!(listed, expected, "seed {seed}");
-                assert_eq!(table.count_of(origin), expected.len());
-            }
-        }
-    }
+    let mut windows = value.windows(rest.len()).take(SEARCH_OFFSETS);
+    windows
+        .position(|window| window == rest)
+        .and_then(|offset| u16::try_from(offset).ok())
 }

@@ -1,0 +1,286 @@
+//! Disk transactions: submits the changes of one input as a *batch*, and applies its effects once
+//! the disk has confirmed it.
+//!
+//! A node must not tell a peer that it has a write which a crash could still lose. Acks, pushes and
+//! the reports of changed keys therefore wait in the batch.
+//!
+//! A *dot* identifies a write by its *origin* (the writing process) and a sequence number. A *slot*
+//! is an origin's local index. A *flush* is a numbered disk transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base::NodeId;
+
+use crate::reset::{PAUSE, SLICE};
+use crate::{Dot, FlushId, OriginState, Output, Record, Seen, Slot, Store, record};
+
+/// A disk transaction, and the changes that take effect once it is durable.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Batch {
+    /// The records to write, by key. `None` deletes the record.
+    pub(crate) records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The dots that this node has newly seen.
+    pub(crate) new_dots: Vec<DotRange>,
+    /// The keys to report as [`Output::Changed`].
+    pub(crate) changed_keys: BTreeSet<Vec<u8>>,
+    /// The origins whose disk records of seen dots must be updated.
+    pub(crate) origins_to_save: BTreeSet<Slot>,
+    /// The new entries to push to peers.
+    pub(crate) new_entries: Vec<NewEntry>,
+    /// The origins that this transaction [closes](Store::is_closed) (marks as finished), with all
+    /// their dots.
+    pub(crate) closed: Vec<(Slot, Seen)>,
+    /// The acks to send once the transaction is durable, as (peer, origin index).
+    pub(crate) acks: BTreeSet<(NodeId, Slot)>,
+    /// Whether the entries in `new_entries` came from a large sync, and so are too many to push to
+    /// peers.
+    pub(crate) is_bulk: bool,
+}
+
+/// An entry that is new to this node, and that its peers may therefore lack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct NewEntry {
+    pub(crate) dot: Dot,
+    /// The peer that sent the entry, or `None` for a local write.
+    pub(crate) from: Option<NodeId>,
+}
+
+/// The dots of one origin from `first` to `last`, inclusive.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct DotRange {
+    pub(crate) slot: Slot,
+    pub(crate) first: u64,
+    pub(crate) last: u64,
+}
+
+impl DotRange {
+    /// The range that contains only `dot`.
+    pub(crate) const fn of(dot: Dot) -> Self {
+        Self {
+            slot: dot.slot,
+            first: dot.seq,
+            last: dot.seq,
+        }
+    }
+
+    /// A range without dots.
+    pub(crate) const fn empty(slot: Slot) -> Self {
+        Self {
+            slot,
+            first: 1,
+            last: 0,
+        }
+    }
+}
+
+impl Batch {
+    /// Whether the batch has new dots or records for the disk.
+    pub(crate) fn has_changes(&self) -> bool {
+        !self.new_dots.is_empty() || !self.records.is_empty()
+    }
+
+    /// Whether something must happen once the batch, and all batches before it, are on disk.
+    fn has_effects(&self) -> bool {
+        !self.new_dots.is_empty() || !self.acks.is_empty() || !self.changed_keys.is_empty()
+    }
+
+    /// Adds a record, in place of any earlier one with its key.
+    pub(crate) fn put(&mut self, record: Record) {
+        self.records.insert(record.key, record.content);
+    }
+
+    /// Deletes the record with this key from the disk.
+    pub(crate) fn delete(&mut self, key: Vec<u8>) {
+        self.records.insert(key, None);
+    }
+
+    pub(crate) fn take_records(&mut self) -> impl Iterator<Item = Record> {
+        let records = std::mem::take(&mut self.records).into_iter();
+        records.map(|(key, content)| Record { key, content })
+    }
+}
+
+impl OriginState {
+    /// Saves the prefix of the seen dots in `batch`, if it has grown since it was last saved.
+    fn save_prefix(&mut self, batch: &mut Batch) {
+        let prefix = self.seen.prefix();
+        if prefix <= self.saved_prefix {
+            return;
+        }
+        self.saved_prefix = prefix;
+        batch.put(record::prefix(self.origin, prefix));
+
+        // The record of entryless dots lists only those beyond the prefix. Adding the prefix to the
+        // set absorbs the others, so the record must be saved again.
+        if !self.entryless.is_empty() {
+            self.entryless.add(1, prefix);
+            self.is_entryless_saved = false;
+        }
+    }
+
+    /// Saves the entryless dots in `batch`, if they have changed since they were last saved.
+    /// Deletes their record once the prefix covers them all.
+    fn save_entryless_dots(&mut self, batch: &mut Batch) {
+        if self.entryless.is_empty() || self.is_entryless_saved {
+            return;
+        }
+        self.is_entryless_saved = true;
+
+        let has_dots_beyond_prefix = self.entryless.last() > self.seen.prefix();
+        if has_dots_beyond_prefix {
+            batch.put(record::gone(self.origin, &self.entryless));
+        } else {
+            batch.delete(record::gone_key(self.origin));
+            self.entryless = Seen::default();
+        }
+    }
+}
+
+impl Store {
+    /// Submits `records`, followed by the changes in `self.batch`, to the disk as one transaction.
+    /// The batch then waits in `pending_flushes` until the disk confirms it.
+    pub(crate) fn submit_batch(&mut self, mut records: Vec<Record>) {
+        self.cancel_outdated_copies();
+
+        let mut changed_origins = std::mem::take(&mut self.batch.origins_to_save);
+        changed_origins.extend(self.batch.new_dots.iter().map(|range| range.slot));
+        for slot in changed_origins {
+            self.save_seen_dots(slot);
+        }
+        records.extend(self.batch.take_records());
+
+        // A batch without records is still submitted if it has effects, because those must wait for
+        // the earlier transactions.
+        if records.is_empty() && !self.batch.has_effects() {
+            return;
+        }
+
+        let flush = self.next_flush();
+        self.last_flush = flush.0;
+        let batch = std::mem::take(&mut self.batch);
+        self.pending_flushes.push_back((flush, batch));
+        self.outputs.push_back(Output::Persist(flush, records));
+    }
+
+    /// Saves which writes of an origin have been seen, so that a restarted node does not accept a
+    /// superseded write again.
+    ///
+    /// That takes two records. The *prefix* is the sequence number up to which all writes have been
+    /// seen. The *entryless* dots are those beyond the prefix that no entry on disk accounts for.
+    fn save_seen_dots(&mut self, slot: Slot) {
+        let state = &mut self.origins[usize::from(slot)];
+        if state.is_closed() {
+            // The record that closed the origin lists all its dots.
+            return;
+        }
+
+        state.save_prefix(&mut self.batch);
+        state.save_entryless_dots(&mut self.batch);
+    }
+
+    /// Whether a batch is on disk and has yet to be applied.
+    pub(crate) fn has_unapplied_batch(&self) -> bool {
+        let first = self.pending_flushes.front();
+        first.is_some_and(|(flush, _)| *flush <= self.last_persisted)
+    }
+
+    /// Applies the batches that have reached the disk, so that their writes can be read and sent to
+    /// peers. The changed keys of a large full resync are reported over several calls.
+    pub(crate) fn apply_persisted(&mut self) {
+        let mut acks = BTreeSet::new();
+        let last_applied = self.apply_durable_batches(&mut acks);
+
+        // Acks and the final parts of syncs (markers) tell a peer which dots this node has, so they
+        // have waited for the disk.
+        for (peer, slot) in acks {
+            self.acknowledge(peer, slot);
+        }
+        self.send_deferred_markers(last_applied);
+
+        // Local writes take effect only now that they are on disk.
+        while let Some(staged) = self.staged.pop_if(|staged| staged.flush <= last_applied) {
+            self.apply_staged(staged);
+        }
+    }
+
+    /// Applies the batches that are on disk, oldest first, and adds their acks to `acks`. Returns
+    /// the transaction up to which all batches have been applied.
+    fn apply_durable_batches(&mut self, acks: &mut BTreeSet<(NodeId, Slot)>) -> FlushId {
+        let last_persisted = self.last_persisted;
+        while let Some((flush, mut batch)) = self
+            .pending_flushes
+            .pop_front_if(|(flush, _)| *flush <= last_persisted)
+        {
+            // A full resync can change millions of keys, so report them a slice at a time. The rest
+            // of the batch, and all later batches, wait until the last slice.
+            let is_during_reset = self
+                .reset_flush
+                .is_some_and(|reset_flush| flush <= reset_flush);
+            if is_during_reset && batch.changed_keys.len() > SLICE {
+                self.report_slice_of_changes(&mut batch);
+                self.pending_flushes.push_front((flush, batch));
+                let previous_flush = FlushId(flush.0 - 1);
+                return previous_flush;
+            }
+
+            let ends_reset = self.reset_flush == Some(flush);
+            if ends_reset {
+                self.reset_flush = None;
+            }
+            acks.append(&mut batch.acks);
+            self.apply_batch(batch);
+        }
+
+        if self.pending_flushes.is_empty() {
+            // Release the memory that a bulk write left in the queue.
+            self.pending_flushes.shrink_to(16);
+        }
+        last_persisted
+    }
+
+    /// Reports [`SLICE`] of a batch's changed keys, and schedules the next slice.
+    fn report_slice_of_changes(&mut self, batch: &mut Batch) {
+        let keys = std::iter::from_fn(|| batch.changed_keys.pop_first()).take(SLICE);
+        self.outputs.extend(keys.map(Output::Changed));
+        self.next_slice_at = self.now + PAUSE;
+    }
+
+    /// Applies a batch that is on disk: marks its dots as durable, so that they are reported to
+    /// peers, emits its changed keys, and spreads its new entries.
+    fn apply_batch(&mut self, batch: Batch) {
+        let changes_version_vector = !batch.new_dots.is_empty() || !batch.closed.is_empty();
+        if changes_version_vector {
+            self.growths += 1;
+        }
+        for DotRange { slot, first, last } in batch.new_dots {
+            self.origins[usize::from(slot)].durable.add(first, last);
+            self.invalidate_hash(slot);
+        }
+        for (slot, final_dots) in batch.closed {
+            self.origins[usize::from(slot)].durable_final_dots = Some(final_dots);
+            self.invalidate_hash(slot);
+        }
+
+        for key in batch.changed_keys {
+            self.outputs.push_back(Output::Changed(key));
+        }
+
+        // The entries of a large sync are too many to push, so peers are prompted to fetch them.
+        if batch.is_bulk {
+            self.announce_without_pushing(&batch.new_entries);
+        } else {
+            self.enqueue_pushes(&batch.new_entries);
+        }
+    }
+
+    /// Sends the final parts of outgoing syncs that waited for a transaction up to `applied`.
+    fn send_deferred_markers(&mut self, applied: FlushId) {
+        while let Some(marker) = self
+            .deferred_markers
+            .pop_front_if(|marker| marker.flush <= applied)
+        {
+            self.outputs
+                .push_back(Output::Send(marker.to, marker.way, marker.bytes));
+        }
+    }
+}
