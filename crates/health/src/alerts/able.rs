@@ -13,6 +13,13 @@ use base::wire::{DecodeError, Reader, Writer};
 /// node adds only 1 each time it denies being dead, but a restart adds the elapsed milliseconds.
 const INCARNATIONS_PER_BOOT: u64 = 1_000;
 
+/// The tags of the stored fields.
+mod tag {
+    pub(super) const INCARNATION: u64 = 1;
+    pub(super) const SINK: u64 = 2;
+    pub(super) const SUPPORTS_GAPS: u64 = 3;
+}
+
 /// A node's store entry that lists the sinks that it can send to.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Able {
@@ -54,11 +61,11 @@ impl Able {
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.field_number(1, self.incarnation);
+        w.field_number(tag::INCARNATION, self.incarnation);
         for sink in &self.sinks {
-            w.field_number(2, *sink);
+            w.field_number(tag::SINK, *sink);
         }
-        w.field_number(3, self.supports_gaps.into());
+        w.field_number(tag::SUPPORTS_GAPS, self.supports_gaps.into());
         w.finish()
     }
 
@@ -68,11 +75,11 @@ impl Able {
         let mut able = Self::default();
         while let Some((tag, mut field)) = r.field()? {
             match tag {
-                1 => able.incarnation = field.number()?,
-                2 => {
+                tag::INCARNATION => able.incarnation = field.number()?,
+                tag::SINK => {
                     able.sinks.insert(field.number()?);
                 }
-                3 => able.supports_gaps = field.number()? > 0,
+                tag::SUPPORTS_GAPS => able.supports_gaps = field.number()? > 0,
                 _ => {}
             }
         }

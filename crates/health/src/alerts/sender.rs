@@ -23,6 +23,15 @@ pub(super) const THROTTLED: &str = " ";
 /// then stays marked as failing even if a new node joins that has not tried the sink yet.
 pub(super) const FAILING: &str = "  ";
 
+/// The tags of the stored fields.
+mod tag {
+    pub(super) const AT: u64 = 1;
+    pub(super) const WHY: u64 = 2;
+    pub(super) const TIMES: u64 = 3;
+    pub(super) const IS_PARTIAL: u64 = 4;
+    pub(super) const SINCE: u64 = 5;
+}
+
 /// A node's failure to reach a sink.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
@@ -61,11 +70,11 @@ impl Failure {
     /// The stored form.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
-        w.field(1, |w| w.signed(self.at.0));
-        w.field_bytes(2, self.why.for_node().as_bytes());
-        w.field_number(3, u64::from(self.times));
-        w.field_number(4, u64::from(self.is_partial));
-        w.field(5, |w| w.signed(self.since.0));
+        w.field(tag::AT, |w| w.signed(self.at.0));
+        w.field_bytes(tag::WHY, self.why.for_node().as_bytes());
+        w.field_number(tag::TIMES, u64::from(self.times));
+        w.field_number(tag::IS_PARTIAL, u64::from(self.is_partial));
+        w.field(tag::SINCE, |w| w.signed(self.since.0));
         w.finish()
     }
 
@@ -81,11 +90,11 @@ impl Failure {
 
         while let Some((tag, mut field)) = r.field()? {
             match tag {
-                1 => at = Wall(field.signed()?),
-                2 => why = field.rest_text()?.into(),
-                3 => times = field.small("times")?,
-                4 => is_partial = field.number()? == 1,
-                5 => since = Some(Wall(field.signed()?)),
+                tag::AT => at = Wall(field.signed()?),
+                tag::WHY => why = field.rest_text()?.into(),
+                tag::TIMES => times = field.small("times")?,
+                tag::IS_PARTIAL => is_partial = field.number()? == 1,
+                tag::SINCE => since = Some(Wall(field.signed()?)),
                 _ => {}
             }
         }

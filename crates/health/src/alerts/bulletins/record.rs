@@ -15,6 +15,16 @@ pub(super) const PERIODS_MAX: usize = 600;
 const REACHED_MAX: usize = 500;
 const ERROR_MAX: usize = 1_000;
 
+/// The tags of the stored fields.
+mod tag {
+    pub(super) const SINCE: u64 = 1;
+    pub(super) const POST: u64 = 2;
+    pub(super) const PERIOD: u64 = 3;
+    pub(super) const ATTEMPT: u64 = 4;
+    pub(super) const FAILURE: u64 = 5;
+    pub(super) const DELIVERED: u64 = 6;
+}
+
 /// The replicated state of a subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Record {
@@ -167,15 +177,15 @@ impl Record {
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();
         let attempt = &self.attempt;
-        w.field(1, |w| w.signed(self.since.0));
+        w.field(tag::SINCE, |w| w.signed(self.since.0));
         for (id, at) in &self.posts {
-            w.field(2, |w| {
+            w.field(tag::POST, |w| {
                 w.number(*id);
                 w.signed(at.0);
             });
         }
         for ((from, until), announcement) in &self.periods {
-            w.field(3, |w| {
+            w.field(tag::PERIOD, |w| {
                 w.signed(from.0);
                 w.signed(until.0);
                 w.number(announcement.count.into());
@@ -184,7 +194,7 @@ impl Record {
             });
         }
 
-        w.field(4, |w| {
+        w.field(tag::ATTEMPT, |w| {
             w.number(attempt.serial);
             w.number(attempt.id);
             w.number(attempt.failures.into());
@@ -195,13 +205,13 @@ impl Record {
                 .for_each(|recipient| w.number(*recipient));
         });
         if let Some((since, why)) = &attempt.failure {
-            w.field(5, |w| {
+            w.field(tag::FAILURE, |w| {
                 w.signed(since.0);
                 w.bytes(why.as_bytes());
             });
         }
         if let Some(at) = self.delivered {
-            w.field(6, |w| w.signed(at.0));
+            w.field(tag::DELIVERED, |w| w.signed(at.0));
         }
         w.finish()
     }
@@ -213,11 +223,11 @@ impl Record {
         while let Some((tag, mut field)) = r.field()? {
             let attempt = &mut record.attempt;
             match tag {
-                1 => record.since = Wall(field.signed()?),
-                2 => {
+                tag::SINCE => record.since = Wall(field.signed()?),
+                tag::POST => {
                     record.posts.insert(field.number()?, Wall(field.signed()?));
                 }
-                3 => {
+                tag::PERIOD => {
                     let span = (Wall(field.signed()?), Wall(field.signed()?));
                     let announcement = Announcement {
                         count: field.small("count")?,
@@ -226,7 +236,7 @@ impl Record {
                     };
                     record.periods.insert(span, announcement);
                 }
-                4 => {
+                tag::ATTEMPT => {
                     attempt.serial = field.number()?;
                     attempt.id = field.number()?;
                     attempt.failures = field.small("failures")?;
@@ -235,8 +245,10 @@ impl Record {
                         attempt.reached.push(field.number()?);
                     }
                 }
-                5 => attempt.failure = Some((Wall(field.signed()?), field.text()?.into())),
-                6 => record.delivered = Some(Wall(field.signed()?)),
+                tag::FAILURE => {
+                    attempt.failure = Some((Wall(field.signed()?), field.text()?.into()))
+                }
+                tag::DELIVERED => record.delivered = Some(Wall(field.signed()?)),
                 _ => {}
             }
         }
