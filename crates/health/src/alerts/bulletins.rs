@@ -126,12 +126,22 @@ pub struct Subscription {
     nodes: Vec<Arc<str>>,
     /// Nothing is sent before this time, because `nodes` has changed.
     settled_at: Time,
-    /// The next bulletin and the serial number of the latest attempt, and since when both are unchanged.
-    waiting: Option<((u64, u64), Time)>,
+    waiting: Option<Waiting>,
     deadline: Option<Time>,
     /// The ID and the content of the bulletin that is being sent.
     in_flight: Option<(u64, News)>,
     outputs: VecDeque<Output>,
+}
+
+/// This node's wait for its turn to send the next bulletin.
+#[derive(Clone, Copy, Debug)]
+struct Waiting {
+    /// The ID of the bulletin.
+    id: u64,
+    /// The serial number of the latest attempt by any node.
+    serial: u64,
+    /// Since when both are unchanged.
+    since: Time,
 }
 
 impl Subscription {
@@ -231,7 +241,7 @@ impl Subscription {
         if self.in_flight.is_some() {
             return;
         }
-        // Without a timeout, this node cannot send to the sink.
+        // The snapshot has the sink's timeout only if this node can send to the sink.
         let (Some(record), Some(timeout)) = (&self.record, snapshot.timeout) else {
             return;
         };
@@ -240,12 +250,12 @@ impl Subscription {
         };
 
         // The wait begins again if another bulletin is next, or if any node has recorded an attempt.
-        let key = (id, record.attempt.serial);
+        let serial = record.attempt.serial;
         let since = match waiting {
-            Some((waiting_key, since)) if waiting_key == key => since,
+            Some(waiting) if waiting.id == id && waiting.serial == serial => waiting.since,
             _ => now,
         };
-        self.waiting = Some((key, since));
+        self.waiting = Some(Waiting { id, serial, since });
 
         // Each node leaves the nodes before it enough time to send the bulletin and to record the result.
         let attempt = record.attempt.progress_of(id);

@@ -292,13 +292,18 @@ impl Search<'_> {
             return;
         };
 
-        // While an outage lasts, its acknowledgement suppresses the target's warnings too.
+        // While the target is down, the acknowledgement of its outage suppresses all its warnings.
+        // While a flapping target is up, it suppresses only the warning about the flapping.
         let is_down = subject.incident(Kind::Outage).is_some() && !subject.is_unchecked;
         let mut has_outage = false;
-        // `Kind::ALL` begins with the outage.
+
+        // `Kind::ALL` begins with the outage, so `has_outage` is known before any warning.
         for &kind in Kind::ALL {
-            let is_implied = has_outage && (is_down || kind == Kind::Flapping);
-            if !is_implied && let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
+            let is_suppressed_with_outage = has_outage && (is_down || kind == Kind::Flapping);
+            if is_suppressed_with_outage {
+                continue;
+            }
+            if let Some(alert) = self.alerts.alert_of(id, kind, self.wall) {
                 has_outage |= alert.id.kind == AlertKind::Outage;
                 self.add(alert);
             }

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use base::wire::{Reader, Writer};
+use base::wire::{DecodeError, Reader, Writer};
 use base::{Duration, Slot, Time, Wall};
 use model::{Definition, ProbeSpec};
 
@@ -227,21 +227,9 @@ impl Gaps {
         self.stored = value.to_vec();
 
         let mut reader = Reader::new(value);
-        while let (Ok(reason), Ok(since), Ok(millis), Ok(has_incident)) = (
-            reader.text(),
-            reader.signed(),
-            reader.number(),
-            reader.number(),
-        ) {
-            let group = Group {
-                count: 0,
-                since: Wall(since),
-                found_within: Duration::from_millis(millis.min(u32::MAX.into())),
-                has_incident: has_incident != 0,
-            };
+        while let Ok((key, group)) = decode_summary(&mut reader) {
             let until = now + group.found_within;
-            self.inherited
-                .insert(reason.into(), Inherited { group, until });
+            self.inherited.insert(key, Inherited { group, until });
         }
     }
 
@@ -364,4 +352,20 @@ impl Gaps {
         }
         due
     }
+}
+
+/// Reads one summary of gaps and its key, as [`Gaps::encode`] has written them.
+fn decode_summary(reader: &mut Reader<'_>) -> Result<(Arc<str>, Group), DecodeError> {
+    let key = reader.text()?.into();
+    let since = Wall(reader.signed()?);
+    let found_within_ms = reader.number()?.min(u32::MAX.into());
+    let has_incident = reader.number()? != 0;
+
+    let group = Group {
+        count: 0,
+        since,
+        found_within: Duration::from_millis(found_within_ms),
+        has_incident,
+    };
+    Ok((key, group))
 }

@@ -7,8 +7,7 @@ use std::sync::Arc;
 
 use base::Wall;
 use base::wire::{DecodeError, Reader, Writer};
-use model::alerting::AlertReason;
-use model::alerting::Subject;
+use model::alerting::{AlertReason, Subject};
 
 use super::{Acknowledgement, Ending, Incident, IncidentKind, Notification, Observation};
 

@@ -313,10 +313,10 @@ impl Holds {
             .is_none_or(|at| hold.is_renewal && at < hold.end);
         // An excused job is shown as `unknown` instead of down.
         let shows_excuse = status.state == State::Unknown && !status.is_outage();
-        if hold.is_excused {
-            if lacks_end || !shows_excuse {
-                self.effects.push_back(Effect::Excuse(slot, hold.end));
-            }
+        let needs_excuse = hold.is_excused && (lacks_end || !shows_excuse);
+
+        if needs_excuse {
+            self.effects.push_back(Effect::Excuse(slot, hold.end));
         } else if lacks_end {
             self.effects.push_back(Effect::Resume(slot, Some(hold.end)));
         }

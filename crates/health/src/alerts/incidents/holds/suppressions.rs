@@ -185,9 +185,10 @@ impl Suppressions {
 
         self.listed()
             .filter(|suppression| {
-                suppression.from < suppression.until && is_recent(suppression.until, wall)
+                let was_ever_active = suppression.from < suppression.until;
+                let has_just_ended = was_ever_active && is_recent(suppression.until, wall);
+                has_just_ended && !recorded.contains(&(&suppression.id, suppression.until))
             })
-            .filter(|suppression| !recorded.contains(&(&suppression.id, suppression.until)))
             .cloned()
             .collect()
     }
