@@ -396,11 +396,11 @@ impl Store {
     fn send_packet(&mut self, peer: NodeId, packet: Packet, gc_state: &GcState) {
         let mut entries = self.grouped(packet.dots);
         if packet.wants_ack
-            && let Some(own_slot) = self.origin()
+            && let Some(own_origin) = self.origin()
         {
             // The receiver acknowledges only the first origin in the message, so put this node's first.
             // The sort key `false` comes before `true`.
-            entries.sort_by_key(|(origin, _)| *origin != own_slot);
+            entries.sort_by_key(|(origin, _)| *origin != own_origin);
         }
 
         let news = Message::News {

@@ -78,7 +78,7 @@ struct Request {
     is_answered: bool,
 }
 
-/// An exchange in progress. All parts with a number below `next` have arrived.
+/// An exchange in progress. All parts with a number below `next_part` have arrived.
 #[derive(Clone, Debug)]
 struct Running {
     exchange: u32,
