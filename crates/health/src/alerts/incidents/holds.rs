@@ -356,8 +356,7 @@ impl Holds {
             gap,
             ..before
         };
-        // A job waits for its next run, and any other target for its next check. So does a job that merely
-        // cannot be checked.
+        // A job waits for its next run. Any other target waits for its next check, and so does a job whose only incident is a gap.
         let has_only_gap = gap.is_some() && outage.is_none();
         match sources.jobs.runs(cx, slot) {
             Some(runs) if !has_only_gap => {

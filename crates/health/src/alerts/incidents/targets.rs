@@ -126,8 +126,7 @@ impl Incidents {
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Consider the down targets that this node checks. Any role counts, because a target that is being handed to the returned node may come
-            // back, if that node yields it.
+            // Consider the down targets that this node checks in any role. A target that is being handed to the returned node comes back if that node yields it.
             if active.role == Role::None || active.counters.state != State::Down {
                 continue;
             }
@@ -578,7 +577,7 @@ fn earliest_gap_start(row: &OpenRow) -> Wall {
         return row.status.last_recovery();
     }
 
-    // A change to `unknown` without a reason comes from neither, so skip it.
+    // Skip a change to `unknown` without a reason, because neither a result nor a pause caused it.
     let mut transitions = row.status.recent.iter();
     let last =
         transitions.rfind(|change| change.to != State::Unknown || change.reason != Reason::None);
