@@ -1,16 +1,18 @@
 //! The alerts state machine: decides what to send to each sink, when, and from which node.
 //!
-//! Each sink is notified at least once of an outage, unless the outage ends before the alert can be sent. A
-//! sink that may have received the alert is also notified of the recovery. Messages are not stored. Instead,
-//! the store holds *delivery records* for each sink: what may have been delivered (written before the
-//! request) and what was delivered (written after the response). An *evaluation* compares these records with
-//! the current state to find the alerts that are due (`evaluation.rs`). One node sends to a sink, and the next
-//! takes over if that node fails (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`,
-//! `dispatch.rs`, `message.rs`, `outcome.rs` and `retry.rs`.
+//! Each sink is notified at least once of an outage, unless the outage ends before the alert can be
+//! sent. A sink that may have received the alert is also notified of the recovery. Messages are not
+//! stored. Instead, the store holds *delivery records* for each sink: what may have been delivered
+//! (written before the request) and what was delivered (written after the response). An
+//! *evaluation* compares these records with the current state to find the alerts that are due
+//! (`evaluation.rs`). One node sends to a sink, and the next takes over if that node fails
+//! (`sender.rs`). An alert passes through `due.rs`, `groups.rs`, `batching.rs`, `dispatch.rs`,
+//! `message.rs`, `outcome.rs` and `retry.rs`.
 //!
-//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. A *gap* is a
-//! time in which no node can check a target. `now` is the monotonic clock, and `wall` the wall clock. Start
-//! reading at [`Alerts::turn`]. Message formats and transports are outside this module.
+//! A *subject* is a target or a node, and an *incident* is one thing that is wrong with it. A *gap*
+//! is a time in which no node can check a target. `now` is the monotonic clock, and `wall` the wall
+//! clock. Start reading at [`Alerts::turn`]. Message formats and transports are outside this
+//! module.
 
 mod able;
 mod acknowledgements;
@@ -288,7 +290,8 @@ impl Alerts {
         self.next_dispatch = None;
         self.silences.renew_budget();
 
-        // A search for due alerts takes several turns. A new one begins only after the last has ended.
+        // A search for due alerts takes several turns. A new one begins only after the last has
+        // ended.
         let is_searching = self.next_slice.is_some();
         if !is_searching && self.next_evaluation().is_some_and(|due| due <= now) {
             self.begin_search(now, wall);

@@ -57,7 +57,8 @@ impl<'a> Acknowledgements<'a> {
 
     /// Whether any of the acknowledgements suppresses `alert`.
     pub(super) fn suppress(&self, alert: &OpenAlert) -> bool {
-        // A notified dependent has reached a sink that its dependency's acknowledgement does not suppress.
+        // A notified dependent has reached a sink that its dependency's acknowledgement does not
+        // suppress.
         self.named(&alert.id.name)
             .filter(|(scope, _)| scope.cause.is_none() || alert.keys.is_empty())
             .any(|(scope, silence)| self.applies(scope, silence, alert))
@@ -86,9 +87,9 @@ impl<'a> Acknowledgements<'a> {
             return scope.began == alert.began;
         }
 
-        // The acknowledgement must not suppress the next incident; see the module documentation. For an
-        // outage, `Subject::floor` suffices to tell the two apart. Any other incident must also have begun
-        // before it was acknowledged.
+        // The acknowledgement must not suppress the next incident; see the module documentation.
+        // For an outage, `Subject::floor` suffices to tell the two apart. Any other incident must
+        // also have begun before it was acknowledged.
         let is_current = subject
             .incident(kind)
             .is_none_or(|incident| scope.began >= subject.floor(incident));
@@ -181,8 +182,9 @@ impl Alerts {
             let Some(alert) = self.alert_of(id, record.kind, wall) else {
                 return false;
             };
-            // An older release would send the outage after such a gap under the same key, which must
-            // therefore stay unacknowledged. Only a marked gap gets the spare record that prevents this.
+            // An older release would send the outage after such a gap under the same key, which
+            // must therefore stay unacknowledged. Only a marked gap gets the spare record that
+            // prevents this.
             let is_unmarked_gap = alert.id.kind == AlertKind::Gap && !record.is_gap;
             !is_unmarked_gap && acknowledgements.suppress(&alert)
         };

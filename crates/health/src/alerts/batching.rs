@@ -107,7 +107,8 @@ impl Alerts {
         let mut problems = unattempted(Act::Begins);
         let mut recoveries = unattempted(Act::Ends);
 
-        // A new alert is blocked while the recovery from the previous incident of its kind is unsent.
+        // A new alert is blocked while the recovery from the previous incident of its kind is
+        // unsent.
         let recovering: BTreeSet<_> = recoveries.iter().map(|alert| alert.incident()).collect();
         let blocked = problems
             .iter()
@@ -143,9 +144,9 @@ impl Alerts {
         }
     }
 
-    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the batching. Only a
-    /// cluster needs this: each node that takes over as sender restarts the batching timer, which could delay
-    /// an alert again and again.
+    /// Whether one of the alerts about `outages` has been due for [`OVERDUE`], which ends the
+    /// batching. Only a cluster needs this: each node that takes over as sender restarts the
+    /// batching timer, which could delay an alert again and again.
     fn is_any_overdue(&self, sink: &Sink, outages: &[&Alert], wall: Wall) -> bool {
         let is_overdue = |alert: &Alert| {
             let Some(subject) = self.subjects.get(&alert.id) else {
@@ -202,7 +203,8 @@ impl Alerts {
             Act::Begins | Act::Repeats | Act::Acknowledges => Priority::Routine,
         };
 
-        // Doubtful attempts are stored in the record, so they count even if another node has made them.
+        // Doubtful attempts are stored in the record, so they count even if another node has made
+        // them.
         let doubtful_attempts = alert.doubt().map(|doubt| doubt.attempts.into());
         let is_keyed = sink.is_keyed && !Defect::GroupsShareAMessage.is_in(self.defect);
         Some(BatchKey {
@@ -217,9 +219,10 @@ impl Alerts {
         })
     }
 
-    /// Whether the alerts about new `outages` should wait because more targets are likely to go down. Returns true
-    /// if checks are failing on this node. This node cannot see the checks of other nodes, so it also returns
-    /// true for about one check interval if `outages` holds at least two recent outages.
+    /// Whether the alerts about new `outages` should wait because more targets are likely to go
+    /// down. Returns true if checks are failing on this node. This node cannot see the checks of
+    /// other nodes, so it also returns true for about one check interval if `outages` holds at
+    /// least two recent outages.
     fn expects_more_outages(
         &mut self,
         outages: &[&Alert],
@@ -288,8 +291,8 @@ fn fill_queue(delivery: &mut Delivery, batches: BTreeMap<BatchKey, Vec<Alert>>) 
     delivery.queue.make_contiguous().sort_by_key(|batch| {
         // Routine messages rank with recoveries here, so that their first attempts precede retried recoveries.
         let urgency = batch.priority.min(Priority::Recovery);
-        // First attempts (`None`) precede retries. Among retries that have failed equally often, the
-        // smallest goes first, because it is the most likely to succeed.
+        // First attempts (`None`) precede retries. Among retries that have failed equally often,
+        // the smallest goes first, because it is the most likely to succeed.
         let retry = batch
             .failures
             .map(|failures| (failures, batch.alerts.len()));

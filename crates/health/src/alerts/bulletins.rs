@@ -1,7 +1,8 @@
 //! Decides what a status page sends to one sink, when, and from which node.
 //!
-//! A *bulletin* is one such message, about a notice or about planned maintenance. No node is elected to send
-//! it. Instead, each waits longer than the one before it, and sends only if the shared record still lacks it.
+//! A *bulletin* is one such message, about a notice or about planned maintenance. No node is
+//! elected to send it. Instead, each waits longer than the one before it, and sends only if the
+//! shared record still lacks it.
 //!
 //! `docs/internals/bulletins.md` has the specification. Start reading at [`Subscription::handle`]. It does not
 //! know the texts, and runs beside the node instead of inside it.
@@ -335,7 +336,8 @@ fn next_maintenance_bulletin(
         ));
     }
 
-    // Withdraw a period that is gone, unless its window continues with one that needs no announcement.
+    // Withdraw a period that is gone, unless its window continues with one that needs no
+    // announcement.
     let is_continued = |window| {
         shown
             .iter()
@@ -400,7 +402,8 @@ fn mark_sent(record: &mut Record, news: News, mut at: Wall) {
     match news {
         News::Post(post) => {
             record.posts.insert(post.id, post.at);
-            // Use the earlier of two clocks, so that one wrong clock cannot move `record.since` too far.
+            // Use the earlier of two clocks, so that one wrong clock cannot move `record.since` too
+            // far.
             at = at.min(post.at);
         }
         News::Planned(period, replaced) => {

@@ -215,7 +215,8 @@ pub(super) struct Attempt {
     /// The store writes that must be durable before the message is sent.
     pub(super) unconfirmed_writes: BTreeSet<u64>,
     pub(super) started: Time,
-    /// The deadline for the writes in `unconfirmed_writes`, or for the response once the message is sent.
+    /// The deadline for the writes in `unconfirmed_writes`, or for the response once the message is
+    /// sent.
     pub(super) deadline: Time,
 }
 
@@ -325,7 +326,8 @@ impl Delivery {
     /// Whether no node is known to have attempted to send an alert.
     pub(super) fn is_unattempted(&self, alert: &Alert) -> bool {
         let record = &alert.record;
-        // A record is stored before each first attempt, so an undelivered one means that a node has tried.
+        // A record is stored before each first attempt, so an undelivered one means that a node has
+        // tried.
         let has_undelivered_record =
             alert.act == Act::Begins && !alert.is_first && !record.is_delivered;
         let is_attempted = has_undelivered_record

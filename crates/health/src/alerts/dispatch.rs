@@ -94,8 +94,9 @@ impl Alerts {
         take_batch(sink, delivery, now)
     }
 
-    /// Resets the timer with which alerts like those in `batch` wait for each other, once the last such
-    /// message has started. Later alerts then get a full wait of their own. Retries do not count.
+    /// Resets the timer with which alerts like those in `batch` wait for each other, once the last
+    /// such message has started. Later alerts then get a full wait of their own. Retries do not
+    /// count.
     fn restart_wait(&self, delivery: &mut Delivery, batch: &Batch) {
         let is_alike = |other: &Batch| {
             !other.is_retry() && other.act() == batch.act() && other.kind() == batch.kind()

@@ -57,8 +57,9 @@ pub(super) struct Due {
     pub(super) awaits_rechecks: bool,
     /// The records of the current slice that have received the time of their recheck, and must be stored.
     pub(super) rechecks: Vec<(Arc<str>, DeliveryRecord)>,
-    /// The last ids that the search has visited: `last_subject` in `Evaluation::subjects`, and `last_record` in
-    /// `Delivery::records`. The next slice of the search continues after these ids.
+    /// The last ids that the search has visited: `last_subject` in `Evaluation::subjects`, and
+    /// `last_record` in `Delivery::records`. The next slice of the search continues after these
+    /// ids.
     last_subject: Option<Arc<str>>,
     last_record: Option<Arc<str>>,
     /// The current slice's additions to `Delivery::silenced_by`.
@@ -205,7 +206,8 @@ impl Evaluation<'_> {
         self.match_silences(id, subject, Query::now(kind))
     }
 
-    /// Looks up a query in the silences, and marks the result as incomplete if there is no answer yet.
+    /// Looks up a query in the silences, and marks the result as incomplete if there is no answer
+    /// yet.
     fn match_silences(&mut self, id: &Arc<str>, subject: &Subject, query: Query) -> Suppression {
         let suppression = self.silences.suppression(id, subject, query);
         self.due.is_incomplete |= suppression == Suppression::Unknown;
@@ -222,7 +224,8 @@ impl Evaluation<'_> {
         subject: &Subject,
         incident: &Incident,
     ) -> Option<DeliveryRecord> {
-        // An incident that still awaits a check result is not sent, but the sink may yet need its alert.
+        // An incident that still awaits a check result is not sent, but the sink may yet need its
+        // alert.
         if incident.level == PENDING {
             let is_sent = records
                 .iter()
@@ -241,7 +244,8 @@ impl Evaluation<'_> {
 
         match self.suppression(id, subject, incident.kind) {
             Suppression::Clear => Some(record),
-            // Remember the silence, so that the alert can name it if it is sent after the silence ends.
+            // Remember the silence, so that the alert can name it if it is sent after the silence
+            // ends.
             Suppression::Silenced(title) if !record.is_delivered => {
                 self.due.silenced_by.push((Arc::clone(id), title));
                 None
@@ -322,13 +326,13 @@ impl Evaluation<'_> {
         incident: &Incident,
     ) -> DeliveryRecord {
         let mut record = DeliveryRecord::new(incident, self.wall);
-        // Mark a gap, so that an outage after it gets a new key. A sink with `repeat` (Alertmanager) has no
-        // keys, and sees one alert for both.
+        // Mark a gap, so that an outage after it gets a new key. A sink with `repeat`
+        // (Alertmanager) has no keys, and sees one alert for both.
         record.is_gap =
             incident.kind == Kind::Outage && subject.is_unchecked && self.sink.repeat.is_none();
 
-        // A key is derived from the start, so an incident that has outgrown its records starts 1 ms after the
-        // latest of them. All senders thus find the same new key without reading a clock.
+        // A key is derived from the start, so an incident that has outgrown its records starts 1 ms
+        // after the latest of them. All senders thus find the same new key without reading a clock.
         let outgrown = records
             .iter()
             .filter(|record| record.is_about(subject, incident));
@@ -455,8 +459,8 @@ impl Evaluation<'_> {
         subject: &Subject,
     ) -> bool {
         let Some(outage) = subject.incident(Kind::Outage) else {
-            // Withhold the warning while the target has no verdict, because it may go down. If it is up,
-            // such as a domain whose renewal is merely unpaid, the warning is needed.
+            // Withhold the warning while the target has no verdict, because it may go down. If it
+            // is up, such as a domain whose renewal is merely unpaid, the warning is needed.
             return subject.state == State::Unknown;
         };
         let is_caused_by_expiry = matches!(

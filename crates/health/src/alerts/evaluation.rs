@@ -1,7 +1,8 @@
-//! Runs the evaluation of one sink: decides whether this node is its sender, searches for the due alerts slice
-//! by slice, and drops those that must not be sent.
+//! Runs the evaluation of one sink: decides whether this node is its sender, searches for the due
+//! alerts slice by slice, and drops those that must not be sent.
 //!
-//! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `batching.rs` queues its result.
+//! Start reading at [`Alerts::begin_evaluation`]. `due.rs` has the search, and `batching.rs` queues
+//! its result.
 
 use std::sync::Arc;
 
@@ -62,8 +63,9 @@ impl Alerts {
         delivery.evaluation = Some(Due::new(sink, delivery, wall));
     }
 
-    /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those records are
-    /// sent. Such a wait begins when a peer's delivery record arrives before its incident.
+    /// Ends the overdue waits in [`Delivery::awaited_incidents`], so that the recoveries of those
+    /// records are sent. Such a wait begins when a peer's delivery record arrives before its
+    /// incident.
     fn expire_awaited(&mut self, sink: &Sink, delivery: &mut Delivery, now: Time) {
         // Nothing expires while this node's link is lossy, because the incident may be in transit.
         if !self.avoided.is_lossy(sink) {
@@ -78,7 +80,8 @@ impl Alerts {
         }
     }
 
-    /// How much longer to wait before the recovery of `id` is sent, because a peer's writes arrive late.
+    /// How much longer to wait before the recovery of `id` is sent, because a peer's writes arrive
+    /// late.
     fn extra_wait_for_lossy_peer(&self, id: &str, records: &[DeliveryRecord]) -> Duration {
         if !self.has_lossy_peer {
             return Duration::ZERO;
@@ -221,7 +224,8 @@ impl Alerts {
         }
         self.collect_warnings(sink, delivery, &mut due.alerts, now);
 
-        // If the sharing of a ring has ended, another evaluation must store the times of its rechecks.
+        // If the sharing of a ring has ended, another evaluation must store the times of its
+        // rechecks.
         self.is_dirty |= !delivery.rechecks.is_empty();
 
         self.enqueue(sink, delivery, due, now, wall, is_any_failing);
@@ -305,9 +309,10 @@ impl Alerts {
         }
     }
 
-    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for each of
-    /// them. Those releases do not know gaps or targets that are restricted to zones (`from`), and would send
-    /// false recoveries for both. Only the first up-to-date node in `delivery.senders` stores the failures.
+    /// Stops nodes that run older releases from becoming the sender, by storing a [`Failure`] for
+    /// each of them. Those releases do not know gaps or targets that are restricted to zones
+    /// (`from`), and would send false recoveries for both. Only the first up-to-date node in
+    /// `delivery.senders` stores the failures.
     fn exclude_older_releases(
         &mut self,
         sink: &Sink,
@@ -399,8 +404,8 @@ impl Alerts {
     /// attempts are futile.
     fn is_needless_recovery(&self, sink: &Sink, delivery: &Delivery, recovery: &Alert) -> bool {
         let record = &recovery.record;
-        // An event, such as a crash, has no end worth a message. Only a receiver that tracks incidents needs
-        // one, in order to close the incident.
+        // An event, such as a crash, has no end worth a message. Only a receiver that tracks
+        // incidents needs one, in order to close the incident.
         let tracks_incidents = sink.is_keyed || sink.repeat.is_some();
         let is_wanted = sink.subscriptions.up && (tracks_incidents || !record.kind.is_event());
 

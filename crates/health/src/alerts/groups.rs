@@ -1,9 +1,9 @@
 //! Keeps failures with one cause in one group, and reports the changes of a group in few messages.
 //!
-//! Targets with a long interval go down minutes after their cause was notified. Such a target joins the
-//! open group and *shares its ring*: it is sent with the group's key, so that a pager does not ring again.
-//! `sharing.rs` decides who may join, and until when. Afterwards, each target that has joined gets a
-//! *recheck*, and a key of its own if it still fails.
+//! Targets with a long interval go down minutes after their cause was notified. Such a target joins
+//! the open group and *shares its ring*: it is sent with the group's key, so that a pager does not
+//! ring again. `sharing.rs` decides who may join, and until when. Afterwards, each target that has
+//! joined gets a *recheck*, and a key of its own if it still fails.
 //!
 //! Each evaluation derives the groups from delivery records and statuses, so a new sender continues
 //! where the last one stopped. Start reading at [`Groups::arrange`].
@@ -277,7 +277,8 @@ impl Groups {
     }
 }
 
-/// Forgets the end of each gap whose recovery has been delivered, or whose target has another outage.
+/// Forgets the end of each gap whose recovery has been delivered, or whose target has another
+/// outage.
 fn forget_ended_gaps(delivery: &mut Delivery, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
     let has_no_outage = |subject: &Arc<Subject>| subject.incident(Kind::Outage).is_none();
     delivery.gaps_ended.retain(|id, _| {
@@ -347,8 +348,9 @@ impl Group {
         };
         let last_change = after(alert.record.began, delay).max(subject.since);
 
-        // Wait at most until the cause has had time to bring down all targets with the same settings. If this
-        // target went down later than that, checks were missed, so allow one more short wait.
+        // Wait at most until the cause has had time to bring down all targets with the same
+        // settings. If this target went down later than that, checks were missed, so allow one more
+        // short wait.
         let failed_at = self.began_to_fail_at(onset.failed_at);
         let mut deadline = after(failed_at, subject.down_within + GATHER + delay);
         if deadline < last_change {

@@ -91,9 +91,11 @@ pub(crate) struct Incidents {
     recurrences: Recurrences,
     /// This node's writes that are not on its disk yet, by key.
     pending_writes: PendingWrites<Vec<u8>>,
-    /// For each pending write of delivery records, the entries of peers that `alerts` had seen before it.
+    /// For each pending write of delivery records, the entries of peers that `alerts` had seen
+    /// before it.
     replaced: BTreeMap<Vec<u8>, Vec<Version>>,
-    /// The writes that are not on a second disk yet, as store version to the write's number in `alerts`.
+    /// The writes that are not on a second disk yet, as store version to the write's number in
+    /// `alerts`.
     unconfirmed: BTreeMap<Version, u64>,
     absences: Absences,
     /// The zones that are or recently were without a live node, as (time of the loss, expiry of this entry).
@@ -236,7 +238,8 @@ fn mirror(nodes: &mut BTreeSet<Arc<str>>, node: &Arc<str>, values: &[Vec<u8>]) {
     }
 }
 
-/// Whether a subject's id is the name of a target, and not that of a node, a zone or a node's fault.
+/// Whether a subject's id is the name of a target, and not that of a node, a zone or a node's
+/// fault.
 fn is_target_id(id: &str) -> bool {
     alerts::node_of_fault(id).is_none() && !alerts::is_node(id)
 }
@@ -304,8 +307,8 @@ impl Incidents {
         }
     }
 
-    /// Passes the changed targets to the alerts state machine, and runs it. `is_any_failing` returns
-    /// whether any target is failing but has no verdict yet.
+    /// Passes the changed targets to the alerts state machine, and runs it. `is_any_failing`
+    /// returns whether any target is failing but has no verdict yet.
     pub(crate) fn turn(
         &mut self,
         cx: &mut Context<'_>,
@@ -446,9 +449,9 @@ impl Incidents {
             .iter()
             .filter(|entry| Some(entry.version.origin) != store.origin());
 
-        // Remember which entries the state machine has seen, which are those on disk. The store still lists them
-        // until this write is on disk too, and merging them into a further write would bring back the records
-        // that this one deletes.
+        // Remember which entries the state machine has seen, which are those on disk. The store
+        // still lists them until this write is on disk too, and merging them into a further write
+        // would bring back the records that this one deletes.
         if !self.pending_writes.contains(key) {
             let seen: Vec<Version> = of_peers
                 .clone()
@@ -484,7 +487,8 @@ impl Incidents {
     pub(crate) fn entry_stored(&mut self, cx: &mut Context<'_>, key: Key) {
         let bytes = key.to_bytes();
         let entries = cx.cluster.store.entries(&bytes);
-        // While a newer write of this node is on its way to the disk, the stored values are outdated.
+        // While a newer write of this node is on its way to the disk, the stored values are
+        // outdated.
         if !self.pending_writes.settle(&bytes, &entries) {
             return;
         }
@@ -501,7 +505,8 @@ impl Incidents {
     /// Applies a store entry to this component and to the alerts state machine. `values` has the
     /// entry's concurrent values, and is empty if the entry has been deleted.
     fn apply_entry(&mut self, cx: &mut Context<'_>, key: Key, values: Vec<Vec<u8>>) {
-        // A delivery record means that some node has notified a sink of this subject, or is about to.
+        // A delivery record means that some node has notified a sink of this subject, or is about
+        // to.
         let notified = match &key {
             Key::Delivery(_, subject) if !values.is_empty() => Some(Arc::clone(subject)),
             _ => None,
@@ -518,8 +523,8 @@ impl Incidents {
             Key::Able(node) => self.apply_sinks(node, &values),
             Key::Faults(node) => self.apply_faults(cx, node, &values),
             Key::Gaps(node) => self.apply_gaps(cx, node, &values),
-            // A deleted record matters here only to end a target's entry in `relocated`. Skip it otherwise,
-            // because a mass recovery deletes thousands at once.
+            // A deleted record matters here only to end a target's entry in `relocated`. Skip it
+            // otherwise, because a mass recovery deletes thousands at once.
             Key::Delivery(..) if values.is_empty() && self.relocated.is_empty() => {}
             // A node has notified a sink about this target. The next notification may be this node's job, so
             // pass the target's current state to the alerts state machine.

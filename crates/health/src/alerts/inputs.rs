@@ -1,7 +1,8 @@
-//! Applies the inputs of the alerts state machine: the config, the members, the subjects and the stored records.
+//! Applies the inputs of the alerts state machine: the config, the members, the subjects and the
+//! stored records.
 //!
-//! An input only changes the state. The next turn finds the alerts that follow from it. Start reading at
-//! [`Alerts::handle`].
+//! An input only changes the state. The next turn finds the alerts that follow from it. Start
+//! reading at [`Alerts::handle`].
 
 use std::sync::Arc;
 
@@ -54,8 +55,9 @@ impl Alerts {
         self.order_senders(wall);
     }
 
-    /// Pauses sending until the writes of a returned peer can have arrived. A reconnection during or just
-    /// after a pause is ignored, so that a peer that keeps reconnecting cannot block all alerts.
+    /// Pauses sending until the writes of a returned peer can have arrived. A reconnection during
+    /// or just after a pause is ignored, so that a peer that keeps reconnecting cannot block all
+    /// alerts.
     fn catch_up_after_reconnection(&mut self, now: Time) {
         if now >= self.catch_up_until + SPREAD / 2 {
             self.catch_up_until = now + SPREAD;
@@ -82,7 +84,8 @@ impl Alerts {
         for sink in &plan.sinks {
             let delivery = self.deliveries.entry(Arc::clone(&sink.name)).or_default();
             delivery.sink = Some(Arc::new(sink.clone()));
-            // A changed config may have repaired the sink, so its failed alerts are retried at once.
+            // A changed config may have repaired the sink, so its failed alerts are retried at
+            // once.
             if plan.is_new {
                 delivery.retries = Retries::default();
                 delivery.requested_pause = None;
@@ -299,7 +302,8 @@ impl Alerts {
             .iter()
             .find(|record| lacks_incident(record) && is_new(record));
         if let Some(record) = early_record {
-            // The incident may be as late as a lossy link makes it, counted from when the alert was sent.
+            // The incident may be as late as a lossy link makes it, counted from when the alert was
+            // sent.
             let age = Duration::from_millis(wall.0.abs_diff(record.at.0));
             let wait = LOSSY_DELAY.saturating_sub(age).max(SPREAD);
             delivery
@@ -335,7 +339,8 @@ impl Alerts {
         self.dispatch_at(now + SLICE_EVERY);
     }
 
-    /// Records that a write is durable. If a message has waited only for that write, it can be sent.
+    /// Records that a write is durable. If a message has waited only for that write, it can be
+    /// sent.
     fn confirm_write(&mut self, now: Time, write: u64) {
         let attempts = self
             .deliveries

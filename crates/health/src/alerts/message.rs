@@ -57,8 +57,8 @@ impl Alerts {
             ids.map(move |id| (id, group))
         });
 
-        // Collect the members that the batch lists itself. A first alert is no member yet, and is left out
-        // because it would make the set expensive in a mass outage.
+        // Collect the members that the batch lists itself. A first alert is no member yet, and is
+        // left out because it would make the set expensive in a mass outage.
         let in_batch = batch.alerts.iter().filter(|alert| !alert.is_first);
         let mut listed: BTreeSet<&Arc<str>> = in_batch.map(|alert| &alert.id).collect();
 

@@ -68,8 +68,9 @@ impl OpenAlert {
         }
     }
 
-    /// The open alert about a subject's incident of this kind, if there is one. The outage alert of a flapping
-    /// target stays open while the target is up, until it has been stable for [`FLAPS_FOR`].
+    /// The open alert about a subject's incident of this kind, if there is one. The outage alert of
+    /// a flapping target stays open while the target is up, until it has been stable for
+    /// [`FLAPS_FOR`].
     #[must_use]
     pub fn of(subject: &Arc<Subject>, kind: Kind, wall: Wall) -> Option<Self> {
         if let Some(incident) = subject.incident(kind) {
@@ -179,7 +180,8 @@ impl Alerts {
             }
             alert.keys.push(record.group);
             alert.earliest_start = alert.earliest_start.min(record.began);
-            // Each node dates these incidents by itself, and the sender's clock may be ahead of this node's.
+            // Each node dates these incidents by itself, and the sender's clock may be ahead of
+            // this node's.
             if matches!(
                 alert.id.kind,
                 AlertKind::Gap | AlertKind::Node | AlertKind::Zone

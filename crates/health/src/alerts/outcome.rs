@@ -35,7 +35,8 @@ impl Alerts {
                     && let Some(attempt) = delivery.timed_out.remove(index)
                     && !Defect::LateResponsesIgnored.is_in(this.defect)
                 {
-                    // This attempt was counted as failed when it timed out, so only a success is news.
+                    // This attempt was counted as failed when it timed out, so only a success is
+                    // news.
                     (attempt, *answer == Answer::Delivered)
                 } else {
                     return;
@@ -72,8 +73,8 @@ impl Alerts {
         batch: &Batch,
         answer: &Answer,
     ) {
-        // A rejected acknowledgement counts as delivered. A service that imitates PagerDuty may not know
-        // acknowledgements, but it still receives alerts, so it must not be marked as failing.
+        // A rejected acknowledgement counts as delivered. A service that imitates PagerDuty may not
+        // know acknowledgements, but it still receives alerts, so it must not be marked as failing.
         let is_optional = batch.act() == Act::Acknowledges;
         let answer = match answer {
             Answer::Rejected(_) if is_optional => &Answer::Delivered,
@@ -136,8 +137,9 @@ impl Alerts {
         delivery.delivered_at = Some(wall);
         delivery.retries.record_success(&batch.alerts);
 
-        // The `FAILING` mark tells all nodes not to report to external monitors that alerting works. It
-        // stays while earlier alerts wait for a retry, unless those are unlikely ever to be delivered.
+        // The `FAILING` mark tells all nodes not to report to external monitors that alerting
+        // works. It stays while earlier alerts wait for a retry, unless those are unlikely ever to
+        // be delivered.
         let has_backlog = delivery.retries.has_promising_retry();
         if !has_backlog {
             self.clear_failure(sink, delivery, now, FAILING.into());
@@ -164,8 +166,8 @@ impl Alerts {
         let first = &batch.alerts[0];
         let reached_before = &first.record.reached;
 
-        // A message that has reached a further recipient proves that the sink works. End the back-off,
-        // although no alert is fully delivered.
+        // A message that has reached a further recipient proves that the sink works. End the
+        // back-off, although no alert is fully delivered.
         if let Answer::Partial(reached, _) = answer
             && reached
                 .iter()
@@ -193,8 +195,8 @@ impl Alerts {
         };
 
         if let Answer::Later(wait, _) = answer {
-            // The sink asks for a pause, which replaces the back-off. It would throttle other nodes too, so
-            // this node remains the sender.
+            // The sink asks for a pause, which replaces the back-off. It would throttle other nodes
+            // too, so this node remains the sender.
             delivery.retries.not_before = now;
             delivery.requested_pause = Some(RequestedPause {
                 until: now + *wait,
@@ -206,8 +208,8 @@ impl Alerts {
         }
 
         if diagnosis == Diagnosis::Message {
-            // Store the rejection, so that readers see which alert the sink does not accept. The id of a node
-            // begins with a control character, which is not shown.
+            // Store the rejection, so that readers see which alert the sink does not accept. The id
+            // of a node begins with a control character, which is not shown.
             let name = first.id.trim_start_matches(char::is_control);
             let rejected = Failure {
                 at: wall,
@@ -372,7 +374,8 @@ impl Alerts {
         }
     }
 
-    /// Stores that `node` has failed to reach the sink. `node` may also be one of the marks in `sender.rs`.
+    /// Stores that `node` has failed to reach the sink. `node` may also be one of the marks in
+    /// `sender.rs`.
     pub(super) fn set_failure(
         &mut self,
         sink: &Sink,
@@ -415,7 +418,8 @@ impl Alerts {
         self.last_number
     }
 
-    /// Writes a subject's delivery records for this sink to the store, and returns the write's number.
+    /// Writes a subject's delivery records for this sink to the store, and returns the write's
+    /// number.
     pub(super) fn write_records(&mut self, sink: &Sink, delivery: &Delivery, id: &Arc<str>) -> u64 {
         let record = delivery
             .records
@@ -433,7 +437,8 @@ enum Reach<'a> {
     Only(&'a [u64]),
 }
 
-/// The record that replaces the `stored` one after `alert` was delivered; `None` if it is to be deleted.
+/// The record that replaces the `stored` one after `alert` was delivered; `None` if it is to be
+/// deleted.
 fn record_after_delivery(
     alert: &Alert,
     stored: Option<&DeliveryRecord>,
@@ -465,8 +470,9 @@ fn record_after_delivery(
         }),
         // Leave the record unchanged, so that periodic repeats cause no store writes.
         Act::Repeats if stored.is_some() => stored.cloned(),
-        // Return a record even if none is stored (`stored` is `None`). In that case, this alert reached the
-        // sink after another node's recovery, and the new record causes the recovery to be sent again.
+        // Return a record even if none is stored (`stored` is `None`). In that case, this alert
+        // reached the sink after another node's recovery, and the new record causes the recovery to
+        // be sent again.
         Act::Begins | Act::Repeats => {
             // Resending to the recipients that a message missed does not postpone the next reminder.
             let is_resend = alert.record.is_partly_delivered();

@@ -1,4 +1,5 @@
-//! Answers the rest of the node's questions about the tracked incidents and the sinks. Changes nothing.
+//! Answers the rest of the node's questions about the tracked incidents and the sinks. Changes
+//! nothing.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -96,7 +97,8 @@ impl Alerts {
     }
 
     /// When the target `id` must be checked next, because a ring that it shared has ended; see
-    /// `groups/sharing.rs`. Only the rechecks later than `checked_at` count, or all if it is `None`.
+    /// `groups/sharing.rs`. Only the rechecks later than `checked_at` count, or all if it is
+    /// `None`.
     pub(crate) fn next_recheck(&self, id: &str, checked_at: Option<Wall>) -> Option<Wall> {
         self.deliveries
             .values()

@@ -3,8 +3,8 @@
 //! A record is written to the store before a message is sent, updated when it is delivered, and
 //! deleted when the incident's end is delivered. Any node can therefore take over as sender.
 //!
-//! The incidents that are first sent in one message form a *group*, and share a key. A pager *rings* once
-//! for each key that it has not seen.
+//! The incidents that are first sent in one message form a *group*, and share a key. A pager
+//! *rings* once for each key that it has not seen.
 
 use base::wire::{DecodeError, Reader, Writer};
 use base::{Wall, hash64};
@@ -50,7 +50,8 @@ pub(crate) struct DeliveryRecord {
     pub(crate) at: Wall,
     /// How often the incident was delivered.
     pub(crate) times: u16,
-    /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has one.
+    /// Identifies the incident's group by its first message; [`NO_GROUP`] until the incident has
+    /// one.
     pub(crate) group: u64,
     /// The recipients that the last message reached; empty unless it missed some.
     pub(crate) reached: Vec<u64>,
@@ -101,7 +102,8 @@ impl DeliveryRecord {
         !self.reached.is_empty()
     }
 
-    /// Whether this record is about `incident` of `subject`, and not about an earlier one of the same kind.
+    /// Whether this record is about `incident` of `subject`, and not about an earlier one of the
+    /// same kind.
     pub(crate) fn is_about(&self, subject: &Subject, incident: &Incident) -> bool {
         self.kind == incident.kind && self.began >= subject.floor(incident)
     }
@@ -256,7 +258,8 @@ impl DeliveryRecord {
         };
         let began = Wall(r.signed()?);
         let level = r.small("level")?;
-        // This is 0 if not delivered, 1 if delivered, and 2 if delivered and restored from a backup.
+        // This is 0 if not delivered, 1 if delivered, and 2 if delivered and restored from a
+        // backup.
         let delivery = r.number()?;
         let at = Wall(r.signed()?);
         let times = r.small("times")?;
@@ -292,8 +295,8 @@ impl DeliveryRecord {
             is_ending,
             reached,
             doubt,
-            // `decode_ring` replaces these three. An older sender does not say which outages have joined
-            // a group, so its alerts do not ring again.
+            // `decode_ring` replaces these three. An older sender does not say which outages have
+            // joined a group, so its alerts do not ring again.
             ring: Ring::Own(began),
             is_gap: false,
             is_acknowledged: false,
@@ -317,7 +320,8 @@ impl DeliveryRecord {
                 if is_spare {
                     continue;
                 }
-                // A damaged ring counts as shared, because that leads to another ring if the outage lasts.
+                // A damaged ring counts as shared, because that leads to another ring if the outage
+                // lasts.
                 if let Some((_, field)) = fields.next_if(|(tag, _)| *tag == RING_TAG)
                     && record.decode_ring(field).is_err()
                 {

@@ -56,8 +56,8 @@ impl Alerts {
     /// Updates the active silences. A silence also ends when its duration has passed on the
     /// monotonic clock, so a wall clock that is behind cannot suppress a later outage.
     pub(super) fn refresh_silences(&mut self, now: Time, wall: Wall) {
-        // At least as much time has passed since a silence was written as since this node received it.
-        // Windows are not received from the store, so they give `None`.
+        // At least as much time has passed since a silence was written as since this node received
+        // it. Windows are not received from the store, so they give `None`.
         let millis_left = |silence: &Silence| {
             let known_for = now.since(*self.silences_received.get(&silence.id)?);
             let proven_time = after(silence.updated, known_for);

@@ -53,7 +53,8 @@ impl Retry {
         self.failures >= STUCK || self.rejections > 0
     }
 
-    /// Gives a message that is at fault a delay of its own, which does not hold up the other retries.
+    /// Gives a message that is at fault a delay of its own, which does not hold up the other
+    /// retries.
     fn postpone(&mut self, fault: MessageFault, now: Time) {
         let wait = match fault {
             MessageFault::Permanent => {
@@ -71,7 +72,8 @@ impl Retry {
 enum MessageFault {
     /// The sink has rejected the message, for all recipients or for some.
     Permanent,
-    /// The request had no result, although the sink has accepted other messages since this one first failed.
+    /// The request had no result, although the sink has accepted other messages since this one
+    /// first failed.
     Suspected,
 }
 
@@ -189,8 +191,9 @@ impl Retries {
         }
         self.failures_in_a_row = 0;
 
-        // The sink works again. Merge the failed alerts that were not suspect yet into one message, which is
-        // due at once. They become suspect, so another failure is blamed on them and not on the sink.
+        // The sink works again. Merge the failed alerts that were not suspect yet into one message,
+        // which is due at once. They become suspect, so another failure is blamed on them and not
+        // on the sink.
         self.last_batch += 1;
         for retry in self.alerts.values_mut() {
             retry.blames_sink = false;
@@ -294,15 +297,17 @@ impl Retries {
     }
 }
 
-/// A delay that starts at the first value of `range`, and doubles with each failure up to the second.
+/// A delay that starts at the first value of `range`, and doubles with each failure up to the
+/// second.
 fn delay(range: (Duration, Duration), failures: u32) -> Duration {
     let (first, longest) = range;
     let doublings = failures.saturating_sub(1).min(8);
     (first * (1 << doublings)).min(longest)
 }
 
-/// Whether to send the halves of a failed message next, in case one of its alerts causes the error. A partial
-/// delivery is not split, because it has failed for some recipients and not for some alerts.
+/// Whether to send the halves of a failed message next, in case one of its alerts causes the error.
+/// A partial delivery is not split, because it has failed for some recipients and not for some
+/// alerts.
 fn should_split(batch: &Batch, answer: &Answer, retry: &Retry) -> bool {
     if batch.alerts.len() <= 1 || matches!(answer, Answer::Partial(..)) {
         return false;

@@ -49,8 +49,8 @@ impl Query {
         Self { kind, at: None }
     }
 
-    /// Asks whether an outage that began `at` this time was in a silence or a maintenance window. Such an
-    /// outage does not count towards flapping.
+    /// Asks whether an outage that began `at` this time was in a silence or a maintenance window.
+    /// Such an outage does not count towards flapping.
     pub(super) const fn past_outage(at: Wall) -> Self {
         Self {
             kind: Kind::Outage,
@@ -71,7 +71,8 @@ impl Rule {
     fn suppresses(&self, subject: &Subject, query: Query, patterns: Patterns) -> bool {
         let silence = &self.silence;
         match query.at {
-            // An acknowledged outage counts towards flapping, because an acknowledgement is for one outage.
+            // An acknowledged outage counts towards flapping, because an acknowledgement is for one
+            // outage.
             Some(at) => {
                 let is_planned = !matches!(silence.kind, Quieting::Acknowledgement(_));
                 is_planned && silence.suppresses(subject, query.kind, at, patterns)
@@ -176,7 +177,8 @@ impl Silences {
         self.unindexed.clear();
 
         for (number, rule) in &self.rules {
-            // Each matcher that requires a substring is a place in the index where the rule could go.
+            // Each matcher that requires a substring is a place in the index where the rule could
+            // go.
             let candidates = rule.silence.of.iter().filter_map(|matcher| {
                 let text = matcher.required_text().as_bytes();
                 let key = (matcher.name.clone(), text.len());
@@ -208,7 +210,8 @@ impl Silences {
         !self.backlog.is_empty()
     }
 
-    /// Looks up the incidents that were left as [`Suppression::Unknown`], until this turn's [`BUDGET`] is spent.
+    /// Looks up the incidents that were left as [`Suppression::Unknown`], until this turn's
+    /// [`BUDGET`] is spent.
     pub(super) fn resume(&mut self, subjects: &BTreeMap<Arc<str>, Arc<Subject>>) {
         while self.spent < BUDGET
             && let Some((id, query)) = self.backlog.pop()
@@ -220,8 +223,8 @@ impl Silences {
         }
     }
 
-    /// Whether a silence suppresses an incident. If the cache has no answer and this turn's budget is spent, the
-    /// query is left for [`Self::resume`].
+    /// Whether a silence suppresses an incident. If the cache has no answer and this turn's budget
+    /// is spent, the query is left for [`Self::resume`].
     pub(super) fn suppression(
         &mut self,
         id: &Arc<str>,
@@ -275,7 +278,8 @@ impl Silences {
         results.push((query, result));
     }
 
-    /// The title of the acknowledgement that suppresses an incident at one sink, which [`Self::suppression`] omits.
+    /// The title of the acknowledgement that suppresses an incident at one sink, which
+    /// [`Self::suppression`] omits.
     ///
     /// The acknowledgement of a dependency or zone counts only if the sink `receives` its alert. Any other sink
     /// may belong to another team, which knows of neither.
@@ -304,7 +308,8 @@ impl Silences {
             .map(|acknowledged| &acknowledged.title)
     }
 
-    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to `checked_up_to`.
+    /// Returns the key in `self.rules` of a silence that suppresses `subject`. Skips the keys up to
+    /// `checked_up_to`.
     fn search(&mut self, subject: &Subject, query: Query, checked_up_to: u64) -> Option<u64> {
         let labels = Labels::of(subject, query.kind);
 

@@ -19,7 +19,8 @@ pub enum AlertReason {
     LostPath(LostPath),
     /// The results of the node that checks the target do not arrive.
     NodeUnreachable,
-    /// A text that no rule depends on: why a node is absent, or a gap's reason from another release.
+    /// A text that no rule depends on: why a node is absent, or a gap's reason from another
+    /// release.
     Other(Arc<str>),
 }
 

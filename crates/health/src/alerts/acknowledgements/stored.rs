@@ -1,8 +1,8 @@
 //! Names an alert, and stores its acknowledgement as a silence.
 //!
-//! The acknowledgement of a target's outage has one matcher, and [`Silence::suppresses`] applies it. Any other has
-//! further matchers, for labels that no alert has. Releases up to 0.3.0 therefore ignore it, instead of
-//! applying it to a later outage.
+//! The acknowledgement of a target's outage has one matcher, and [`Silence::suppresses`] applies
+//! it. Any other has further matchers, for labels that no alert has. Releases up to 0.3.0 therefore
+//! ignore it, instead of applying it to a later outage.
 
 use std::fmt;
 use std::sync::Arc;
@@ -142,8 +142,8 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// Reads the scope from the matchers that [`OpenAlert::acknowledgement`] has written. Returns `None` unless
-    /// `silence` is an acknowledgement that this release understands.
+    /// Reads the scope from the matchers that [`OpenAlert::acknowledgement`] has written. Returns
+    /// `None` unless `silence` is an acknowledgement that this release understands.
     #[must_use]
     pub fn of(silence: &Silence) -> Option<Self> {
         let Quieting::Acknowledgement(began) = silence.kind else {
@@ -191,8 +191,9 @@ impl OpenAlert {
         }
 
         let mut until = after(now, DURATION);
-        // For a certificate or a domain, `began` is the expiry, and the warning repeats `STEPS` days before it.
-        // End at the next step, or one acknowledgement could hide all remaining warnings.
+        // For a certificate or a domain, `began` is the expiry, and the warning repeats `STEPS`
+        // days before it. End at the next step, or one acknowledgement could hide all remaining
+        // warnings.
         if self.id.kind.incident().asset().is_some() {
             let steps =
                 STEPS.map(|days| Wall(self.began.0.saturating_sub_unsigned(days * 86_400_000)));

@@ -172,7 +172,8 @@ impl Record {
         }
     }
 
-    /// The stored form. Each part is a numbered field, which an older release skips if it does not know it.
+    /// The stored form. Each part is a numbered field, which an older release skips if it does not
+    /// know it.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut w = Writer::new();

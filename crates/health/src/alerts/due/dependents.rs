@@ -1,4 +1,5 @@
-//! Suppresses the outage alerts of targets whose dependency is down, so that a sink is notified only of the cause.
+//! Suppresses the outage alerts of targets whose dependency is down, so that a sink is notified
+//! only of the cause.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -93,8 +94,9 @@ impl Evaluation<'_> {
 
         // The components list each dependency before its dependents.
         for members in graph.components() {
-            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for all members
-            // before writing it for any, so that the targets in a cycle cannot suppress each other's alerts.
+            // `members` is one target, or all targets of a dependency cycle. Read `is_known` for
+            // all members before writing it for any, so that the targets in a cycle cannot suppress
+            // each other's alerts.
             let mut parents = members.iter().flat_map(|node| graph.parents(*node));
             let has_known_cause = parents.any(|parent| is_known[*parent])
                 || (members.len() > 1 && Defect::CyclesSuppress.is_in(self.defect));

@@ -1,6 +1,7 @@
 //! Finds the recoveries and periodic repeats that are due, by visiting a sink's delivery records.
 //!
-//! The same pass rebuilds the sink's *groups*, which are the incidents that share the key of one first message.
+//! The same pass rebuilds the sink's *groups*, which are the incidents that share the key of one
+//! first message.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -37,7 +38,8 @@ impl Evaluation<'_> {
                 // Every group that has a record gets an entry, even if all of its incidents have ended.
                 let open_kind = delivery.open_kinds.entry(record.group).or_default();
 
-                // A peer's record may have arrived before its incident, which is then still awaited.
+                // A peer's record may have arrived before its incident, which is then still
+                // awaited.
                 let is_open = delivery.awaited_incidents.contains_key(id)
                     || self.is_still_open(id, subject, record);
                 if !is_open {

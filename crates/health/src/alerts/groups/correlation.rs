@@ -54,7 +54,8 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
         return vec![CorrelationKey::SilentNetworks(subject.zones.clone())];
     }
     if subject.is_unchecked {
-        // A detail that names the target's own host would set it apart from all others with this reason.
+        // A detail that names the target's own host would set it apart from all others with this
+        // reason.
         let names_target = |detail: &str| subject.host().is_some_and(|host| detail.contains(host));
         let detail = subject
             .detail
@@ -85,8 +86,8 @@ pub(super) fn correlation_keys(subject: &Subject) -> Vec<CorrelationKey> {
     } else if let Some(host) = subject.host()
         && subject.address.contains(':')
     {
-        // The colon requires a scheme or a port. An address without either may be a plugin that checks many
-        // hosts.
+        // The colon requires a scheme or a port. An address without either may be a plugin that
+        // checks many hosts.
         keys.push(CorrelationKey::Host(host.into(), subject.zones.clone()));
     }
 

@@ -88,8 +88,8 @@ impl Sharing {
     /// When the sharing ends, or has ended, according to what is known at `wall`. It lasts while a
     /// target of the first message is down, but at most [`SHARING_MAX`].
     pub(super) fn ends_at(&self, wall: Wall) -> Wall {
-        // End it now if no first message is known. Do the same if a wrong clock has dated that message,
-        // because it could otherwise be shared for any length of time.
+        // End it now if no first message is known. Do the same if a wrong clock has dated that
+        // message, because it could otherwise be shared for any length of time.
         let latest_plausible = after(wall, CLOCK_TOLERANCE);
         let Some(rang_at) = self.rang_at.filter(|at| *at <= latest_plausible) else {
             return wall;
@@ -127,8 +127,8 @@ impl Sharing {
     }
 }
 
-/// The outages that a later one is compared with, by their possible causes. Each has the moment of its
-/// failure and the key of its group.
+/// The outages that a later one is compared with, by their possible causes. Each has the moment of
+/// its failure and the key of its group.
 #[derive(Debug, Default)]
 pub(super) struct Causes(BTreeMap<CorrelationKey, Vec<(Moment, u64)>>);
 
@@ -178,8 +178,8 @@ impl Causes {
                     return None;
                 }
 
-                // The moments are sorted by both ends. Of those that begin before this one ends, the last ends
-                // latest, so no other can overlap if that one does not.
+                // The moments are sorted by both ends. Of those that begin before this one ends,
+                // the last ends latest, so no other can overlap if that one does not.
                 let count = outages.partition_point(|(other, _)| other.passed_at <= own.failed_at);
                 let (other, group) = outages[..count].last()?;
                 let overlaps = own.passed_at <= other.failed_at;

@@ -136,8 +136,8 @@ fn during_outage(
     let is_recovering = has_passed && now < until + rise_time;
     let may_wait = now < until || is_recovering;
 
-    // An old outage may be over by now. It is doubted from when this node learns of it until a check
-    // confirms it.
+    // An old outage may be over by now. It is doubted from when this node learns of it until a
+    // check confirms it.
     let was_waiting = watch.until.is_some();
     let is_doubted = outage.is_old && (outage.is_news || was_waiting) && !facts.is_confirmed;
     if is_doubted && may_wait {
@@ -174,7 +174,8 @@ fn without_outage_or_gap(facts: &Facts, watch: Watch, now: Time) -> (Condition, 
         return (Condition::Clear, ending_watch);
     };
 
-    // A later result or a pause has ended the notified incident, unless one of the zones still fails.
+    // A later result or a pause has ended the notified incident, unless one of the zones still
+    // fails.
     if facts.has_changed_since_notified {
         return match facts.lasting_failure {
             Some(reason) => (Condition::StillDown(began, reason), ending_watch),

@@ -23,7 +23,8 @@ struct Dependent {
 }
 
 impl Dependents {
-    /// Replaces a target's dependencies with those of its new definition, or removes them if it has none.
+    /// Replaces a target's dependencies with those of its new definition, or removes them if it has
+    /// none.
     pub(super) fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         if let Some(old) = self.targets.remove(&slot) {
             for dependency in old.depends_on {

@@ -89,8 +89,8 @@ impl Waits {
     /// The waits for a gap with this cause. In total, a gap waits as long as the target's `fall`
     /// failed checks would take, plus a grace period.
     fn of(definition: &Definition, cause: &Cause) -> Self {
-        // A job with a gap has usually missed its heartbeat already. The exception is a node that is cut
-        // off, which has a gap for every job.
+        // A job with a gap has usually missed its heartbeat already. The exception is a node that
+        // is cut off, which has a gap for every job.
         let is_late_job = definition.probe.is_push() && cause.detail.as_deref() != Some(NO_PEER);
         let is_domain = ProbeSpec::is_domain_tag(definition.probe.tag());
 
@@ -145,8 +145,9 @@ pub(crate) struct Gaps {
 }
 
 impl Gaps {
-    /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an incident.
-    /// `earliest_start` is the last time at which the target is known to have had a result, so no gap starts earlier.
+    /// Opens a gap for a target unless it has one. Returns the gap's start if the gap has become an
+    /// incident. `earliest_start` is the last time at which the target is known to have had a
+    /// result, so no gap starts earlier.
     pub(crate) fn open_or_update(
         &mut self,
         now: Time,

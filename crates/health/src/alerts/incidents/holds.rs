@@ -1,11 +1,12 @@
-//! Holds a target's alert until it fails again, after an *end*: a suppression (a maintenance window, a silence
-//! or an acknowledgement) or a shared ring has ended, or a dependency has recovered. A failure from before the
-//! end says nothing about the time after it.
+//! Holds a target's alert until it fails again, after an *end*: a suppression (a maintenance
+//! window, a silence or an acknowledgement) or a shared ring has ended, or a dependency has
+//! recovered. A failure from before the end says nothing about the time after it.
 //!
-//! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts the affected
-//! targets on hold here. The owner checks at once, or waits for a job's next run, and tells the other nodes
-//! through [`Status::resumed`] (`holds/release.rs`). Holds are kept even without sinks, because the time on
-//! hold after a maintenance window is not downtime. Start reading at [`Holds::advance`].
+//! Every node finds the same ends, in `holds/suppressions.rs` or in the delivery records, and puts
+//! the affected targets on hold here. The owner checks at once, or waits for a job's next run, and
+//! tells the other nodes through [`Status::resumed`] (`holds/release.rs`). Holds are kept even
+//! without sinks, because the time on hold after a maintenance window is not downtime. Start
+//! reading at [`Holds::advance`].
 //!
 //! [`Status::resumed`]: model::Status::resumed
 
@@ -156,8 +157,8 @@ impl Holds {
         }
 
         let hold = self.holds.get(&slot);
-        // `resumed` is the latest end that the outage has outlasted. Add the ends that this node knows, because
-        // the owner releases an alert before it has written `resumed` to the status.
+        // `resumed` is the latest end that the outage has outlasted. Add the ends that this node
+        // knows, because the owner releases an alert before it has written `resumed` to the status.
         subject.resumed = subject.resumed.max(hold.map(|hold| hold.end));
         // A hold may also end without that write, as for a gap.
         let rechecked_at = self
@@ -208,7 +209,8 @@ impl Holds {
             .is_some_and(|hold| hold.is_active && hold.is_excused)
     }
 
-    /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may be affected.
+    /// Finds the suppressions that have ended, and examines up to `slice` of the targets that may
+    /// be affected.
     pub(super) fn advance(
         &mut self,
         cx: &Context<'_>,
@@ -230,14 +232,15 @@ impl Holds {
             }
         }
 
-        // The work of a turn is counted in matches, so a target with many suppressions uses more of the
-        // slice.
+        // The work of a turn is counted in matches, so a target with many suppressions uses more of
+        // the slice.
         self.work_done = 0;
         while self.work_done / MATCHES_PER_TARGET < slice
             && let Some(slot) = self.queue.pop_first()
         {
             self.work_done += MATCHES_PER_TARGET;
-            // Use the real row of a target that is shown as `unknown` because its zones have no live node.
+            // Use the real row of a target that is shown as `unknown` because its zones have no
+            // live node.
             if let Some(row) = cx.masked(slot).or_else(|| cx.targets.rows().get(slot)) {
                 self.examine(cx, sources, &row.open(), probes);
             }
@@ -356,7 +359,8 @@ impl Holds {
             gap,
             ..before
         };
-        // A job waits for its next run. Any other target waits for its next check, and so does a job whose only incident is a gap.
+        // A job waits for its next run. Any other target waits for its next check, and so does a
+        // job whose only incident is a gap.
         let has_only_gap = gap.is_some() && outage.is_none();
         match sources.jobs.runs(cx, slot) {
             Some(runs) if !has_only_gap => {
@@ -425,8 +429,8 @@ impl Holds {
         Some(at)
     }
 
-    /// Moves the start of `end` past the suppressions that ended between `began` and it. The owner's
-    /// report about an earlier end must not be taken for one about this end.
+    /// Moves the start of `end` past the suppressions that ended between `began` and it. The
+    /// owner's report about an earlier end must not be taken for one about this end.
     fn without_earlier_ends(&self, mut end: End, began: Wall) -> End {
         let previous = self
             .suppressions
@@ -466,7 +470,8 @@ impl Holds {
             return;
         };
 
-        // A run that was missed during a window is not downtime, unless a sink has been notified of it.
+        // A run that was missed during a window is not downtime, unless a sink has been notified of
+        // it.
         let began_in_window = ends.iter().any(|end| end.is_window && end.from <= began);
         if began_in_window && sources.alerts.notified_outage_start(row.name()).is_none() {
             watched.is_excused = true;
@@ -479,8 +484,8 @@ impl Holds {
         }
     }
 
-    /// Whether an active suppression selects a job. Once a window has excused the job's run, only windows
-    /// count.
+    /// Whether an active suppression selects a job. Once a window has excused the job's run, only
+    /// windows count.
     fn is_still_suppressed(&mut self, subject: &Subject, watched: &Watched) -> bool {
         let active = self.suppressions.active();
         let patterns = self.suppressions.quiet().patterns;
@@ -584,8 +589,8 @@ fn parent_row(cx: &Context<'_>, row: &OpenRow) -> Option<OpenRow> {
 
 /// Whether what has ended explains the run that a job `missed` or failed at this time.
 fn explains_missed_run(end: &End, missed: Wall, runs: &Runs, watched: &Watched) -> bool {
-    // A run that was due before a suppression, and whose grace ends after it, has not been missed during
-    // it.
+    // A run that was due before a suppression, and whose grace ends after it, has not been missed
+    // during it.
     let was_down_before_end = watched.outage.is_some_and(|began| began < end.at);
     let was_affected = end.from <= missed || was_down_before_end || watched.is_excused;
 

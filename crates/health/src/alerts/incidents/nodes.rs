@@ -44,7 +44,8 @@ impl Incidents {
         self.pass_over_unsteady(cx, verdicts.uplink());
 
         let absent = self.find_absent(cx, verdicts, attendance);
-        // A returned node may have been on the other side of a partition, with other results and records.
+        // A returned node may have been on the other side of a partition, with other results and
+        // records.
         if self.absences.has_returned(&absent) {
             self.handle(cx, alerts::Input::Reconnected);
             self.recheck_outages(cx);
@@ -97,8 +98,8 @@ impl Incidents {
             None => member.is_some(),
         };
         if !is_back {
-            // A node that is neither absent nor back has been removed from the cluster. But if this node has
-            // just started, it may not know all members yet.
+            // A node that is neither absent nor back has been removed from the cluster. But if this
+            // node has just started, it may not know all members yet.
             let may_be_member = has_just_started || is_remembered(cx, &name);
             return (!may_be_member).then(|| Subject::forgotten(id, cx.wall()));
         }
@@ -120,7 +121,8 @@ impl Incidents {
     /// the member would stay responsible for that sink, even if only this node can reach the sink.
     fn pass_over_unsteady(&mut self, cx: &Context<'_>, uplink: &Uplink) {
         let unsteady = cx.continuity.unsteady().map(|peer| &peer.name);
-        // A peer that is or recently was absent, but from which packets still arrive, has a lossy link.
+        // A peer that is or recently was absent, but from which packets still arrive, has a lossy
+        // link.
         self.alerts.has_lossy_peer = unsteady
             .clone()
             .filter_map(|name| cx.members().last_packet_at(name))
@@ -168,7 +170,8 @@ impl Incidents {
             add(name, why, None);
         }
 
-        // Add the dead members, including those that `membership` has forgotten, and the lost zones.
+        // Add the dead members, including those that `membership` has forgotten, and the lost
+        // zones.
         for name in &self.dropped {
             add(name, SILENT, None);
         }

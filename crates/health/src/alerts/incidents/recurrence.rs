@@ -68,8 +68,8 @@ impl Recurrences {
         let counted = self.0.remove(&key);
         let checks = counted.unwrap_or(0) + u8::from(is_conclusive);
 
-        // Compare the warnings by their starts. The stored one ends if the check has found none, or a later
-        // expiry. A warning begins if none was stored, or if the expiry is sooner.
+        // Compare the warnings by their starts. The stored one ends if the check has found none, or
+        // a later expiry. A warning begins if none was stored, or if the expiry is sooner.
         let ends = began(found.warning.as_ref()) > began(stored.warning.as_ref());
         let begins = began(found.warning.as_ref()) < began(stored.warning.as_ref());
 

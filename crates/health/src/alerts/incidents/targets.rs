@@ -1,7 +1,8 @@
 //! Turns each target's row into a `Subject`, which describes the target to the alerts state machine.
 //!
-//! A *gap*, a time in which no node can check a target, is an incident like an outage. This file collects the
-//! facts, and `condition.rs` decides. To *touch* a target is to mark it for examination in the next turn.
+//! A *gap*, a time in which no node can check a target, is an incident like an outage. This file
+//! collects the facts, and `condition.rs` decides. To *touch* a target is to mark it for
+//! examination in the next turn.
 
 use std::sync::Arc;
 
@@ -60,8 +61,8 @@ impl Incidents {
             facts.push((Arc::clone(key), *since));
         }
 
-        // Tell the peers of the absent members that this node knows only from its disk, so that a node that
-        // has joined since does not take them for forgotten.
+        // Tell the peers of the absent members that this node knows only from its disk, so that a
+        // node that has joined since does not take them for forgotten.
         for (NodeId(id), name) in cx.members().unseen_members() {
             if self.is_node_out(name) {
                 // This fact holds the member's id in place of a time.
@@ -126,7 +127,8 @@ impl Incidents {
     /// regular check.
     pub(super) fn recheck_outages(&mut self, cx: &Context<'_>) {
         for (slot, active) in cx.active.iter() {
-            // Consider the down targets that this node checks in any role. A target that is being handed to the returned node comes back if that node yields it.
+            // Consider the down targets that this node checks in any role. A target that is being
+            // handed to the returned node comes back if that node yields it.
             if active.role == Role::None || active.counters.state != State::Down {
                 continue;
             }
@@ -287,7 +289,8 @@ impl Incidents {
             Condition::Clear => return Some(subject),
             Condition::StillDown(began, reason) => return Some(subject.still_down(began, reason)),
             Condition::Outage | Condition::PendingOutage => {
-                // An outage that follows a gap keeps the gap's start, so that a sink's `after` does not restart.
+                // An outage that follows a gap keeps the gap's start, so that a sink's `after` does
+                // not restart.
                 let earlier_start = gap_began
                     .or(self.alerts.known_outage_start(row.name()))
                     .or(self.zone_lost_before(cx, slot, &row));
@@ -403,8 +406,8 @@ impl Incidents {
             || Defect::IncidentsNeedNoEvidence.is_in(cx.defect);
 
         let notified_start = self.alerts.notified_outage_start(row.name());
-        // A zone that still fails keeps a notified outage open, unless an operator has since changed the
-        // target's zones or paused it.
+        // A zone that still fails keeps a notified outage open, unless an operator has since
+        // changed the target's zones or paused it.
         let zones_can_prolong = !self.relocated.contains(&slot) && !row.is_paused();
         let lasting_failure = match notified_start {
             Some(began) if zones_can_prolong => verdicts.lasting_failure(cx, slot, began),
@@ -488,7 +491,8 @@ impl Incidents {
             self.gaps
                 .open_or_update(cx.now, wall, slot, earliest_start, &row.definition, cause);
 
-        // If the cause has just gone, the next check may end the gap, so its alert waits for that check.
+        // If the cause has just gone, the next check may end the gap, so its alert waits for that
+        // check.
         let uplink_returned = cx.continuity.reconnected().filter(|_| cause.is_no_uplink());
         let zone_returned = self.gaps.zone_returned_at(slot);
         match incident_start {

@@ -53,7 +53,8 @@ struct Streak {
 }
 
 impl Thresholds {
-    /// Replaces a target's thresholds with those of its new definition, or removes them if it has none.
+    /// Replaces a target's thresholds with those of its new definition, or removes them if it has
+    /// none.
     fn define(&mut self, slot: Slot, definition: Option<&Definition>) {
         let old = self.0.remove(&slot);
         let Some(new) = definition.and_then(|definition| definition.alerting.as_deref()) else {
@@ -197,7 +198,8 @@ impl Incidents {
             &stored_standing(cx, slot, Topic::Latency, previous),
         );
 
-        // The period is stored with an expiry warning, so that a later check can tell if it has changed.
+        // The period is stored with an expiry warning, so that a later check can tell if it has
+        // changed.
         let warning_period = match expiry.warning {
             Some(Warning::Expiry(ends, ..)) => self.thresholds.warning_period(probed, ends.of),
             _ => Duration::ZERO,
@@ -305,8 +307,8 @@ impl Incidents {
         probed: &Probed,
         stored: Option<Warning>,
     ) -> Option<Warning> {
-        // When the expiry arrives, keep the stored warning until the target is down. For most sinks, the
-        // outage replaces the warning's last step.
+        // When the expiry arrives, keep the stored warning until the target is down. For most
+        // sinks, the outage replaces the warning's last step.
         let has_expired = matches!(
             probed.result,
             CheckResult::Failed(Reason::CertExpired | Reason::DomainExpired)

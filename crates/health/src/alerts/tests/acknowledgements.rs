@@ -1,4 +1,5 @@
-//! Tests of what an acknowledgement suppresses. `chat` is notified at once, and `pager` after ten minutes.
+//! Tests of what an acknowledgement suppresses. `chat` is notified at once, and `pager` after ten
+//! minutes.
 
 use model::ProbeKinds;
 

@@ -1,7 +1,8 @@
 //! Obtains the result that a hold waits for, and decides when the hold is over.
 //!
-//! The owner of a target reports a new failure to the other nodes by writing the time of the end to `resumed`
-//! in the target's status. For a job, `resumed` instead says that the owner waits for the next run.
+//! The owner of a target reports a new failure to the other nodes by writing the time of the end to
+//! `resumed` in the target's status. For a job, `resumed` instead says that the owner waits for the
+//! next run.
 //!
 //! An owner on an older release neither checks early nor sets `resumed`. Its watermark then ends the hold, or
 //! else the time by which it would have marked the target as up.
@@ -17,7 +18,8 @@ use crate::targets::{OpenRow, Role};
 use crate::timing::{RECHECK, RESTART, RETRY_AFTER};
 use crate::verdicts::Verdicts;
 
-/// How much earlier than this node the owner may have learned that a suppression was deleted, in milliseconds.
+/// How much earlier than this node the owner may have learned that a suppression was deleted, in
+/// milliseconds.
 const OWNER_AHEAD: i64 = 60_000;
 
 /// The reason why a target's alert is held.
@@ -217,13 +219,15 @@ impl Holds {
         let (_, timeout) = row.pace();
         let is_result_overdue = cx.now.since(since) >= RETRY_AFTER + timeout;
         if is_result_overdue {
-            // A target that is on hold without an outage has a gap, whose alert need not wait any longer.
+            // A target that is on hold without an outage has a gap, whose alert need not wait any
+            // longer.
             if !row.is_outage() {
                 return self.end_hold(slot);
             }
             if verdicts.gap_cause(cx, slot).is_some() {
-                // No check can confirm the outage, so release its alert. Keep the hold, because other nodes
-                // may see no gap and keep waiting, so a later failure must still be reported.
+                // No check can confirm the outage, so release its alert. Keep the hold, because
+                // other nodes may see no gap and keep waiting, so a later failure must still be
+                // reported.
                 return self.release(slot);
             }
         }
@@ -296,8 +300,8 @@ impl Holds {
             return;
         }
 
-        // A failed run releases the alert. After a successful one, the status lags behind until the owner's
-        // next checks, and the alert stays on hold for that long.
+        // A failed run releases the alert. After a successful one, the status lags behind until the
+        // owner's next checks, and the alert stays on hold for that long.
         let is_rising = has_succeeded
             && row.since() < runs.last
             && wall < after(runs.last, rise_time(&row.open()));

@@ -1,7 +1,7 @@
 //! Notices when a *suppression* ends: a maintenance window, a silence or an acknowledgement.
 //!
-//! A suppression ends on schedule, or early because it was deleted, shortened or given other matchers. Does not
-//! know which targets a suppression selects.
+//! A suppression ends on schedule, or early because it was deleted, shortened or given other
+//! matchers. Does not know which targets a suppression selects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -72,7 +72,8 @@ pub(super) struct Suppressions {
     /// When the first active silence ends on the monotonic clock.
     elapses_at: Option<Time>,
     active: Vec<Arc<Silence>>,
-    /// By name, since when each active suppression has been active, even if an edit has moved its start.
+    /// By name, since when each active suppression has been active, even if an edit has moved its
+    /// start.
     active_since: BTreeMap<Arc<str>, Wall>,
     /// Sorted by [`End::at`].
     ended: Vec<(End, Arc<Silence>)>,
@@ -90,7 +91,8 @@ fn is_recent(at: Wall, wall: Wall) -> bool {
     at <= wall && wall < after(at, Silence::AFFECTS_FLAPPING)
 }
 
-/// When a suppression became active, given the starts in `active_since`, from before an edit could move them.
+/// When a suppression became active, given the starts in `active_since`, from before an edit could
+/// move them.
 fn start_of(suppression: &Silence, active_since: &BTreeMap<Arc<str>, Wall>) -> Wall {
     active_since
         .get(&suppression.id)
@@ -126,7 +128,8 @@ impl Suppressions {
             );
         }
 
-        // Record the ends. All nodes know a scheduled one, but each learns of an early one at its own time.
+        // Record the ends. All nodes know a scheduled one, but each learns of an early one at its
+        // own time.
         let expired = self.newly_expired(wall);
         let cut_short = self.cut_short(was_active, wall);
         let has_ended = !expired.is_empty() || !cut_short.is_empty();
@@ -160,7 +163,8 @@ impl Suppressions {
         self.quiet.silences.values().chain(&self.quiet.windows)
     }
 
-    /// The suppressions that are active by both the wall clock and the monotonic clock, sorted by name.
+    /// The suppressions that are active by both the wall clock and the monotonic clock, sorted by
+    /// name.
     fn find_active(&self, alerts: &Alerts, now: Time, wall: Wall) -> Vec<Arc<Silence>> {
         let mut active: Vec<_> = self
             .listed()
@@ -174,8 +178,8 @@ impl Suppressions {
 
     /// The suppressions that have recently ended on schedule, and whose ends are not recorded yet.
     fn newly_expired(&self, wall: Wall) -> Vec<Arc<Silence>> {
-        // Only a shared end counts as recorded. A silence that has elapsed early on the monotonic clock thus
-        // ends again at the time that other nodes know.
+        // Only a shared end counts as recorded. A silence that has elapsed early on the monotonic
+        // clock thus ends again at the time that other nodes know.
         let recorded: BTreeSet<_> = self
             .ended
             .iter()
@@ -193,8 +197,8 @@ impl Suppressions {
             .collect()
     }
 
-    /// Of the suppressions that were active before this update, those that have ended ahead of their
-    /// schedule.
+    /// Of the suppressions that were active before this update, those that have ended ahead of
+    /// their schedule.
     fn cut_short(&self, mut suppressions: Vec<Arc<Silence>>, wall: Wall) -> Vec<Arc<Silence>> {
         let listed: BTreeSet<_> = self
             .listed()
