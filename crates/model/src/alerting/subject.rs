@@ -136,16 +136,21 @@ impl Subject {
     /// Whether the target's host did not respond at all.
     #[must_use]
     pub fn is_silent(&self) -> bool {
-        let fails_with = |reason: Reason| reason.description() == *self.reason;
         // A lost ping has the same reason as a slow application, so only its detail distinguishes it.
         let first_line = self.detail.as_deref().and_then(|it| it.lines().next());
         let has_lost_all = matches!(
             first_line.map(Detail::parse),
             Some(Detail::LostPackets { lost, sent, .. }) if lost == sent
         );
-        fails_with(Reason::Unreachable)
-            || fails_with(Reason::Timeout(Phase::Connect))
-            || has_lost_all && fails_with(Reason::Timeout(Phase::Processing))
+        self.fails_with(Reason::Unreachable)
+            || self.fails_with(Reason::Timeout(Phase::Connect))
+            || has_lost_all && self.fails_with(Reason::Timeout(Phase::Processing))
+    }
+
+    /// Whether `reason` is why the subject is down or cannot be checked.
+    #[must_use]
+    pub fn fails_with(&self, reason: Reason) -> bool {
+        self.typed_reason == AlertReason::Status(reason)
     }
 
     /// Creates the subject for a target. `warnings` are the warnings that the target's owner has found.

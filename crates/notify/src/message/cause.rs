@@ -32,7 +32,7 @@ pub(crate) fn cause(items: &[Item]) -> Option<String> {
         }
         if !subject.reason.is_empty() && item.ended.is_none() {
             // The cause of a denial is the config, not the host.
-            let is_denied = *subject.reason == *Reason::Denied.description();
+            let is_denied = subject.fails_with(Reason::Denied);
             add(
                 if is_denied { 0 } else { 4 },
                 format!("fail with: {}", subject.reason),

@@ -189,7 +189,7 @@ fn common_reason<'a>(subjects: &[&'a Subject]) -> Option<&'a str> {
 
 /// Never true of a target with several zones, because its reason is that of only one of them.
 fn fails_with(subject: &Subject, reasons: &[Reason]) -> bool {
-    !subject.is_overall && reasons.iter().any(|it| it.description() == *subject.reason)
+    !subject.is_overall && reasons.iter().any(|reason| subject.fails_with(*reason))
 }
 
 fn all_fail_with(subjects: &[&Subject], reasons: &[Reason]) -> bool {

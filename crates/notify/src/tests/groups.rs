@@ -1,16 +1,31 @@
 //! Messages about several targets, and about flapping ones.
 
-use model::alerting::{Fault, Flapping, Item};
-use model::{Definition, Onset, ProbeKinds, ProbeSpec, Reason, Status};
+use model::alerting::{AlertReason, Fault, Flapping, Item};
+use model::{Definition, Onset, Phase, ProbeKinds, ProbeSpec, Reason, Status};
 
 use super::services::sent;
 use super::*;
+
+fn reason_described_as(text: &str) -> AlertReason {
+    let reasons = [
+        Reason::CertExpired,
+        Reason::NameNotFound,
+        Reason::Refused,
+        Reason::Reset,
+        Reason::Timeout(Phase::Connect),
+        Reason::Timeout(Phase::Processing),
+        Reason::Unreachable,
+    ];
+    let found = reasons.into_iter().find(|it| it.description() == text);
+    found.map_or_else(|| AlertReason::Other(text.into()), AlertReason::Status)
+}
 
 /// Outages of `t0`, `t1` and so on, each given as `address|observed IP address|reason|detail`.
 fn outages(rows: &[&str]) -> Vec<Item> {
     let outage = |(nth, row): (usize, &&str)| {
         let parts: Vec<&str> = row.split('|').collect();
         let mut subject = Subject::example(&format!("t{nth}"), State::Down, parts[2]);
+        subject.typed_reason = reason_described_as(parts[2]);
         subject.address = parts[0].into();
         subject.detail = parts.get(3).map(|it| Arc::from(*it));
         subject.onset = Some(Onset {
