@@ -222,6 +222,7 @@ pub(crate) fn log(log_event: &LogEvent) {
             age,
             except,
         } => tracing::trace!(
+            target: TARGET,
             event = "watermark_advanced",
             interval_ms = interval.as_millis(),
             age_ms = age.as_millis(),
