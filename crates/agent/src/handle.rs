@@ -271,8 +271,8 @@ impl NodeHandle {
         &self.heartbeats
     }
 
-    /// Returns the token from the data directory, once it is loaded. It acts as `api.token` while no
-    /// member's config has a credential.
+    /// Returns the token from the data directory, once it is loaded. It acts as `api.token` while
+    /// no member's config has a credential.
     pub fn generated_token(&self) -> Option<&Secret> {
         self.generated_token.get()
     }
@@ -282,8 +282,8 @@ impl NodeHandle {
         self.generated_token.get_or_init(load);
     }
 
-    /// Returns the directory for uploaded files, which is the data directory. It is `None` until the
-    /// boot has opened that directory.
+    /// Returns the directory for uploaded files, which is the data directory. It is `None` until
+    /// the boot has opened that directory.
     pub fn upload_dir(&self) -> Option<&Path> {
         self.upload_dir.get().map(PathBuf::as_path)
     }

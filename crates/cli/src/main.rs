@@ -1,7 +1,7 @@
 //! The `roundsman` binary: parses arguments, calls the library crates and prints the results.
 //!
-//! Each subcommand is one match arm in [`dispatch::execute`]. All output goes through `out.rs`. Subcommands
-//! that contact a node use only its HTTP API.
+//! Each subcommand is one match arm in [`dispatch::execute`]. All output goes through `out.rs`.
+//! Subcommands that contact a node use only its HTTP API.
 //!
 //! A module imports only from those below it, which `cargo xtask layers` checks.
 //!

@@ -69,7 +69,8 @@ impl Tree {
     }
 }
 
-/// A tree as it was written. A withheld value is hidden unless `secret` finds it by its fingerprint.
+/// A tree as it was written. A withheld value is hidden unless `secret` finds it by its
+/// fingerprint.
 pub(crate) fn to_json<'a>(tree: &Tree, secret: &dyn Fn(u32) -> Option<&'a Tree>) -> Value {
     match tree {
         Tree::Text(text) => text.as_str().into(),

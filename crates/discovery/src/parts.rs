@@ -126,8 +126,8 @@ pub(crate) fn probe_settings(
 
 /// Escapes listed text so that it is not expanded.
 ///
-/// Unlike [`config_reader::escape`], this also doubles a single `$`, because the parts of an address
-/// are joined afterwards.
+/// Unlike [`config_reader::escape`], this also doubles a single `$`, because the parts of an
+/// address are joined afterwards.
 pub(crate) fn escaped(text: &str) -> String {
     text.replace('$', "$$")
 }

@@ -1,4 +1,5 @@
-//! The text forms that requests and responses share: RFC 3339 timestamps and the segments of URL paths.
+//! The text forms that requests and responses share: RFC 3339 timestamps and the segments of URL
+//! paths.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

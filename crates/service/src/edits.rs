@@ -1,7 +1,7 @@
 //! Everything that changes a cluster. Start reading at [`Editor`].
 //!
-//! Pauses, silences, acknowledgements, notices and changes of membership need no editor, because the
-//! node decides each of their writes in one step. Resuming needs one, because it may change
+//! Pauses, silences, acknowledgements, notices and changes of membership need no editor, because
+//! the node decides each of their writes in one step. Resuming needs one, because it may change
 //! definitions.
 
 pub mod acknowledgements;

@@ -23,7 +23,8 @@ const PATH_MAX: usize = 2_048;
 /// Whether the size of a form's body has been checked.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum BodySize {
-    /// The body is in memory. It may exceed the limit for forms, because the node may have expanded it.
+    /// The body is in memory. It may exceed the limit for forms, because the node may have expanded
+    /// it.
     Checked,
     /// The body has yet to be read from the client.
     Unchecked,
@@ -75,7 +76,8 @@ fn has_id(body: &[u8]) -> bool {
     form_urlencoded::parse(body).any(|(name, value)| name == Form::ID && !value.is_empty())
 }
 
-/// Waits until the first request of a submission has been handled, and returns a copy of its response.
+/// Waits until the first request of a submission has been handled, and returns a copy of its
+/// response.
 async fn wait_for_reply(mut outcome: watch::Receiver<Option<Reply>>) -> Response {
     let sent = outcome.wait_for(Option::is_some).await;
     match sent.ok().and_then(|reply| Option::clone(&reply)) {
@@ -129,7 +131,8 @@ async fn handle_first(
     (reply, effect)
 }
 
-/// Returns the response to a recorded submission that led to `path`, which is empty if it led to none.
+/// Returns the response to a recorded submission that led to `path`, which is empty if it led to
+/// none.
 fn already_submitted(viewer: &Viewer, path: &str) -> Response {
     if !path.is_empty() {
         return viewer.redirect(path);

@@ -1,7 +1,7 @@
 //! Checks that the top-level modules of the larger crates are the listed ones, and import only lower ones.
 //!
-//! The check reads paths as text, in code that rustfmt has formatted. It does not see the call of a method
-//! that a higher module adds to a type. Files of tests may import any module.
+//! The check reads paths as text, in code that rustfmt has formatted. It does not see the call of a
+//! method that a higher module adds to a type. Files of tests may import any module.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

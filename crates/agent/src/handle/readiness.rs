@@ -23,8 +23,8 @@ pub(super) struct Readiness {
     ready: AtomicBool,
     /// See [`NodeHandle::awaits_peers`].
     awaits_peers: AtomicBool,
-    /// The time at which reads stop waiting for the first sync. It is set while a new data directory
-    /// receives the cluster's data, which may begin long after the start.
+    /// The time at which reads stop waiting for the first sync. It is set while a new data
+    /// directory receives the cluster's data, which may begin long after the start.
     sync_deadline: ArcSwapOption<Time>,
     /// See [`health::Node::settled`]. It is `None` until the first turn.
     settled: Mutex<Option<Range<Time>>>,

@@ -17,8 +17,8 @@ use super::{NodeHandle, Settings};
 /// A published value, borrowed for a short time. It dereferences to an `Arc<T>`.
 ///
 /// Loading it is cheaper than cloning the `Arc`, because it does not write to the shared reference
-/// count. A thread has only a few such loans, so use a reader that ends in `_owned` for a value that
-/// is stored or held across an `await`.
+/// count. A thread has only a few such loans, so use a reader that ends in `_owned` for a value
+/// that is stored or held across an `await`.
 pub type Loaded<T> = Guard<Arc<T>>;
 
 /// The name of each network path, and whether it is lost.

@@ -1,4 +1,5 @@
-//! Adds status pages to the replicated sections, in the form that `status_page/replication.rs` describes.
+//! Adds status pages to the replicated sections, in the form that `status_page/replication.rs`
+//! describes.
 
 use config_reader::{Decoder, Node, Position};
 use serde_json::Value;

@@ -14,7 +14,8 @@ use crate::{Oidc, ReadCredentials, Token};
 /// The identity and capabilities of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// Unique in the cluster; see [`check_node_name`](crate::check_node_name). Default: the machine's host name.
+    /// Unique in the cluster; see [`check_node_name`](crate::check_node_name). Default: the
+    /// machine's host name.
     pub name: Arc<str>,
     /// The failure domain. Nodes in other zones are preferred for confirmations. Default: none.
     pub zone: Arc<str>,
