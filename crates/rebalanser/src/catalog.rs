@@ -76,7 +76,7 @@ pub async fn groups(registry: impl Registry) -> Result<Vec<GroupSummary>, Error>
 async fn summarize(group: Group, entries: Vec<Entry>) -> Result<GroupSummary, Error> {
     let view = View::of(&group.keys(), &entries);
     // If all members have crashed, no member evicts them, and their locks remain.
-    let silent = if view.ranks().next().is_some() && check_version(&view).is_ok() {
+    let silent = if view.session_ids().next().is_some() && check_version(&view).is_ok() {
         group.silent().await?
     } else {
         BTreeMap::new()
@@ -90,7 +90,10 @@ async fn summarize(group: Group, entries: Vec<Entry>) -> Result<GroupSummary, Er
         holder.is_some_and(is_live) && view.is_served(name)
     };
     Ok(GroupSummary {
-        members: view.ranks().filter(|session| is_live(*session)).count(),
+        members: view
+            .session_ids()
+            .filter(|session| is_live(*session))
+            .count(),
         resources: view.resources.len(),
         unserved: view.resources.keys().filter(|it| !is_served(it)).count(),
         name: group.name,

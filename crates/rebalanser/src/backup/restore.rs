@@ -143,7 +143,7 @@ impl Saved {
             ),
         ] {
             let members = view
-                .ranks()
+                .session_ids()
                 .filter(|it| view.traits(*it).acknowledges == is_current);
             let held = members.flat_map(|session| view.held_by(session));
             let is_low = |name: &&Name| view.locks[*name].value.token <= floor;

@@ -26,13 +26,13 @@ pub(crate) fn plan_around(
 ) -> Assignments {
     // A step balances the nominal owners, but cannot make the moves that failures or limits forbid, so the
     // next step may try others. Accepting only improvements ends at a plan that the next call keeps.
-    let placing = Placing::new(candidates, weights, released);
+    let draft = DraftPlan::new(candidates, weights, released);
     let mut best = current.clone();
-    let mut lowest = placing.cost(current);
+    let mut lowest = draft.cost(current);
 
     loop {
-        let next = step(placing.clone(), balance, candidates, &best);
-        let cost = placing.cost(&next);
+        let next = propose_plan(draft.clone(), balance, candidates, &best);
+        let cost = draft.cost(&next);
         if cost >= lowest {
             return best;
         }
@@ -56,28 +56,24 @@ struct Cost {
 }
 
 /// Proposes the plan that follows `current`.
-fn step(
-    mut placing: Placing<'_>,
+fn propose_plan(
+    mut draft: DraftPlan<'_>,
     balance: Balance,
     candidates: &[Candidate],
     current: &Assignments,
 ) -> Assignments {
-    let balanced = balance(
-        candidates,
-        placing.weights,
-        &placing.nominal_owners(current),
-    );
+    let balanced = balance(candidates, draft.weights, &draft.nominal_owners(current));
 
     // Members may reach their resource limits, so assign the resources in order of priority.
-    placing.keep_diverted(current);
-    placing.keep_unmoved(current, &balanced);
-    for names in placing.by_priority(current) {
-        placing.follow_balanced(&names, &balanced);
+    draft.keep_diverted(current);
+    draft.keep_unmoved(current, &balanced);
+    for names in draft.by_priority(current) {
+        draft.follow_balanced(&names, &balanced);
         for name in names {
-            placing.find_owner(name, current.get(name));
+            draft.find_owner(name, current.get(name));
         }
     }
-    placing.next
+    draft.next
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -86,12 +82,12 @@ struct Load {
     weight: u64,
     share: u64,
     /// How many more resources the member may have.
-    free: u64,
+    room: u64,
 }
 
 /// A plan under construction. The first assignment of a resource is final.
 #[derive(Clone)]
-struct Placing<'a> {
+struct DraftPlan<'a> {
     weights: &'a Weights,
     released: &'a Released<'a>,
     loads: BTreeMap<&'a Name, Load>,
@@ -100,13 +96,13 @@ struct Placing<'a> {
     next: Assignments,
 }
 
-impl<'a> Placing<'a> {
+impl<'a> DraftPlan<'a> {
     fn new(candidates: &'a [Candidate], weights: &'a Weights, released: &'a Released<'a>) -> Self {
         let load = |candidate: &Candidate| Load {
             eligibility: candidate.door,
             weight: 0,
             share: u64::from(candidate.share.max(1)),
-            free: candidate.most.map_or(u64::MAX, u64::from),
+            room: candidate.most.map_or(u64::MAX, u64::from),
         };
         let mut loads: BTreeMap<_, _> = candidates
             .iter()
@@ -229,7 +225,7 @@ impl<'a> Placing<'a> {
 
             let count = counts.entry(owner).or_default();
             *count += 1;
-            cost.invalid += usize::from(*count > load.free);
+            cost.invalid += usize::from(*count > load.room);
             cost.unassigned -= 1;
             cost.on_departing += usize::from(load.eligibility == Eligibility::Out);
             cost.on_failing += usize::from(self.has_released(name, owner));
@@ -263,11 +259,11 @@ impl<'a> Placing<'a> {
     /// Assigns a resource to `member`, unless it is already assigned or the member is full.
     fn place(&mut self, name: &Name, member: &Name) {
         if let Some(load) = self.loads.get_mut(member)
-            && load.free > 0
+            && load.room > 0
             && !self.next.contains_key(name)
         {
             load.weight += u64::from(self.weights[name].max(1));
-            load.free -= 1;
+            load.room -= 1;
             self.next.insert(name.clone(), member.clone());
         }
     }
@@ -284,7 +280,7 @@ impl<'a> Placing<'a> {
             return;
         }
 
-        self.takers.retain(|member| self.loads[member].free > 0);
+        self.takers.retain(|member| self.loads[member].room > 0);
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();
         let mut choices: Vec<&Name> = [untried, current, any_taker]

@@ -24,14 +24,14 @@ pub(crate) struct LastHeartbeat {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heartbeats {
-    seen: BTreeMap<SessionId, LastHeartbeat>,
+    latest: BTreeMap<SessionId, LastHeartbeat>,
     read_at: Duration,
 }
 
 impl Heartbeats {
     /// Records the heartbeats that were read at `now`.
     pub(crate) fn handle_read(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
-        let before = std::mem::take(&mut self.seen);
+        let before = std::mem::take(&mut self.latest);
         self.read_at = now;
 
         for entry in entries {
@@ -54,25 +54,25 @@ impl Heartbeats {
                 ttl: Duration::from_millis(heartbeat.ttl_ms),
                 silence: heartbeat.silence,
             };
-            self.seen.insert(session, last);
+            self.latest.insert(session, last);
         }
     }
 
     /// Restarts the timeout of every heartbeat. Call this after this member's own writes have failed, because
     /// other members may have been unable to write their heartbeats too.
     pub(crate) fn restart_ttls(&mut self, now: Duration) {
-        for last in self.seen.values_mut() {
+        for last in self.latest.values_mut() {
             last.since = now;
         }
     }
 
     /// Forgets a heartbeat that was removed or changed in the registry. The next read records its new state.
     pub(crate) fn forget(&mut self, session: SessionId) {
-        self.seen.remove(&session);
+        self.latest.remove(&session);
     }
 
     pub(crate) fn get(&self, session: SessionId) -> Option<&LastHeartbeat> {
-        self.seen.get(&session)
+        self.latest.get(&session)
     }
 
     pub(crate) fn revision(&self, session: SessionId) -> Option<Revision> {
@@ -87,7 +87,7 @@ impl Heartbeats {
     }
 
     pub(crate) fn shortest_ttl(&self) -> Option<Duration> {
-        self.seen.values().map(|last| last.ttl).min()
+        self.latest.values().map(|last| last.ttl).min()
     }
 
     /// The sessions that have been silent for their TTL, according to a recent read.
@@ -99,7 +99,7 @@ impl Heartbeats {
         &self,
         now: Duration,
     ) -> impl Iterator<Item = (SessionId, &LastHeartbeat)> {
-        let seen = self.seen.iter().map(|(session, last)| (*session, last));
+        let seen = self.latest.iter().map(|(session, last)| (*session, last));
         seen.filter(move |(session, last)| {
             now >= last.since + last.ttl && self.has_stalled(*session)
         })
@@ -107,7 +107,7 @@ impl Heartbeats {
 
     /// The next time at which some heartbeat will have been unchanged for its whole TTL.
     pub(crate) fn next_expiry(&self, now: Duration) -> Option<Duration> {
-        let ends = self.seen.values().map(|last| last.since + last.ttl);
+        let ends = self.latest.values().map(|last| last.since + last.ttl);
         ends.filter(|end| *end > now).min()
     }
 }

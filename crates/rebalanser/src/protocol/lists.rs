@@ -13,21 +13,23 @@ impl View {
     /// [`Group::with_resources`](crate::Group::with_resources).
     #[must_use]
     pub fn is_declared(&self) -> bool {
-        self.ranks()
-            .any(|session| self.declaration(session).is_some())
+        self.session_ids()
+            .any(|session| self.declared_digest(session).is_some())
     }
 
     /// Whether all members declare the same list.
     pub(crate) fn is_list_agreed(&self) -> bool {
-        let mut lists = self.ranks().map(|session| self.declaration(session));
+        let mut lists = self
+            .session_ids()
+            .map(|session| self.declared_digest(session));
         let first = lists.next().flatten();
         first.is_some() && lists.all(|list| list == first)
     }
 
     /// The responsive member that maintains the list with this hash.
     pub(crate) fn first_to_declare(&self, digest: u64) -> Option<SessionId> {
-        self.ranks().find(|session| {
-            self.declaration(*session) == Some(digest) && !self.silent.contains_key(session)
+        self.session_ids().find(|session| {
+            self.declared_digest(*session) == Some(digest) && !self.silent.contains_key(session)
         })
     }
 
@@ -41,7 +43,7 @@ impl View {
         let mut by_list = BTreeMap::<_, Vec<&Name>>::new();
         for (name, seen) in &self.cards {
             if let Some(session) = seen.value.life {
-                let list = self.declaration(session);
+                let list = self.declared_digest(session);
                 by_list.entry(list).or_default().push(name);
             }
         }

@@ -63,9 +63,9 @@ pub struct Member {
     now: Now,
     phase: Phase,
     /// The time by which work that was started in the previous session must have stopped.
-    previous_deadline: Duration,
+    previous_lease_end: Duration,
     /// When the member was asked to leave.
-    leaving: Option<Duration>,
+    leaving_since: Option<Duration>,
     view: View,
     sequencer: WriteSequencer,
     heartbeats: Heartbeats,
@@ -82,7 +82,7 @@ pub struct Member {
     /// The earliest time for the next write, after a failed one.
     retry_at: Duration,
     error_logged_at: Option<Duration>,
-    tickets: u64,
+    last_ticket: u64,
     outputs: VecDeque<Output>,
 }
 
@@ -189,8 +189,8 @@ impl Member {
             phase: Phase::Joining {
                 after: Duration::ZERO,
             },
-            previous_deadline: Duration::ZERO,
-            leaving: None,
+            previous_lease_end: Duration::ZERO,
+            leaving_since: None,
             view: View::default(),
             sequencer,
             heartbeats: Heartbeats::default(),
@@ -206,7 +206,7 @@ impl Member {
             sync: ViewSync::default(),
             retry_at: Duration::ZERO,
             error_logged_at: None,
-            tickets: 0,
+            last_ticket: 0,
             outputs: VecDeque::new(),
         };
 
@@ -228,10 +228,10 @@ impl Member {
             Input::Answered(ticket, response) => self.handle_response(ticket, response),
             Input::Events(events) => self.apply_events(&events),
             Input::Gap => self.watch_ended(),
-            Input::Prepared(name) => self.prepared(&name),
-            Input::Stopped(name, token) => self.stopped(&name, token, End::Unreported),
+            Input::Prepared(name) => self.handle_prepared(&name),
+            Input::Stopped(name, token) => self.handle_work_ended(&name, token, End::Unreported),
             Input::Leave => {
-                self.leaving.get_or_insert(self.now.long);
+                self.leaving_since.get_or_insert(self.now.long);
             }
         }
         self.advance();
@@ -245,13 +245,13 @@ impl Member {
         }
 
         match request {
-            Request::Failed(name, token) => self.stopped(&name, token, End::Failed),
-            Request::Completed(name, token) => self.stopped(&name, token, End::Completed),
-            Request::Expire(name, token) => self.expire(&name, token),
+            Request::Failed(name, token) => self.handle_work_ended(&name, token, End::Failed),
+            Request::Completed(name, token) => self.handle_work_ended(&name, token, End::Completed),
+            Request::Expire(name, token) => self.stop_expired_work(&name, token),
             Request::Replace(session) => self.config.replaces = Some(session),
-            Request::Started(name, token) => self.acknowledged(&name, token),
-            Request::Progress(name, token) => self.progressed(&name, token),
-            Request::Unserved(name, token) => self.gave_up(&name, token),
+            Request::Started(name, token) => self.handle_started(&name, token),
+            Request::Progress(name, token) => self.handle_progress(&name, token),
+            Request::Unserved(name, token) => self.handle_unserved(&name, token),
             Request::Declare(list) => self.declare(list),
         }
         self.advance();
@@ -332,7 +332,7 @@ impl Member {
     }
 
     pub(crate) const fn is_leaving(&self) -> bool {
-        self.leaving.is_some()
+        self.leaving_since.is_some()
     }
 
     /// Returns the round (plan number) that the member follows. Only barrier strategies use rounds.
@@ -352,14 +352,14 @@ impl Member {
         self.reconcile();
         self.follow_round();
 
-        self.write();
+        self.send_next_write();
         self.read_heartbeats();
-        self.end_without_registry();
+        self.finish_leaving_without_registry();
     }
 
-    fn ticket(&mut self) -> Ticket {
-        self.tickets += 1;
-        Ticket(self.tickets)
+    fn next_ticket(&mut self) -> Ticket {
+        self.last_ticket += 1;
+        Ticket(self.last_ticket)
     }
 
     fn log(&mut self, log_event: LogEvent) {
@@ -412,14 +412,14 @@ impl Member {
             Phase::Joining { after } => Some(after),
             _ => None,
         };
-        let leaves = self.leaving.map(|since| since + self.config.ttl / 2);
+        let leaves = self.leaving_since.map(|since| since + self.config.ttl / 2);
         let due = [joins, leaves].into_iter().flatten();
         due.filter(|at| *at > self.now.long).min()
     }
 
     /// Passes a response to the part that sent the request: the view, the heartbeat reader or the sequencer.
     fn handle_response(&mut self, ticket: Ticket, response: Response) {
-        let Some(response) = self.sync_response(ticket, response) else {
+        let Some(response) = self.consume_sync_response(ticket, response) else {
             return;
         };
         if self.reader.is_awaited(ticket) {
@@ -433,7 +433,7 @@ impl Member {
         // If the registry is unreachable, the error arrives after the write has timed out. By then the
         // sequencer has forgotten the ticket and will not report the error, so log it here.
         if let Response::Failed(why) = &response
-            && !self.sequencer.knows(ticket)
+            && !self.sequencer.is_unsettled(ticket)
         {
             self.log_error(why.clone());
         }
@@ -444,7 +444,7 @@ impl Member {
         self.handle_outcome(outcome);
 
         if !self.sequencer.has_unknown_outcome() {
-            self.work.outcome_known();
+            self.work.resume_after_outcome();
         }
     }
 
@@ -469,8 +469,8 @@ impl Member {
     }
 
     /// Lets a leaving member finish even if it cannot reach the registry, once all its work has stopped.
-    fn end_without_registry(&mut self) {
-        let Some(leaving_since) = self.leaving else {
+    fn finish_leaving_without_registry(&mut self) {
+        let Some(leaving_since) = self.leaving_since else {
             return;
         };
         if !self.work.is_idle() {
@@ -486,7 +486,7 @@ impl Member {
                 has_written_nothing || now >= leaving_since + self.config.ttl / 2
             }
             // Keep trying to leave properly for as long as the lease lasts.
-            Phase::Present => now >= self.sequencer.until(),
+            Phase::Present => now >= self.sequencer.lease_end(),
         };
         if may_end {
             self.end(Ending::Left);

@@ -74,7 +74,7 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
         planner.place_by_weight();
         // A pass sets members aside that its later moves may make worth another look. Only a pass that
         // moves nothing shows that the next plan, which starts with the same pass, moves nothing either.
-        while planner.level() {}
+        while planner.level_loads() {}
     }
 
     spread(weights, current, planner.assignments(candidates, current))
@@ -109,9 +109,9 @@ struct Planner<'a> {
     /// For each candidate, its relative share of the load.
     share: Vec<u64>,
     /// For each candidate, its maximum number of resources.
-    most: Vec<usize>,
+    limit: Vec<usize>,
     /// For each candidate, its resources as indices into `items`.
-    has: Vec<Vec<usize>>,
+    items_of: Vec<Vec<usize>>,
     /// For each candidate, the total weight of its resources.
     load: Vec<u64>,
     /// The resources that need an owner, as indices into `items`.
@@ -138,8 +138,8 @@ impl<'a> Planner<'a> {
             items: Vec::with_capacity(weights.len()),
             open: (0..candidates.len()).filter(is_open).collect(),
             share: candidates.iter().map(share).collect(),
-            most: candidates.iter().map(limit).collect(),
-            has: vec![Vec::new(); candidates.len()],
+            limit: candidates.iter().map(limit).collect(),
+            items_of: vec![Vec::new(); candidates.len()],
             load: vec![0; candidates.len()],
             orphans: Vec::new(),
         };
@@ -167,11 +167,11 @@ impl<'a> Planner<'a> {
     }
 
     fn has_room(&self, candidate: usize) -> bool {
-        self.has[candidate].len() < self.most[candidate]
+        self.items_of[candidate].len() < self.limit[candidate]
     }
 
     fn give(&mut self, item: usize, to: usize) {
-        self.has[to].push(item);
+        self.items_of[to].push(item);
         self.load[to] += self.items[item].weight;
     }
 
@@ -179,14 +179,14 @@ impl<'a> Planner<'a> {
     fn even_out(&mut self) {
         let quotas = self.quotas();
         for (&candidate, &quota) in self.open.iter().zip(&quotas) {
-            let keeps = quota.min(self.has[candidate].len());
-            self.orphans.extend(self.has[candidate].drain(keeps..));
+            let keeps = quota.min(self.items_of[candidate].len());
+            self.orphans.extend(self.items_of[candidate].drain(keeps..));
         }
 
         let mut orphans = std::mem::take(&mut self.orphans).into_iter();
         for (&candidate, &quota) in self.open.iter().zip(&quotas) {
-            let missing = quota - self.has[candidate].len();
-            self.has[candidate].extend(orphans.by_ref().take(missing));
+            let missing = quota - self.items_of[candidate].len();
+            self.items_of[candidate].extend(orphans.by_ref().take(missing));
         }
 
         // Any resources that are left over exceed the total capacity of the candidates.
@@ -199,7 +199,7 @@ impl<'a> Planner<'a> {
         let kept: usize = self
             .open
             .iter()
-            .map(|&candidate| self.has[candidate].len())
+            .map(|&candidate| self.items_of[candidate].len())
             .sum();
         let mut left = kept + self.orphans.len();
 
@@ -216,15 +216,16 @@ impl<'a> Planner<'a> {
                 .sum();
             // This is `left * share / shares > most`, without the rounding of a division.
             let exceeds_limit = |&slot: &usize| {
-                left as u128 * u128::from(self.share_of(slot)) > self.most_of(slot) as u128 * shares
+                left as u128 * u128::from(self.share_of(slot))
+                    > self.limit_of(slot) as u128 * shares
             };
             let Some(position) = unfilled.iter().position(exceeds_limit) else {
-                self.round(&mut quotas, &unfilled, left, shares);
+                self.round_quotas(&mut quotas, &unfilled, left, shares);
                 break;
             };
 
             let slot = unfilled.remove(position);
-            quotas[slot] = self.most_of(slot);
+            quotas[slot] = self.limit_of(slot);
             left -= quotas[slot];
         }
         quotas
@@ -232,7 +233,7 @@ impl<'a> Planner<'a> {
 
     /// Divides `left` resources among the `unfilled` candidates in proportion to their shares, and rounds the
     /// results to whole `quotas`. `shares` is the sum of those shares.
-    fn round(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
+    fn round_quotas(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
         // Round every quota down.
         let mut spare = left;
         let mut claims = Vec::with_capacity(unfilled.len());
@@ -244,7 +245,7 @@ impl<'a> Planner<'a> {
             claims.push(Claim {
                 slot,
                 remainder: numerator % shares,
-                has_extra: self.has[self.open[slot]].len() > quota,
+                has_extra: self.items_of[self.open[slot]].len() > quota,
             });
         }
 
@@ -255,7 +256,7 @@ impl<'a> Planner<'a> {
             (need, self.count_like_first_orphan(claim.slot), claim.slot)
         });
         for Claim { slot, .. } in claims {
-            if spare > 0 && quotas[slot] < self.most_of(slot) {
+            if spare > 0 && quotas[slot] < self.limit_of(slot) {
                 quotas[slot] += 1;
                 spare -= 1;
             }
@@ -268,7 +269,7 @@ impl<'a> Planner<'a> {
         let Some(kind) = self.orphans.first().map(kind_of) else {
             return 0;
         };
-        let held = self.has[self.open[slot]].iter();
+        let held = self.items_of[self.open[slot]].iter();
         held.filter(|item| kind_of(item) == kind).count()
     }
 
@@ -276,8 +277,8 @@ impl<'a> Planner<'a> {
         self.share[self.open[slot]]
     }
 
-    fn most_of(&self, slot: usize) -> usize {
-        self.most[self.open[slot]]
+    fn limit_of(&self, slot: usize) -> usize {
+        self.limit[self.open[slot]]
     }
 
     fn pressure(&self, candidate: usize) -> u128 {
@@ -315,7 +316,7 @@ impl<'a> Planner<'a> {
     /// than 5 % above its share of the load. Returns whether any resource moved.
     ///
     /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
-    fn level(&mut self) -> bool {
+    fn level_loads(&mut self) -> bool {
         let mut shares: u64 = self
             .open
             .iter()
@@ -367,14 +368,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Moves the resource at `position` in `has[from]` to the candidate `to`.
+    /// Moves the resource at `position` in `items_of[from]` to the candidate `to`.
     fn transfer(&mut self, from: usize, position: usize, to: usize) {
-        let item = self.has[from].remove(position);
+        let item = self.items_of[from].remove(position);
         self.load[from] -= self.items[item].weight;
         self.give(item, to);
     }
 
-    /// Picks the resource to move from `from` to `to`, as an index into `has[from]`. The best move leaves the
+    /// Picks the resource to move from `from` to `to`, as an index into `items_of[from]`. The best move leaves the
     /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `limit`.
     fn best_move(&self, from: usize, to: usize, limit: u128) -> Option<usize> {
         let giver_after =
@@ -382,7 +383,7 @@ impl<'a> Planner<'a> {
         let taker_after =
             |item: usize| pressure(self.load[to] + self.items[item].weight, self.share[to]);
 
-        self.has[from]
+        self.items_of[from]
             .iter()
             .copied()
             .enumerate()
@@ -399,20 +400,20 @@ impl<'a> Planner<'a> {
     /// with its current owner, up to that owner's limit.
     fn assignments(&self, candidates: &[Candidate], current: &Assignments) -> Assignments {
         let mut assignments = Assignments::new();
-        for (candidate, items) in candidates.iter().zip(&self.has) {
+        for (candidate, items) in candidates.iter().zip(&self.items_of) {
             for &item in items {
                 assignments.insert(self.items[item].name.clone(), candidate.name.clone());
             }
         }
 
-        let mut counts: Vec<usize> = self.has.iter().map(Vec::len).collect();
+        let mut counts: Vec<usize> = self.items_of.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;
             if let Some(owner_name) = current.get(name)
                 && let Some(owner) = candidates
                     .iter()
                     .position(|candidate| candidate.name == *owner_name)
-                && counts[owner] < self.most[owner]
+                && counts[owner] < self.limit[owner]
             {
                 counts[owner] += 1;
                 assignments.insert(name.clone(), candidates[owner].name.clone());

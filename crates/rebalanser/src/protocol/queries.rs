@@ -66,7 +66,7 @@ impl View {
     /// TTL; see [`Group::silent`](crate::Group::silent).
     #[must_use]
     pub fn is_served(&self, resource: &str) -> bool {
-        let holder = self.holder(resource);
+        let holder = self.responsive_holder(resource);
         let marks = self.failing.get(resource);
         holder.is_some_and(|session| {
             // Members of earlier releases acknowledge no start.
@@ -93,7 +93,7 @@ impl View {
             .collect()
     }
 
-    pub(super) fn holder(&self, resource: &str) -> Option<SessionId> {
+    pub(super) fn responsive_holder(&self, resource: &str) -> Option<SessionId> {
         let holder = self.locks.get(resource)?.value.holder;
         holder.filter(|session| self.has_session(*session) && !self.silent.contains_key(session))
     }
@@ -118,7 +118,7 @@ impl View {
         let balance: Balance = match balancing {
             Balancing::EvenOut => plan,
             Balancing::KeepInPlace => {
-                self.pass_on(candidates, &mut current);
+                self.pass_shares_to_successors(candidates, &mut current);
                 adopt
             }
         };
@@ -154,7 +154,7 @@ impl View {
 
     /// Gives all resources of each member that is gone or leaving to one new member, if there is one. Spreading
     /// them would leave the last new members of a deploy with too few.
-    fn pass_on(&self, candidates: &[Candidate], current: &mut Assignments) {
+    fn pass_shares_to_successors(&self, candidates: &[Candidate], current: &mut Assignments) {
         let mut successors = self.successors_by_share_size(candidates);
         let owners = BTreeSet::from_iter(current.values().cloned());
 

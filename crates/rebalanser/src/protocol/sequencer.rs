@@ -50,7 +50,7 @@ impl WriteRequest {
         }
     }
 
-    pub(crate) fn compare(&mut self, compare: Compare) {
+    pub(crate) fn require(&mut self, compare: Compare) {
         if !self.compares.contains(&compare) {
             self.compares.push(compare);
         }
@@ -81,16 +81,16 @@ pub(crate) enum Outcome {
 
 /// A write that was sent, and whose outcome is not known yet.
 #[derive(Clone, Debug)]
-struct Sent {
+struct SentWrite {
     ticket: Ticket,
-    at: Duration,
+    sent_at: Duration,
     /// The sequence number in the heartbeat of this write.
     count: u64,
     request: WriteRequest,
     /// The highest registry revision that the member had seen when it sent this write.
-    latest: Revision,
+    highest_revision: Revision,
     /// Whether the member still waits for the response. A write that has timed out may still be applied.
-    awaited: bool,
+    is_awaited: bool,
 }
 
 /// A heartbeat of this session that is known to be stored in the registry.
@@ -101,11 +101,11 @@ struct ConfirmedHeartbeat {
 }
 
 /// The maximum number of writes that the sequencer remembers while their outcome is unknown.
-const REMEMBERED: usize = 16;
+const UNSETTLED_MAX: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct WriteSequencer {
-    key: Key,
+    heartbeat_key: Key,
     name: Name,
     config: Config,
     /// How long to wait for the response to a write.
@@ -115,11 +115,11 @@ pub(crate) struct WriteSequencer {
     /// The sequence number of the last heartbeat that was sent.
     count: u64,
     /// When the lease was last renewed, which is when the last acknowledged write was sent.
-    renewed: Duration,
+    renewed_at: Duration,
     /// The highest registry revision that the member has seen.
-    latest: Revision,
+    highest_revision: Revision,
     /// The writes whose outcome is not known yet, oldest first.
-    sent: VecDeque<Sent>,
+    unsettled: VecDeque<SentWrite>,
 }
 
 impl WriteSequencer {
@@ -132,21 +132,21 @@ impl WriteSequencer {
         now: Duration,
     ) -> Self {
         Self {
-            key: keys.heartbeat(session),
+            heartbeat_key: keys.heartbeat(session),
             name,
             config,
             timeout,
             confirmed: None,
             count: 0,
-            renewed: now,
-            latest: Revision(0),
-            sent: VecDeque::new(),
+            renewed_at: now,
+            highest_revision: Revision(0),
+            unsettled: VecDeque::new(),
         }
     }
 
     /// Whether the ticket belongs to one of this session's writes.
-    pub(crate) fn knows(&self, ticket: Ticket) -> bool {
-        self.sent.iter().any(|sent| sent.ticket == ticket)
+    pub(crate) fn is_unsettled(&self, ticket: Ticket) -> bool {
+        self.unsettled.iter().any(|sent| sent.ticket == ticket)
     }
 
     /// Whether the registry is known to have a heartbeat of this session.
@@ -157,23 +157,23 @@ impl WriteSequencer {
     /// Records a registry revision that the member has seen. If the response to a later write has a lower
     /// revision, the registry has lost writes.
     pub(crate) fn observe_revision(&mut self, revision: Revision) {
-        self.latest = self.latest.max(revision);
+        self.highest_revision = self.highest_revision.max(revision);
     }
 
     /// Whether the sequencer is free to send a write, because it is not waiting for a response.
-    pub(crate) fn is_free(&self) -> bool {
-        self.sent.back().is_none_or(|sent| !sent.awaited)
+    pub(crate) fn can_send(&self) -> bool {
+        self.unsettled.back().is_none_or(|sent| !sent.is_awaited)
     }
 
     /// Whether an earlier write has an unknown outcome.
     pub(crate) fn has_unknown_outcome(&self) -> bool {
-        !self.sent.is_empty()
+        !self.unsettled.is_empty()
     }
 
     /// Returns whether a write with unknown outcome may have released this resource. A `Leave` write releases
     /// all resources, including those that were handed to this member after the write was sent.
     pub(crate) fn may_have_released(&self, name: &Name) -> bool {
-        let mut sent = self.sent.iter().map(|sent| &sent.request.purpose);
+        let mut sent = self.unsettled.iter().map(|sent| &sent.request.purpose);
         sent.any(|purpose| match purpose {
             Purpose::Release(names) => names.contains(name),
             Purpose::Leave => true,
@@ -182,32 +182,32 @@ impl WriteSequencer {
     }
 
     /// Returns when the lease was last renewed, which is when the last acknowledged write was sent.
-    pub(crate) const fn renewed(&self) -> Duration {
-        self.renewed
+    pub(crate) const fn renewed_at(&self) -> Duration {
+        self.renewed_at
     }
 
     /// Returns the time at which the lease expires and all work must have stopped. Each acknowledged write
     /// extends the lease.
-    pub(crate) fn until(&self) -> Duration {
+    pub(crate) fn lease_end(&self) -> Duration {
         if self.config.defect == Some(Defect::NoMargin) {
-            return self.renewed + self.config.ttl;
+            return self.renewed_at + self.config.ttl;
         }
         // End the lease 1 % early, because the clocks of different machines run at different rates.
-        self.renewed + self.config.ttl - self.config.ttl / 100
+        self.renewed_at + self.config.ttl - self.config.ttl / 100
     }
 
     /// When the pending write times out.
     pub(crate) fn deadline(&self) -> Option<Duration> {
-        let last = self.sent.back().filter(|sent| sent.awaited)?;
-        Some(last.at + self.timeout)
+        let last = self.unsettled.back().filter(|sent| sent.is_awaited)?;
+        Some(last.sent_at + self.timeout)
     }
 
     /// Stops waiting for a write that has timed out, so that the next one can be sent.
     pub(crate) fn tick(&mut self, now: Duration) {
         if self.deadline().is_some_and(|at| at <= now)
-            && let Some(last) = self.sent.back_mut()
+            && let Some(last) = self.unsettled.back_mut()
         {
-            last.awaited = false;
+            last.is_awaited = false;
         }
     }
 
@@ -221,7 +221,7 @@ impl WriteSequencer {
     ) -> Op {
         self.count += 1;
 
-        // The session's own comparison comes first, which is where `refused` expects it.
+        // The session's own comparison comes first, which is where `handle_refused` expects it.
         let mut compares = Vec::with_capacity(request.compares.len() + 1);
         if self.config.defect != Some(Defect::WritesUnguarded) {
             compares.push(self.heartbeat_unchanged());
@@ -230,19 +230,19 @@ impl WriteSequencer {
 
         let mut changes = Vec::with_capacity(request.changes.len() + 1);
         if request.purpose == Purpose::Leave {
-            changes.push(Change::Delete(self.key.clone()));
+            changes.push(Change::Delete(self.heartbeat_key.clone()));
         } else {
             changes.push(self.put_heartbeat(next_token));
         }
         changes.extend(request.changes.iter().cloned());
 
-        self.remember(Sent {
+        self.remember(SentWrite {
             ticket,
-            at: now,
+            sent_at: now,
             count: self.count,
             request,
-            latest: self.latest,
-            awaited: true,
+            highest_revision: self.highest_revision,
+            is_awaited: true,
         });
         Op::Write { compares, changes }
     }
@@ -250,8 +250,8 @@ impl WriteSequencer {
     /// The condition of every write: the heartbeat record is as this session last knew it.
     fn heartbeat_unchanged(&self) -> Compare {
         match self.confirmed {
-            Some(confirmed) => Compare::Unchanged(self.key.clone(), confirmed.revision),
-            None => Compare::Absent(self.key.clone()),
+            Some(confirmed) => Compare::Unchanged(self.heartbeat_key.clone(), confirmed.revision),
+            None => Compare::Absent(self.heartbeat_key.clone()),
         }
     }
 
@@ -265,16 +265,16 @@ impl WriteSequencer {
             },
             next_token: Some(next_token),
         };
-        Change::Put(self.key.clone(), write(&stored))
+        Change::Put(self.heartbeat_key.clone(), write(&stored))
     }
 
-    fn remember(&mut self, sent: Sent) {
-        if self.sent.len() >= REMEMBERED {
+    fn remember(&mut self, sent: SentWrite) {
+        if self.unsettled.len() >= UNSETTLED_MAX {
             // The list of writes with unknown outcome is full. Keep the oldest write, because only that one
             // can contain real changes: after an unknown outcome, the member sends only plain heartbeats.
-            self.sent.remove(1);
+            self.unsettled.remove(1);
         }
-        self.sent.push_back(sent);
+        self.unsettled.push_back(sent);
     }
 
     /// Interprets the response to a write, and renews the lease if it shows that a write was applied.
@@ -284,35 +284,35 @@ impl WriteSequencer {
         ticket: Ticket,
         response: Response,
     ) -> Outcome {
-        let Some(index) = self.sent.iter().position(|sent| sent.ticket == ticket) else {
+        let Some(index) = self.unsettled.iter().position(|sent| sent.ticket == ticket) else {
             return Outcome::Nothing;
         };
 
         match response {
-            Response::Reply(Reply::Written(revision)) => self.applied(now, index, revision),
+            Response::Reply(Reply::Written(revision)) => self.handle_applied(now, index, revision),
             Response::Reply(Reply::Refused { revision, present }) => {
-                self.refused(index, revision, present)
+                self.handle_refused(index, revision, present)
             }
             Response::Reply(Reply::Entries { .. }) => Outcome::Nothing,
             Response::Unknown => {
                 // Keep the write in the list, because the registry may still apply it.
-                self.sent[index].awaited = false;
+                self.unsettled[index].is_awaited = false;
                 Outcome::Unknown
             }
-            Response::Failed(why) => match self.sent.remove(index) {
+            Response::Failed(why) => match self.unsettled.remove(index) {
                 Some(sent) => Outcome::Failed(sent.request.purpose, why),
                 None => Outcome::Nothing,
             },
         }
     }
 
-    /// Renews the lease, because the write at `index` in `sent` was applied at `revision`.
-    fn applied(&mut self, now: Duration, index: usize, revision: Revision) -> Outcome {
-        let Some(sent) = self.sent.remove(index) else {
+    /// Renews the lease, because the write at `index` in `unsettled` was applied at `revision`.
+    fn handle_applied(&mut self, now: Duration, index: usize, revision: Revision) -> Outcome {
+        let Some(sent) = self.unsettled.remove(index) else {
             return Outcome::Nothing;
         };
         // Revisions decrease only if the registry has lost writes.
-        if revision < sent.latest {
+        if revision < sent.highest_revision {
             return Outcome::SessionEnded { went_back: true };
         }
 
@@ -320,36 +320,40 @@ impl WriteSequencer {
             revision,
             count: sent.count,
         });
-        self.latest = self.latest.max(revision);
+        self.highest_revision = self.highest_revision.max(revision);
 
         // Other members may see the heartbeat, and start to time its TTL, long before the response arrives
         // here. They cannot see it before it was sent, so the lease counts from then.
         let counts_from_response = self.config.defect == Some(Defect::NoMargin);
-        self.renewed = if counts_from_response { now } else { sent.at };
+        self.renewed_at = if counts_from_response {
+            now
+        } else {
+            sent.sent_at
+        };
 
         // Forget the other pending writes. They can no longer be applied, because each is conditional on the
         // heartbeat record that this write has replaced.
-        self.sent.clear();
+        self.unsettled.clear();
         Outcome::Applied(sent.request, revision)
     }
 
-    /// Finds out why the write at `index` in `sent` was refused. `present` holds the current entry of each
+    /// Finds out why the write at `index` in `unsettled` was refused. `present` holds the current entry of each
     /// key that the write compared, starting with the session's heartbeat.
-    fn refused(
+    fn handle_refused(
         &mut self,
         index: usize,
         revision: Revision,
         present: Vec<Option<Entry>>,
     ) -> Outcome {
-        let Some(sent) = self.sent.remove(index) else {
+        let Some(sent) = self.unsettled.remove(index) else {
             return Outcome::Nothing;
         };
         if self.config.defect == Some(Defect::WritesUnguarded) {
             return Outcome::Refused(sent.request, revision, present);
         }
 
-        self.latest = self.latest.max(revision);
-        if revision < sent.latest {
+        self.highest_revision = self.highest_revision.max(revision);
+        if revision < sent.highest_revision {
             return Outcome::SessionEnded { went_back: true };
         }
 
@@ -363,7 +367,7 @@ impl WriteSequencer {
         }
 
         match heartbeat {
-            Some(heartbeat) => self.heartbeat_changed(&heartbeat),
+            Some(heartbeat) => self.handle_changed_heartbeat(&heartbeat),
             // The heartbeat was deleted, which is how other members evict this one.
             None => Outcome::SessionEnded { went_back: false },
         }
@@ -371,7 +375,7 @@ impl WriteSequencer {
 
     /// Handles a stored heartbeat that is not the confirmed one. Only this session writes that record, so
     /// either a write with unknown outcome was applied, or the registry has gone back to an older heartbeat.
-    fn heartbeat_changed(&mut self, stored: &Entry) -> Outcome {
+    fn handle_changed_heartbeat(&mut self, stored: &Entry) -> Outcome {
         let count = read::<Heartbeat>(&stored.value).map_or(0, |heartbeat| heartbeat.count);
         let confirmed_count = self.confirmed.map_or(0, |confirmed| confirmed.count);
         if count <= confirmed_count {
@@ -379,9 +383,9 @@ impl WriteSequencer {
         }
 
         // The sequence number identifies the write that was applied. The others no longer can be.
-        let index = self.sent.iter().position(|sent| sent.count == count);
-        let applied = index.and_then(|index| self.sent.remove(index));
-        self.sent.clear();
+        let index = self.unsettled.iter().position(|sent| sent.count == count);
+        let applied = index.and_then(|index| self.unsettled.remove(index));
+        self.unsettled.clear();
         self.confirmed = Some(ConfirmedHeartbeat {
             revision: stored.revision,
             count,
@@ -389,7 +393,7 @@ impl WriteSequencer {
 
         match applied {
             Some(sent) => {
-                self.renewed = sent.at;
+                self.renewed_at = sent.sent_at;
                 Outcome::Applied(sent.request, stored.revision)
             }
             // The time at which that write was sent is forgotten, so it cannot renew the lease.

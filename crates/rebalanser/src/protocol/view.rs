@@ -101,7 +101,7 @@ impl View {
     }
 
     /// The hash of the list of resources that a session declares.
-    pub(crate) fn declaration(&self, session: SessionId) -> Option<u64> {
+    pub(crate) fn declared_digest(&self, session: SessionId) -> Option<u64> {
         self.traits(session).declares
     }
 
@@ -141,7 +141,7 @@ impl View {
     }
 
     /// Returns the sessions of the live members, sorted by id so that every member ranks them the same way.
-    pub(crate) fn ranks(&self) -> impl Iterator<Item = SessionId> {
+    pub(crate) fn session_ids(&self) -> impl Iterator<Item = SessionId> {
         self.sessions.keys().copied()
     }
 
@@ -174,7 +174,7 @@ impl View {
         let suspects = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
         let held_but_unserved = suspects
             .into_iter()
-            .filter(|name| self.holder(name).is_some() && !self.is_served(name))
+            .filter(|name| self.responsive_holder(name).is_some() && !self.is_served(name))
             .count();
 
         self.resources

@@ -36,7 +36,7 @@ impl Member {
     }
 
     /// Whether all resources must be released before the new plan applies.
-    pub(super) fn clears_for_round(&self) -> bool {
+    pub(super) fn is_clearing_for_round(&self) -> bool {
         self.has_rounds() && self.stage.step == Step::Clearing
     }
 
@@ -52,18 +52,18 @@ impl Member {
     pub(super) fn must_report_stopped(&self) -> bool {
         self.config.strategy == Strategy::GlobalBarrier
             && self.stage.step == Step::Clearing
-            && self.is_cleared()
-            && !self.has_reported(&self.name)
+            && self.has_released_everything()
+            && !self.has_reported_stopped(&self.name)
     }
 
-    fn is_cleared(&self) -> bool {
+    fn has_released_everything(&self) -> bool {
         self.stage.round > 0
             && self.work.is_idle()
             && self.view.held_by(self.session).next().is_none()
     }
 
     /// Whether member `name` has reported that it stopped all work for the current round or a later one.
-    fn has_reported(&self, name: &str) -> bool {
+    fn has_reported_stopped(&self, name: &str) -> bool {
         let any = self.config.defect == Some(Defect::StoppedWithoutRound);
         let report = self.view.stopped.get(name);
         report.is_some_and(|report| any || report.value.number >= self.stage.round)
@@ -74,7 +74,7 @@ impl Member {
             .cards
             .iter()
             .filter(|(_, record)| record.value.life.is_some())
-            .all(|(name, _)| self.has_reported(name))
+            .all(|(name, _)| self.has_reported_stopped(name))
     }
 
     /// Enters the round that the view shows, or advances to the next step of the current round.
@@ -101,7 +101,9 @@ impl Member {
 
     fn next_step(&self) -> Step {
         match self.stage.step {
-            Step::Clearing if self.is_cleared() && !self.waits_for_others() => Step::Acquiring,
+            Step::Clearing if self.has_released_everything() && !self.waits_for_others() => {
+                Step::Acquiring
+            }
             Step::Acquiring if self.holds_whole_share() => Step::Working,
             step => step,
         }

@@ -28,40 +28,40 @@ const DRAINED_KEPT: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Collector {
-    scan: Option<Duration>,
+    scan_at: Option<Duration>,
     /// The unused keys that the last scan found. Each is checked again before it is deleted.
     queue: VecDeque<RecordId>,
 }
 
 impl Collector {
     pub(super) fn schedule(&mut self, now: Duration) {
-        self.scan.get_or_insert(now + SCAN_DELAY);
+        self.scan_at.get_or_insert(now + SCAN_DELAY);
     }
 
     /// Returns whether a scan should start now, and unschedules it if so. A scan waits until the results of
     /// the previous one are used up.
     fn take_due_scan(&mut self, now: Duration) -> bool {
-        self.queue.is_empty() && self.scan.take_if(|at| *at <= now).is_some()
+        self.queue.is_empty() && self.scan_at.take_if(|at| *at <= now).is_some()
     }
 
     pub(super) const fn deadline(&self) -> Option<Duration> {
-        self.scan
+        self.scan_at
     }
 }
 
 impl Member {
     /// Deletes the next batch of unused keys.
-    pub(super) fn collection(&mut self) -> Option<WriteRequest> {
+    pub(super) fn collection_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
         }
         let now = self.now.long;
         if self.coordinator.collector.take_due_scan(now) {
-            self.coordinator.collector.queue = self.garbage();
+            self.coordinator.collector.queue = self.find_garbage();
         }
 
         // A full batch allows two comparisons per key. Deleting a lock takes three, so shrink the batch.
-        let mut budget = BatchBudget::new((self.rejections.batch(now) * 2 / 3).max(1));
+        let mut budget = BatchBudget::new((self.rejections.batch_size(now) * 2 / 3).max(1));
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut largest_token = 0;
         while let Some(id) = self.coordinator.collector.queue.pop_front() {
@@ -93,7 +93,7 @@ impl Member {
         }
 
         let revision = self.view.floor.as_ref().map(|seen| seen.revision);
-        write.compare(self.unchanged(&RecordId::Floor, revision));
+        write.require(self.unchanged(&RecordId::Floor, revision));
         let key = self.keys.at(&RecordId::Floor);
         write
             .changes
@@ -101,7 +101,7 @@ impl Member {
     }
 
     /// Scans the view for unused keys.
-    fn garbage(&self) -> VecDeque<RecordId> {
+    fn find_garbage(&self) -> VecDeque<RecordId> {
         let view = &self.view;
         let locks = view.locks.keys().cloned().map(RecordId::Lock);
         let ready = view.ready.keys().cloned().map(RecordId::Ready);
@@ -174,18 +174,18 @@ impl Member {
         match id {
             RecordId::Lock(name) => {
                 let lock = &self.view.locks[name];
-                write.compare(self.unchanged(id, Some(lock.revision)));
-                write.compare(self.unchanged(&RecordId::Resource(name.clone()), None));
+                write.require(self.unchanged(id, Some(lock.revision)));
+                write.require(self.unchanged(&RecordId::Resource(name.clone()), None));
                 if let Some(holder) = lock.value.holder {
-                    write.compare(Compare::Absent(self.keys.heartbeat(holder)));
+                    write.require(Compare::Absent(self.keys.heartbeat(holder)));
                 }
                 return lock.value.token;
             }
             RecordId::Stopped(name) | RecordId::Drain(name) => {
-                write.compare(self.unchanged(&RecordId::Member(name.clone()), None));
+                write.require(self.unchanged(&RecordId::Member(name.clone()), None));
             }
             RecordId::Failing(session, _) => {
-                write.compare(Compare::Absent(self.keys.heartbeat(*session)))
+                write.require(Compare::Absent(self.keys.heartbeat(*session)))
             }
             _ => {}
         }

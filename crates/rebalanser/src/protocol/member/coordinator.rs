@@ -26,20 +26,20 @@ const STAGGER: Duration = Duration::from_millis(50);
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coordinator {
     /// When the next plan is due.
-    due: Option<Duration>,
+    plan_due: Option<Duration>,
     /// The time at which this member noticed that the group has no coordinator.
-    vacant: Option<Duration>,
+    vacant_since: Option<Duration>,
     /// The assignments of the last plan that are not yet written: each resource with its new owner, if any.
-    unwritten: VecDeque<(Name, Option<Name>)>,
+    unwritten_assignments: VecDeque<(Name, Option<Name>)>,
     /// Whether some moves of the last plan are waiting to start, because of the `moves_at_once` limit.
-    waits: bool,
+    has_postponed_moves: bool,
     /// When the last write of the coordinator record was sent.
-    renewed: Duration,
+    renewed_at: Duration,
     /// For each absent member, the revision of its record and the time at which that revision was first seen.
     absent: BTreeMap<Name, FirstSeen>,
     /// While a new group is closed to work (the startup delay), this holds the revision of the group's
     /// settings and the time at which that revision was first seen.
-    closed: Option<FirstSeen>,
+    closed_settings: Option<FirstSeen>,
     /// The last epoch in which this member was the coordinator.
     epoch: Option<u64>,
     delay: RebalanceDelay,
@@ -54,38 +54,38 @@ impl Member {
             self.coordinator.collector.schedule(now);
         }
         if trigger > ReplanTrigger::Lock {
-            self.schedule_comparison();
+            self.schedule_list_comparison();
         }
 
         let at = match trigger {
             ReplanTrigger::Nothing => return,
             // A changed lock matters only if it may have finished a move that others are waiting for.
-            ReplanTrigger::Lock if !self.coordinator.waits => return,
+            ReplanTrigger::Lock if !self.coordinator.has_postponed_moves => return,
             ReplanTrigger::Loss => now,
             ReplanTrigger::Lock => now + self.config.debounce / 10,
             ReplanTrigger::Gain => now + self.config.debounce,
         };
-        self.coordinator.due = Some(self.coordinator.due.map_or(at, |due| due.min(at)));
+        self.coordinator.plan_due = Some(self.coordinator.plan_due.map_or(at, |due| due.min(at)));
     }
 
     /// Returns the write, if one is due, that makes this member the coordinator or renews that role.
-    pub(super) fn leadership(&mut self) -> Option<WriteRequest> {
+    pub(super) fn coordinator_role_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
-            return self.candidacy();
+            return self.candidacy_write();
         }
-        self.coordinator.vacant = None;
+        self.coordinator.vacant_since = None;
         if self.now.long < self.renewal_due() {
             return None;
         }
-        self.renewal()
+        self.renewal_write()
     }
 
     /// Ends the startup delay of a new group, and removes absent members whose grace period has ended.
-    pub(super) fn housekeeping(&mut self) -> Option<WriteRequest> {
+    pub(super) fn housekeeping_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
         }
-        self.open_group().or_else(|| self.remove_absent())
+        self.opening_write().or_else(|| self.absent_removal_write())
     }
 
     fn renewal_due(&self) -> Duration {
@@ -95,28 +95,28 @@ impl Member {
         } else {
             LEAD_INTERVAL_MAX
         };
-        self.coordinator.renewed + self.timing.heartbeat.min(longest)
+        self.coordinator.renewed_at + self.timing.heartbeat.min(longest)
     }
 
     /// When the coordinator's next task is due or, on another member, its candidacy.
-    pub(super) fn lead_due(&self) -> Option<Duration> {
+    pub(super) fn coordination_due(&self) -> Option<Duration> {
         if self.phase != Phase::Present {
             return None;
         }
         let coordinator = &self.coordinator;
         if !self.is_coordinator() {
-            return Some(self.candidacy_due(coordinator.vacant?));
+            return Some(self.candidacy_due(coordinator.vacant_since?));
         }
 
         let opening = coordinator
-            .closed
+            .closed_settings
             .map(|closed| closed.since + self.config.ttl);
         let grace_ends = coordinator
             .absent
             .iter()
             .filter_map(|(name, absence)| self.grace_ends(name, absence));
         let tasks = [
-            coordinator.due,
+            coordinator.plan_due,
             opening,
             Some(self.renewal_due()),
             coordinator.collector.deadline(),
@@ -138,17 +138,17 @@ impl Member {
     /// ranks before it. It also replaces an unresponsive coordinator that cannot be evicted
     /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes the old
     /// coordinator's writes fail.
-    fn candidacy(&mut self) -> Option<WriteRequest> {
+    fn candidacy_write(&mut self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref();
         let incumbent = lead.map(|lead| lead.value.life);
         let is_present = incumbent.is_some_and(|session| self.view.has_session(session));
-        let is_responsive = is_present && !self.is_leaderless();
-        if is_responsive || self.leaving.is_some() {
-            self.coordinator.vacant = None;
+        let is_responsive = is_present && !self.is_coordinator_silent();
+        if is_responsive || self.leaving_since.is_some() {
+            self.coordinator.vacant_since = None;
             return None;
         }
 
-        let vacant_since = *self.coordinator.vacant.get_or_insert(self.now.long);
+        let vacant_since = *self.coordinator.vacant_since.get_or_insert(self.now.long);
         if self.now.long < self.candidacy_due(vacant_since) {
             return None;
         }
@@ -162,10 +162,10 @@ impl Member {
             compares.push(Compare::Absent(self.keys.heartbeat(session)));
         }
         let epoch = lead.map_or(0, |lead| lead.value.epoch) + 1;
-        Some(self.lead_record(epoch, compares))
+        Some(self.coordinator_record_write(epoch, compares))
     }
 
-    fn lead_record(&self, epoch: u64, compares: Vec<Compare>) -> WriteRequest {
+    fn coordinator_record_write(&self, epoch: u64, compares: Vec<Compare>) -> WriteRequest {
         let value = record::write(&record::Lead {
             epoch,
             life: self.session,
@@ -178,42 +178,42 @@ impl Member {
     }
 
     /// Rewrites the coordinator record to show that the coordinator is alive.
-    fn renewal(&self) -> Option<WriteRequest> {
+    fn renewal_write(&self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref()?;
         let compares = vec![self.unchanged(&RecordId::Lead, Some(lead.revision))];
-        Some(self.lead_record(lead.value.epoch, compares))
+        Some(self.coordinator_record_write(lead.value.epoch, compares))
     }
 
     /// Handles an applied write of the coordinator record, which either begins an epoch or renews it.
-    pub(super) fn became_coordinator(&mut self) {
+    pub(super) fn handle_coordinator_record_written(&mut self) {
         let Some(epoch) = self.view.lead.as_ref().map(|lead| lead.value.epoch) else {
             return;
         };
-        self.coordinator.renewed = self.sequencer.renewed();
+        self.coordinator.renewed_at = self.sequencer.renewed_at();
 
         if self.coordinator.epoch != Some(epoch) {
             self.coordinator.epoch = Some(epoch);
-            self.coordinator.due = Some(self.now.long);
+            self.coordinator.plan_due = Some(self.now.long);
             self.coordinator.collector.schedule(self.now.long);
             self.log(LogEvent::Leads(epoch));
         }
     }
 
     /// Ends a new group's startup delay, one TTL after this member first saw the group's settings.
-    fn open_group(&mut self) -> Option<WriteRequest> {
+    fn opening_write(&mut self) -> Option<WriteRequest> {
         let closed_settings = self
             .view
             .charter
             .clone()
             .filter(|settings| !settings.value.open);
         let Some(Versioned { value, revision }) = closed_settings else {
-            self.coordinator.closed = None;
-            return self.settings_creation();
+            self.coordinator.closed_settings = None;
+            return self.settings_creation_write();
         };
 
         let now = self.now.long;
-        let closed = FirstSeen::observe(self.coordinator.closed, revision, now);
-        self.coordinator.closed = Some(closed);
+        let closed = FirstSeen::observe(self.coordinator.closed_settings, revision, now);
+        self.coordinator.closed_settings = Some(closed);
         if now < closed.since + self.config.ttl {
             return None;
         }
@@ -231,7 +231,7 @@ impl Member {
     }
 
     /// Removes a member that has been absent for longer than its grace period.
-    fn remove_absent(&mut self) -> Option<WriteRequest> {
+    fn absent_removal_write(&mut self) -> Option<WriteRequest> {
         self.track_absences();
 
         let (name, absence) = self.coordinator.absent.iter().find(|(name, absence)| {
@@ -260,14 +260,18 @@ impl Member {
     }
 
     /// Computes a plan if one is due, and returns the next write of its assignments.
-    pub(super) fn planning(&mut self) -> Option<WriteRequest> {
+    pub(super) fn plan_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
         }
-        if self.coordinator.due.is_some_and(|due| due <= self.now.long) {
+        if self
+            .coordinator
+            .plan_due
+            .is_some_and(|due| due <= self.now.long)
+        {
             self.compute_plan();
         }
-        if self.coordinator.unwritten.is_empty() {
+        if self.coordinator.unwritten_assignments.is_empty() {
             return None;
         }
         self.next_plan_batch()
@@ -281,20 +285,22 @@ impl Member {
             .coordinator
             .delay
             .until(self.now.long, delay, &self.view);
-        self.coordinator.due = delayed_until;
+        self.coordinator.plan_due = delayed_until;
         let next = match delayed_until {
             Some(_) => self.view.next_plan_in_place(),
             None => self.view.next_plan(),
         };
 
         let current = self.view.plan();
-        self.coordinator.unwritten.clear();
+        self.coordinator.unwritten_assignments.clear();
         let moved = self.queue_assignments(&current, &next);
         for name in current.keys().filter(|name| !next.contains_key(*name)) {
-            self.coordinator.unwritten.push_back((name.clone(), None));
+            self.coordinator
+                .unwritten_assignments
+                .push_back((name.clone(), None));
         }
 
-        let changed = self.coordinator.unwritten.len();
+        let changed = self.coordinator.unwritten_assignments.len();
         if changed > 0 {
             self.log(LogEvent::Planned { changed, moved });
         }
@@ -303,7 +309,7 @@ impl Member {
     /// Queues the assignments of `next` that differ from `current`, and returns how many of them take a
     /// resource from a live member. Only such moves count toward the limit `moves_at_once`.
     fn queue_assignments(&mut self, current: &Assignments, next: &Assignments) -> usize {
-        self.coordinator.waits = false;
+        self.coordinator.has_postponed_moves = false;
         let in_progress = self.moves_in_progress();
         let mut moved = 0;
 
@@ -317,13 +323,13 @@ impl Member {
             let has_live_owner = owner_record.is_some_and(|record| record.value.life.is_some());
             if has_live_owner {
                 if in_progress + moved >= self.config.moves_at_once as usize {
-                    self.coordinator.waits = true;
+                    self.coordinator.has_postponed_moves = true;
                     continue;
                 }
                 moved += 1;
             }
             self.coordinator
-                .unwritten
+                .unwritten_assignments
                 .push_back((name.clone(), Some(next_owner.clone())));
         }
         moved
@@ -352,8 +358,8 @@ impl Member {
             .compares
             .push(self.unchanged(&RecordId::Lead, Some(lead)));
 
-        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
-        for (name, owner) in &self.coordinator.unwritten {
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
+        for (name, owner) in &self.coordinator.unwritten_assignments {
             let id = RecordId::Target(name.clone());
             let key = self.keys.at(&id);
             if !budget.try_add(&key) {
@@ -394,19 +400,20 @@ impl Member {
     pub(super) fn plan_batch_written(&mut self, keys_written: usize) {
         // With a barrier strategy, one of the keys is the round.
         let round_keys = usize::from(self.config.strategy != Strategy::Handover);
-        let assignments = (keys_written - round_keys).min(self.coordinator.unwritten.len());
-        self.coordinator.unwritten.drain(..assignments);
+        let assignments =
+            (keys_written - round_keys).min(self.coordinator.unwritten_assignments.len());
+        self.coordinator.unwritten_assignments.drain(..assignments);
     }
 
     /// Discards the rest of the plan after a rejected write, so that it is computed again.
     pub(super) fn plan_batch_rejected(&mut self) {
-        self.coordinator.unwritten.clear();
-        self.coordinator.due = Some(self.now.long);
+        self.coordinator.unwritten_assignments.clear();
+        self.coordinator.plan_due = Some(self.now.long);
     }
 
     /// Whether this member is leaving and must release all its resources now, without waiting for a new plan.
-    pub(super) fn is_emptying(&self) -> bool {
-        let Some(leaving_since) = self.leaving else {
+    pub(super) fn must_release_everything(&self) -> bool {
+        let Some(leaving_since) = self.leaving_since else {
             return false;
         };
 

@@ -20,43 +20,45 @@ const SCAN_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Declared {
-    scan: Option<Duration>,
+    scan_at: Option<Duration>,
     /// The resources that differed in the last comparison. Each is checked again before it is written.
     queue: VecDeque<Name>,
 }
 
 impl Declared {
     pub(super) const fn deadline(&self) -> Option<Duration> {
-        self.scan
+        self.scan_at
     }
 }
 
 impl Member {
     pub(super) fn declare(&mut self, list: ResourceList) {
         self.options.resources = Some(list);
-        self.schedule_comparison();
+        self.schedule_list_comparison();
     }
 
-    pub(super) fn schedule_comparison(&mut self) {
+    pub(super) fn schedule_list_comparison(&mut self) {
         if self.options.resources.is_some() {
-            self.declared.scan.get_or_insert(self.now.long + SCAN_DELAY);
+            self.declared
+                .scan_at
+                .get_or_insert(self.now.long + SCAN_DELAY);
         }
     }
 
     /// The next write that brings this member's record, or the group's resources, into line with its list.
-    pub(super) fn declaration(&mut self) -> Option<WriteRequest> {
+    pub(super) fn declaration_write(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
         let list = self.options.resources.clone()?;
         // With nothing queued, there is work only if a comparison is due.
         if self.declared.queue.is_empty() {
-            self.declared.scan.take_if(|at| *at <= now)?;
+            self.declared.scan_at.take_if(|at| *at <= now)?;
         }
 
         // The others must see the new hash before the new resources, or they would remove them again.
-        let write = if self.view.declaration(self.session) != Some(list.digest()) {
-            self.record_update(Purpose::Housekeeping)?
+        let write = if self.view.declared_digest(self.session) != Some(list.digest()) {
+            self.member_record_write(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
-            self.corrections(&list)?
+            self.correction_write(&list)?
         } else {
             // Another member maintains this list.
             self.declared.queue.clear();
@@ -64,12 +66,12 @@ impl Member {
         };
 
         // The next comparison finds the same differences if the write is not applied.
-        self.schedule_comparison();
+        self.schedule_list_comparison();
         Some(write)
     }
 
     /// Adds, reweights or removes the next batch of resources that differ from `list`.
-    fn corrections(&mut self, list: &ResourceList) -> Option<WriteRequest> {
+    fn correction_write(&mut self, list: &ResourceList) -> Option<WriteRequest> {
         let view = &self.view;
         let weights = list.weights();
         let is_agreed =
@@ -97,7 +99,7 @@ impl Member {
                 .collect();
         }
 
-        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         while let Some(name) = self.declared.queue.pop_front() {
             if !needs_correction(&name) {

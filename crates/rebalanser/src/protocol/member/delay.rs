@@ -35,9 +35,9 @@ impl RebalanceDelay {
         delay: Duration,
         view: &View,
     ) -> Option<Duration> {
-        let members_changed = !view.ranks().eq(self.members.iter().copied());
+        let members_changed = !view.session_ids().eq(self.members.iter().copied());
         if members_changed {
-            self.members = view.ranks().collect();
+            self.members = view.session_ids().collect();
             self.begin_or_extend(now, delay);
         }
 

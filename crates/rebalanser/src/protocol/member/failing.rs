@@ -16,7 +16,7 @@ use crate::protocol::record::{self, Failing, Name, RecordId};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 /// After this many consecutive failures, the member reports a resource as failing.
-pub(super) const FAILURES: u32 = 3;
+pub(super) const FAILURES_TO_REPORT: u32 = 3;
 /// Work counts as failed if it ends within this time and reports no result.
 pub(super) const SHORT_RUN: Duration = Duration::from_secs(10);
 /// If work ran this long before it failed, the count of consecutive failures restarts. The value exceeds
@@ -32,7 +32,7 @@ struct Streak {
     count: u32,
     longest_run: Duration,
     /// How long it took to detect a hang, or zero if no failure was a hang.
-    detection: Duration,
+    hang_detection_time: Duration,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -53,7 +53,7 @@ pub(super) struct Failures {
     /// assign a different resource when it tries this member again.
     doublings: u32,
     /// The entry of `marks` whose backoff ended most recently. If work fails again soon, the backoff doubles.
-    retried: Option<Mark>,
+    last_expired: Option<Mark>,
     pub(super) total: u64,
 }
 
@@ -70,32 +70,32 @@ impl Failures {
         };
     }
 
-    pub(super) fn written(&mut self, marks: &[(Name, Option<Failing>)]) {
+    pub(super) fn confirm_written(&mut self, marks: &[(Name, Option<Failing>)]) {
         for (name, written) in marks {
-            if self.mark(name) == *written {
+            if self.record_of(name) == *written {
                 self.unwritten.remove(name);
             }
         }
     }
 
     /// Notes that the latest failure was a hang, which shows only after the progress `deadline`.
-    pub(super) fn hung(&mut self, name: &Name, deadline: Duration) {
+    pub(super) fn record_hang(&mut self, name: &Name, deadline: Duration) {
         if let Some(streak) = self.streaks.get_mut(name) {
-            streak.detection = deadline;
+            streak.hang_detection_time = deadline;
         }
     }
 
     pub(super) fn has_hung(&self, name: &Name) -> bool {
         self.streaks
             .get(name)
-            .is_some_and(|streak| !streak.detection.is_zero())
+            .is_some_and(|streak| !streak.hang_detection_time.is_zero())
     }
 
     pub(super) fn has_streak(&self, name: &Name) -> bool {
         self.streaks.contains_key(name)
     }
 
-    fn mark(&self, name: &Name) -> Option<Failing> {
+    fn record_of(&self, name: &Name) -> Option<Failing> {
         self.marks.get(name).map(|mark| mark.record)
     }
 
@@ -105,9 +105,9 @@ impl Failures {
         }
     }
 
-    fn backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
-        if let Some(retried) = self.retried.take() {
-            let failed_again = now < retried.expires + LONG_RUN * (FAILURES + 1);
+    fn next_backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
+        if let Some(retried) = self.last_expired.take() {
+            let failed_again = now < retried.expires + LONG_RUN * (FAILURES_TO_REPORT + 1);
             self.doublings = if failed_again {
                 (retried.doublings + 1).clamp(self.doublings, DOUBLINGS)
             } else {
@@ -120,7 +120,7 @@ impl Failures {
 
 impl Member {
     /// Counts a failure of work that ran for `ran`.
-    pub(super) fn failed(&mut self, name: &Name, ran: Duration) {
+    pub(super) fn count_failure(&mut self, name: &Name, ran: Duration) {
         self.failures.total += 1;
 
         let streak = self.failures.streaks.entry(name.clone()).or_default();
@@ -131,20 +131,20 @@ impl Member {
         streak.longest_run = streak.longest_run.max(ran);
 
         let count = streak.count;
-        if count >= FAILURES {
+        if count >= FAILURES_TO_REPORT {
             self.mark_failing(name, count);
         }
     }
 
     /// Marks a resource whose work has failed `count` times in a row, and restarts its backoff.
     fn mark_failing(&mut self, name: &Name, count: u32) {
-        let before = self.failures.mark(name);
+        let before = self.failures.record_of(name);
         let was_released = before.is_some_and(|record| record.release);
         let record = Failing {
             release: was_released || self.should_move(name, count),
         };
 
-        let backoff = self.failures.backoff(self.now.long, self.config.ttl);
+        let backoff = self.failures.next_backoff(self.now.long, self.config.ttl);
         let mark = Mark {
             record,
             expires: self.now.long + backoff,
@@ -166,7 +166,7 @@ impl Member {
 
     /// Whether to ask the coordinator to move a resource whose work has failed `count` times in a row.
     ///
-    /// That takes [`FAILURES`] failures, plus two more for each other member that has already given the
+    /// That takes [`FAILURES_TO_REPORT`] failures, plus two more for each other member that has already given the
     /// resource up. Each failure lengthens the delay before the next restart, so a resource that fails on
     /// every member moves less and less often.
     fn should_move(&self, name: &Name, count: u32) -> bool {
@@ -175,28 +175,28 @@ impl Member {
             .into_iter()
             .filter(|member| **member != self.name)
             .count();
-        count as usize >= FAILURES as usize + 2 * others
+        count as usize >= FAILURES_TO_REPORT as usize + 2 * others
     }
 
     /// Clears the failures of work that reported success, or has run long enough.
-    pub(super) fn recovered(&mut self, name: &Name) {
+    pub(super) fn clear_failures(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         self.failures.unmark(name);
-        self.serving.completed(name);
+        self.serving.mark_completed(name);
     }
 
     /// Deletes a resource's [`Failing`] record once its work has run clearly longer than the failed runs did.
-    pub(super) fn review_running(&mut self, name: &Name, since: Duration) {
-        if self.failures.mark(name).is_none() {
+    pub(super) fn unmark_if_healthy(&mut self, name: &Name, since: Duration) {
+        if self.failures.record_of(name).is_none() {
             return;
         }
 
         // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let probation = (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
-        let healthy_at = since + probation + streak.detection;
+        let healthy_at = since + probation + streak.hang_detection_time;
         if self.now.long < healthy_at {
-            self.work.wake_at(healthy_at, name);
+            self.work.reconcile_at(healthy_at, name);
             return;
         }
 
@@ -205,7 +205,7 @@ impl Member {
     }
 
     /// Deletes the [`Failing`] record of a resource that has left this member, once its backoff has ended.
-    pub(super) fn review_departed(&mut self, name: &Name) {
+    pub(super) fn unmark_after_backoff(&mut self, name: &Name) {
         self.failures.streaks.remove(name);
         let Some(mark) = self.failures.marks.get(name).copied() else {
             return;
@@ -213,17 +213,17 @@ impl Member {
 
         if self.view.resources.contains_key(name) {
             if self.now.long < mark.expires {
-                self.work.wake_at(mark.expires, name);
+                self.work.reconcile_at(mark.expires, name);
                 return;
             }
-            self.failures.retried = Some(mark);
+            self.failures.last_expired = Some(mark);
         }
         self.failures.unmark(name);
     }
 
     /// Writes or deletes the next batch of [`Failing`] records that have changed.
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
-        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut marks = Vec::new();
         let mut changes = Vec::new();
         for name in &self.failures.unwritten {
@@ -232,7 +232,7 @@ impl Member {
                 break;
             }
 
-            let mark = self.failures.mark(name);
+            let mark = self.failures.record_of(name);
             changes.push(match mark {
                 Some(mark) => Change::Put(key, record::write(&mark)),
                 None => Change::Delete(key),

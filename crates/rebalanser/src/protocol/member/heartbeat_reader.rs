@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use registry::{Op, Reply, Revision};
 
-use super::pending::Pending;
+use super::pending::PendingRead;
 use super::{FirstSeen, Member, Phase};
 use crate::protocol::record::SessionId;
 use crate::protocol::{Defect, LogEvent, Output, Response, Ticket};
@@ -24,13 +24,13 @@ const LEAD_LATE: Duration = Duration::from_millis(1_500);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct HeartbeatReader {
-    pending: Pending<()>,
+    pending: PendingRead<()>,
     /// When the last read was sent.
-    last: Option<Duration>,
+    last_sent_at: Option<Duration>,
     /// The session in the last `NameTaken` log event, so that each name conflict is logged only once.
-    taken: Option<SessionId>,
+    logged_rival: Option<SessionId>,
     /// The revision of the coordinator's record, and when it was first seen.
-    lead: Option<FirstSeen>,
+    coordinator_record: Option<FirstSeen>,
 }
 
 impl HeartbeatReader {
@@ -46,7 +46,7 @@ impl Member {
     }
 
     /// The other session that uses this member's name, if any.
-    pub(super) fn name_holder(&self) -> Option<SessionId> {
+    pub(super) fn rival_for_name(&self) -> Option<SessionId> {
         let session = self.view.cards.get(&self.name)?.value.life?;
         (session != self.session).then_some(session)
     }
@@ -60,7 +60,7 @@ impl Member {
 
         // Nobody ranks before the coordinator.
         let is_follower = coordinator != Some(self.session);
-        let predecessors = is_follower.then(|| self.view.ranks().filter(ranks_before));
+        let predecessors = is_follower.then(|| self.view.session_ids().filter(ranks_before));
         predecessors.into_iter().flatten()
     }
 
@@ -75,29 +75,29 @@ impl Member {
     }
 
     /// Whether the coordinator's record has not changed for two TTLs.
-    pub(super) fn is_leaderless(&self) -> bool {
-        self.now.long >= self.leaderless_from()
+    pub(super) fn is_coordinator_silent(&self) -> bool {
+        self.now.long >= self.coordinator_silent_at()
     }
 
-    pub(super) fn leaderless_from(&self) -> Duration {
+    pub(super) fn coordinator_silent_at(&self) -> Duration {
         self.reader
-            .lead
+            .coordinator_record
             .map_or(Duration::ZERO, |lead| lead.since + self.config.ttl * 2)
     }
 
     /// Whether this member reads the others' heartbeats continuously, and evicts those that stop.
-    pub(super) fn is_watcher(&self) -> bool {
+    pub(super) fn is_heartbeat_watcher(&self) -> bool {
         match self.phase {
-            Phase::Joining { after } => self.now.long < after || self.name_holder().is_some(),
-            Phase::Present => self.live_rank(WATCHERS) < WATCHERS || self.is_leaderless(),
+            Phase::Joining { after } => self.now.long < after || self.rival_for_name().is_some(),
+            Phase::Present => self.live_rank(WATCHERS) < WATCHERS || self.is_coordinator_silent(),
             Phase::Gone => false,
         }
     }
 
     /// When the heartbeats should be read next, if at all.
-    fn next_read(&self) -> Option<Duration> {
-        let last_read = self.reader.last;
-        if self.is_watcher() {
+    fn next_read_at(&self) -> Option<Duration> {
+        let last_read = self.reader.last_sent_at;
+        if self.is_heartbeat_watcher() {
             return Some(last_read.map_or(Duration::ZERO, |last| last + self.read_interval()));
         }
         if self.phase != Phase::Present {
@@ -105,7 +105,7 @@ impl Member {
         }
 
         // The other members begin to read only once the coordinator's record is late.
-        let late_at = self.lead_late_at()?;
+        let late_at = self.coordinator_late_at()?;
         let Some(last_read) = last_read.filter(|last| *last >= late_at) else {
             return Some(late_at);
         };
@@ -119,7 +119,7 @@ impl Member {
     }
 
     /// When the coordinator's record counts as late, unless it is rewritten first.
-    fn lead_late_at(&self) -> Option<Duration> {
+    fn coordinator_late_at(&self) -> Option<Duration> {
         let coordinator = self.view.lead.as_ref()?.value.life;
         // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
         // treating its record as late. That version is recognized by not setting `reads_floor`.
@@ -128,25 +128,29 @@ impl Member {
         } else {
             self.config.ttl / 2
         };
-        Some(self.reader.lead?.since + patience)
+        Some(self.reader.coordinator_record?.since + patience)
     }
 
     /// Sends a read of all heartbeats if one is due.
     pub(super) fn read_heartbeats(&mut self) {
         let now = self.now.long;
         if let Some(lead) = &self.view.lead {
-            self.reader.lead = Some(FirstSeen::observe(self.reader.lead, lead.revision, now));
+            self.reader.coordinator_record = Some(FirstSeen::observe(
+                self.reader.coordinator_record,
+                lead.revision,
+                now,
+            ));
         }
 
         let awaits_response = self.reader.pending.timeout().is_some_and(|at| now < at);
-        if awaits_response || self.next_read().is_none_or(|due| now < due) {
+        if awaits_response || self.next_read_at().is_none_or(|due| now < due) {
             return;
         }
 
-        let ticket = self.ticket();
+        let ticket = self.next_ticket();
         let timeout = now + self.config.ttl / 5;
         self.reader.pending.send(ticket, timeout, ());
-        self.reader.last = Some(now);
+        self.reader.last_sent_at = Some(now);
         let prefix = self.keys.heartbeats();
         self.outputs
             .push_back(Output::Submit(ticket, Op::Read { prefix }));
@@ -155,10 +159,10 @@ impl Member {
     /// When the next read is due or, on a watcher, when another member's TTL runs out, if that is earlier.
     pub(super) fn heartbeat_read_due(&self) -> Option<Duration> {
         let timeout = self.reader.pending.timeout().unwrap_or_default();
-        let read_due = self.next_read()?.max(timeout);
+        let read_due = self.next_read_at()?.max(timeout);
 
         if let Some(expiry) = self.heartbeats.next_expiry(self.now.short)
-            && self.is_watcher()
+            && self.is_heartbeat_watcher()
         {
             // Heartbeat timeouts are measured on `now.short`, so convert them to `now.long`, which deadlines use.
             let expiry = self.now.long + (expiry - self.now.short);
@@ -174,7 +178,7 @@ impl Member {
             return;
         };
 
-        let name_holder = self.name_holder();
+        let name_holder = self.rival_for_name();
         let holder_revision = name_holder.and_then(|session| self.heartbeats.revision(session));
 
         self.heartbeats
@@ -193,12 +197,12 @@ impl Member {
     fn log_name_conflict(&mut self, holder: SessionId, before: Option<Revision>) {
         let after = self.heartbeats.revision(holder);
         let is_alive = before.is_some() && after.is_some() && before != after;
-        if is_alive && self.reader.taken != Some(holder) {
-            self.reader.taken = Some(holder);
+        if is_alive && self.reader.logged_rival != Some(holder) {
+            self.reader.logged_rival = Some(holder);
             self.log(LogEvent::NameTaken(self.name.clone(), holder));
         }
 
-        if self.heartbeats.has_stalled(holder) && self.waits_for(holder) {
+        if self.heartbeats.has_stalled(holder) && self.must_wait_for(holder) {
             let name = &self.name;
             self.log_error(format!(
                 "the name {name} belongs to an unresponsive member ({holder}) with the silence policy `wait`, which may still be working; if its process is gone, run `rebalanser forget {name}`"
@@ -209,7 +213,7 @@ impl Member {
     /// Whether this member has had a write applied recently. If not, the registry may be failing for all
     /// members, so a missing heartbeat proves nothing.
     fn own_writes_succeed(&self) -> bool {
-        let since = self.now.long.saturating_sub(self.sequencer.renewed());
+        let since = self.now.long.saturating_sub(self.sequencer.renewed_at());
         since <= self.config.ttl / 2
     }
 }

@@ -4,8 +4,8 @@
 //! measured from the time at which the last acknowledged write was sent:
 //!
 //! 1. `stop_budget` before the lease expires, all work is asked to stop (`stops_at`).
-//! 2. After 99 % of the TTL, the lease expires, and all work must have ended (`works_until`).
-//! 3. After the whole TTL at the earliest, another member evicts this one by deleting its heartbeat (`eviction`
+//! 2. After 99 % of the TTL, the lease expires, and all work must have ended (`work_deadline`).
+//! 3. After the whole TTL at the earliest, another member evicts this one by deleting its heartbeat (`eviction_write`
 //!    in `presence.rs`). A member with [`Silence::Wait`] is not evicted.
 //!
 //! Until the eviction, a single acknowledged write renews the lease, and the work restarts. After it, the next
@@ -26,14 +26,14 @@ impl Member {
             if may_work {
                 self.log(LogEvent::Heard);
             } else {
-                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed());
+                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed_at());
                 self.log(LogEvent::Silent(silent_for));
             }
             // `reconcile` then stops or restarts the work on each resource.
             self.mark_all_dirty();
         }
 
-        let has_expired = self.now.long >= self.works_until();
+        let has_expired = self.now.long >= self.work_deadline();
         if has_expired && self.config.silence == Silence::Exit && !self.work.is_idle() {
             self.outputs.push_back(Output::Exit);
         }
@@ -45,14 +45,14 @@ impl Member {
             Some(Defect::NoMargin) => Duration::ZERO,
             _ => self.config.stop_budget,
         };
-        self.sequencer.until().saturating_sub(margin)
+        self.sequencer.lease_end().saturating_sub(margin)
     }
 
     /// The deadline for running work, unless a write is acknowledged first.
-    fn works_until(&self) -> Duration {
+    fn work_deadline(&self) -> Duration {
         match self.phase {
-            Phase::Present => self.sequencer.until(),
-            _ => self.previous_deadline,
+            Phase::Present => self.sequencer.lease_end(),
+            _ => self.previous_lease_end,
         }
     }
 
@@ -61,7 +61,7 @@ impl Member {
         if self.work.is_idle() {
             return None;
         }
-        [self.stops_at(), self.works_until()]
+        [self.stops_at(), self.work_deadline()]
             .into_iter()
             .find(|at| *at > self.now.long)
     }
@@ -72,7 +72,7 @@ impl Member {
         let went_back = cause == SessionEnd::RegistryLostWrites;
         let rests = self.config.ttl;
         if self.phase == Phase::Present {
-            self.previous_deadline = self.sequencer.until();
+            self.previous_lease_end = self.sequencer.lease_end();
             self.log(LogEvent::Lost { went_back, rests });
         }
 

@@ -17,9 +17,9 @@ impl Member {
         &self,
         is_wanted: impl Fn(&PendingWrite) -> bool,
     ) -> Vec<(Name, PendingWrite)> {
-        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         self.work
-            .pending
+            .pending_writes
             .iter()
             .filter(|(_, needed)| is_wanted(needed))
             .take_while(|(name, _)| budget.try_add(&self.keys.at(&RecordId::Lock((*name).clone()))))
@@ -30,7 +30,7 @@ impl Member {
     /// Returns a fencing token above `last`. To exceed tokens that the registry has lost, it is also above those
     /// that this member remembers, and at least the wall-clock time in microseconds.
     pub(super) fn next_token(&self, last: u64) -> u64 {
-        (last.max(self.loss.token()) + 1).max(self.wall_micros())
+        (last.max(self.loss.largest_lost_token()) + 1).max(self.wall_micros())
     }
 
     pub(super) fn wall_micros(&self) -> u64 {
@@ -39,7 +39,7 @@ impl Member {
     }
 
     /// Gives up the locks of resources that must leave this member, and whose work has stopped.
-    pub(super) fn releases(&self) -> Option<WriteRequest> {
+    pub(super) fn release_write(&self) -> Option<WriteRequest> {
         let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
 
@@ -75,7 +75,7 @@ impl Member {
 
     /// Takes locks with new fencing tokens. Each lock is new, free, left by a member that is gone, or already
     /// held by this member, which needs a new token to restart the work.
-    pub(super) fn acquisitions(&self) -> Option<WriteRequest> {
+    pub(super) fn acquire_write(&self) -> Option<WriteRequest> {
         let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
         let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
 
@@ -92,14 +92,14 @@ impl Member {
                 && holder != self.session
                 && self.config.defect != Some(Defect::TakesFromLiving)
             {
-                write.compare(Compare::Absent(self.keys.heartbeat(holder)));
+                write.require(Compare::Absent(self.keys.heartbeat(holder)));
             }
 
             // A new lock starts above the floor. The floor in the view is recent enough only if the resource
             // has not been removed and added again since; see `collect.rs`.
             if lock.is_none() {
                 let revision = self.view.resources.get(&name)?.revision;
-                write.compare(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
+                write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
             }
 
             let last_token = lock.map_or(self.view.floor(), |lock| lock.value.token);
@@ -119,12 +119,12 @@ impl Member {
                 restarts: self.work.restarts(name),
             },
             // A job that has completed stays served between its runs.
-            started: self.has_completed(name) && self.serving.is_started(name),
+            started: self.last_run_completed(name) && self.serving.is_started(name),
         }
     }
 
     /// Reports that the member has prepared for resources, or has stopped all work for a barrier.
-    pub(super) fn progress_report(&self) -> Option<WriteRequest> {
+    pub(super) fn handover_report(&self) -> Option<WriteRequest> {
         if self.must_report_stopped() {
             Some(self.stopped_report())
         } else {

@@ -20,7 +20,7 @@ struct EndedSession {
     /// The session's last view.
     view: View,
     /// Whether the registry is already known to have lost writes.
-    went_back: bool,
+    is_loss_certain: bool,
 }
 
 #[derive(Debug, Default)]
@@ -30,38 +30,38 @@ pub(super) struct Loss {
     /// The missing resources that are not recorded yet.
     unwritten: BTreeMap<Name, Resource>,
     /// The largest token that this member had seen when it last detected a loss.
-    token: u64,
+    largest_lost_token: u64,
 }
 
 impl Loss {
-    pub(super) const fn token(&self) -> u64 {
-        self.token
+    pub(super) const fn largest_lost_token(&self) -> u64 {
+        self.largest_lost_token
     }
 
     pub(super) fn session_ended(&mut self, view: View, cause: SessionEnd) {
         let previous = self.previous.get_or_insert(EndedSession {
             view,
-            went_back: false,
+            is_loss_certain: false,
         });
-        previous.went_back |= cause == SessionEnd::RegistryLostWrites;
+        previous.is_loss_certain |= cause == SessionEnd::RegistryLostWrites;
     }
 
     /// Compares a snapshot with the earlier view. `current` is the view of this session, of which the snapshot
     /// must include everything up to the revision `known`.
-    pub(super) fn compare(&mut self, current: &View, known: Revision, snapshot: &View) {
+    pub(super) fn detect(&mut self, current: &View, known: Revision, snapshot: &View) {
         if let Some(ended) = self.previous.take() {
             // The snapshot was requested after that session had ended, so it must include all of its view.
-            if ended.went_back || has_lower_token(&ended.view, Revision(u64::MAX), snapshot) {
-                self.record(&ended.view, snapshot);
+            if ended.is_loss_certain || has_lower_token(&ended.view, Revision(u64::MAX), snapshot) {
+                self.remember_lost(&ended.view, snapshot);
             }
         } else if has_lower_token(current, known, snapshot) {
-            self.record(current, snapshot);
+            self.remember_lost(current, snapshot);
         }
     }
 
     /// Remembers the largest token of the `old` view, and those of its resources that `snapshot` lacks.
-    fn record(&mut self, old: &View, snapshot: &View) {
-        self.token = self.token.max(old.largest_token());
+    fn remember_lost(&mut self, old: &View, snapshot: &View) {
+        self.largest_lost_token = self.largest_lost_token.max(old.largest_token());
 
         for (name, seen) in old.lost.iter().chain(&old.resources) {
             if !snapshot.resources.contains_key(name) {
@@ -96,7 +96,7 @@ impl Member {
         let view = &self.view;
         let is_known = |name| view.resources.contains_key(name) || view.lost.contains_key(name);
 
-        let mut budget = BatchBudget::new(self.rejections.batch(self.now.long));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         let mut done = Vec::new();
         for (name, resource) in &self.loss.unwritten {

@@ -23,7 +23,7 @@ impl Member {
                 self.announce_lease();
             }
             // A member that is leaving and has stopped its work has no reason to join again.
-            Outcome::SessionEnded { .. } if self.leaving.is_some() && self.work.is_idle() => {
+            Outcome::SessionEnded { .. } if self.leaving_since.is_some() && self.work.is_idle() => {
                 self.end(Ending::Left);
             }
             Outcome::SessionEnded { went_back: true } => {
@@ -42,15 +42,15 @@ impl Member {
         // If the batch size is already 1, the failed write tried to acquire a single lock. Postpone
         // that lock for a TTL, so that it does not keep other locks from being acquired.
         if let Purpose::Acquire(names) = purpose
-            && self.rejections.batch(now) == 1
+            && self.rejections.batch_size(now) == 1
         {
             self.work.hold_back(&names[0], now + self.config.ttl);
             self.mark_dirty(&self.keys.lock(&names[0]));
         }
 
         self.rejections
-            .rejected(Rejection::Error, now, self.config.ttl);
-        self.discard_plan(purpose);
+            .record_rejection(Rejection::Error, now, self.config.ttl);
+        self.discard_plan_if_rejected(purpose);
         self.log_error(why);
     }
 
@@ -75,11 +75,11 @@ impl Member {
         // belongs to an earlier session, and must stop by that session's deadline.
         if self.phase == Phase::Present && !self.work.is_idle() {
             self.outputs
-                .push_back(Output::Until(self.sequencer.until()));
+                .push_back(Output::Until(self.sequencer.lease_end()));
         }
     }
 
-    fn joined(&mut self) {
+    fn handle_joined(&mut self) {
         self.phase = Phase::Present;
         self.work.set_may_work(true);
         self.log(LogEvent::Joined(self.session));
@@ -103,10 +103,10 @@ impl Member {
         self.announce_lease();
 
         match write.purpose {
-            Purpose::Join => self.joined(),
-            Purpose::Evict(sessions) => self.evicted(sessions),
-            Purpose::Report(marks) => self.failures.written(&marks),
-            Purpose::Lead => self.became_coordinator(),
+            Purpose::Join => self.handle_joined(),
+            Purpose::Evict(sessions) => self.handle_evicted(sessions),
+            Purpose::Report(marks) => self.failures.confirm_written(&marks),
+            Purpose::Lead => self.handle_coordinator_record_written(),
             Purpose::Plan => self.plan_batch_written(keys_written),
             Purpose::Leave => self.end(Ending::Left),
             Purpose::Heartbeat
@@ -143,7 +143,7 @@ impl Member {
         self.schedule_plan(trigger);
     }
 
-    fn evicted(&mut self, sessions: Vec<SessionId>) {
+    fn handle_evicted(&mut self, sessions: Vec<SessionId>) {
         for session in sessions {
             let name = self.heartbeats.get(session).map(|last| last.name.clone());
             self.heartbeats.forget(session);
@@ -184,7 +184,7 @@ impl Member {
         present: Vec<Option<Entry>>,
     ) {
         self.rejections
-            .rejected(Rejection::Conflict, self.now.long, self.config.ttl);
+            .record_rejection(Rejection::Conflict, self.now.long, self.config.ttl);
 
         let mut trigger = ReplanTrigger::Nothing;
         let mut holders_live = false;
@@ -207,7 +207,7 @@ impl Member {
             trigger = trigger.max(caused);
         }
         self.schedule_plan(trigger);
-        self.discard_plan(&write.purpose);
+        self.discard_plan_if_rejected(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
             if self.config.defect == Some(Defect::RejectionEndsSession) {
@@ -248,7 +248,7 @@ impl Member {
         }
     }
 
-    fn discard_plan(&mut self, purpose: &Purpose) {
+    fn discard_plan_if_rejected(&mut self, purpose: &Purpose) {
         if *purpose == Purpose::Plan {
             self.plan_batch_rejected();
         }

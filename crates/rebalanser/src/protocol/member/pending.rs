@@ -12,13 +12,13 @@ const REMEMBERED: usize = 8;
 /// The outstanding requests for one registry read. A timeout starts another attempt. A late response to an
 /// earlier attempt is accepted, so that a read completes even if it is always slower than the timeout.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Pending<T> {
+pub(super) struct PendingRead<T> {
     attempts: VecDeque<(Ticket, T)>,
     /// When the latest attempt times out, unless it has ended.
     timeout: Option<Duration>,
 }
 
-impl<T> Pending<T> {
+impl<T> PendingRead<T> {
     pub(super) fn contains(&self, ticket: Ticket) -> bool {
         self.attempts.iter().any(|(sent, _)| *sent == ticket)
     }

@@ -20,7 +20,7 @@ impl Member {
             life: Some(self.session),
             share: self.config.share,
             most: self.config.most,
-            leaving: self.leaving.is_some(),
+            leaving: self.leaving_since.is_some(),
             grace_ms: millis(self.config.grace),
             prepares: self.config.prepares,
             process: self.config.process.clone(),
@@ -34,7 +34,7 @@ impl Member {
     }
 
     /// The write that brings this member's record up to date.
-    pub(super) fn record_update(&self, purpose: Purpose) -> Option<WriteRequest> {
+    pub(super) fn member_record_write(&self, purpose: Purpose) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
         let revision = self.view.cards.get(&self.name)?.revision;
         let value = record::write(&self.member_record());
@@ -60,13 +60,13 @@ impl Member {
 
         // A member that leaves before it has joined only needs to delete its heartbeat.
         let has_heartbeat = self.sequencer.has_heartbeat();
-        if self.leaving.is_some() {
+        if self.leaving_since.is_some() {
             return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
         }
 
         // Only send heartbeats until the member may join and has read the group's state.
         let must_wait = self.now.long < after;
-        if must_wait || !self.sync.watching {
+        if must_wait || !self.sync.is_watching {
             if has_heartbeat {
                 return self.due_heartbeat();
             }
@@ -80,7 +80,7 @@ impl Member {
         if !has_heartbeat && self.config.defect != Some(Defect::JoinsAtOnce) {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
-        self.first_of(&[|member| member.join()])
+        self.next_write_from(&[|member| member.join_write()])
     }
 
     /// Whether `session`, an earlier holder of this member's name, is known to have stopped all work.
@@ -91,14 +91,14 @@ impl Member {
 
     /// Whether this member must wait for `session` to give up the name that both use. A session with the
     /// `Wait` policy keeps its name however long it is silent, because it may only be paused.
-    pub(super) fn waits_for(&self, session: SessionId) -> bool {
+    pub(super) fn must_wait_for(&self, session: SessionId) -> bool {
         let silence = self.heartbeats.get(session).map(|last| last.silence);
         let broken = self.config.defect == Some(Defect::TakesNameInUse);
         silence == Some(Silence::Wait) && !self.has_ended(session) && !broken
     }
 
     /// Joins the group, if the name is free or its previous holder is silent.
-    fn join(&self) -> Option<WriteRequest> {
+    fn join_write(&self) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
         let revision = self.view.cards.get(&self.name).map(|seen| seen.revision);
         let value = record::write(&self.member_record());
@@ -109,7 +109,7 @@ impl Member {
         };
 
         // If another session has this name, the same write evicts it.
-        if let Some(holder) = self.name_holder() {
+        if let Some(holder) = self.rival_for_name() {
             let key = self.keys.heartbeat(holder);
             if let Some(last) = self.heartbeats.get(holder) {
                 if !self.may_take_name_from(holder, last) {
@@ -124,7 +124,7 @@ impl Member {
             }
         }
 
-        if let Some(creation) = self.settings_creation() {
+        if let Some(creation) = self.settings_creation_write() {
             write.compares.extend(creation.compares);
             write.changes.extend(creation.changes);
         }
@@ -133,11 +133,11 @@ impl Member {
 
     fn may_take_name_from(&self, holder: SessionId, last: &LastHeartbeat) -> bool {
         let is_silent = self.now.short >= last.since + last.ttl;
-        !self.waits_for(holder) && (is_silent || self.has_ended(holder))
+        !self.must_wait_for(holder) && (is_silent || self.has_ended(holder))
     }
 
     /// Creates the settings of a new group, or of one that was deleted while this member joined.
-    pub(super) fn settings_creation(&self) -> Option<WriteRequest> {
+    pub(super) fn settings_creation_write(&self) -> Option<WriteRequest> {
         let settings = GroupSettings {
             version: VERSION,
             strategy: self.config.strategy,
@@ -154,8 +154,8 @@ impl Member {
 
     /// Leaves the group once all resources are released. Until then, announces that this member is leaving,
     /// so that the coordinator can plan their handover.
-    pub(super) fn leave(&mut self) -> Option<WriteRequest> {
-        self.leaving?;
+    pub(super) fn leave_write(&mut self) -> Option<WriteRequest> {
+        self.leaving_since?;
         let record = self.view.cards.get(&self.name)?;
 
         let leaves_early = self.config.defect == Some(Defect::LeavesBeforeStopping);
@@ -172,14 +172,14 @@ impl Member {
         if is_announced {
             return None;
         }
-        self.record_update(Purpose::AnnounceLeave)
+        self.member_record_write(Purpose::AnnounceLeave)
     }
 
     /// Whether a leaving member runs no work, holds no lock, and need not wait for a new plan.
     fn has_handed_over_everything(&self) -> bool {
         let holds_locks = self.view.held_by(self.session).next().is_some();
         let is_assigned = self.view.share_of(&self.name).next().is_some();
-        self.work.is_idle() && !holds_locks && (!is_assigned || self.is_emptying())
+        self.work.is_idle() && !holds_locks && (!is_assigned || self.must_release_everything())
     }
 
     /// The changes that remove a departed member's record, or keep it for the grace period.
@@ -207,13 +207,13 @@ impl Member {
     }
 
     /// Removes the members that have been silent for their whole TTL.
-    pub(super) fn eviction(&self) -> Option<WriteRequest> {
-        if !self.is_watcher() {
+    pub(super) fn eviction_write(&self) -> Option<WriteRequest> {
+        if !self.is_heartbeat_watcher() {
             return None;
         }
 
         // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
-        let mut budget = BatchBudget::new((self.rejections.batch(self.now.long) / 2).max(1));
+        let mut budget = BatchBudget::new((self.rejections.batch_size(self.now.long) / 2).max(1));
         let mut write = WriteRequest::new(Purpose::Heartbeat);
         let mut sessions = Vec::new();
         for (session, last) in self.heartbeats.silent(self.now.short) {
@@ -240,14 +240,14 @@ impl Member {
         // The eviction is refused if the session has renewed its lease after all.
         let key = self.keys.heartbeat(session);
         if self.config.defect != Some(Defect::EvictsUnseen) {
-            write.compare(Compare::Unchanged(key.clone(), last.revision));
+            write.require(Compare::Unchanged(key.clone(), last.revision));
         }
         write.changes.push(Change::Delete(key));
 
         // Remove the member record only if it belongs to this session, and not to another with the same name.
         let id = RecordId::Member(last.name.clone());
         let record = self.view.cards.get(&last.name);
-        write.compare(self.unchanged(&id, record.map(|record| record.revision)));
+        write.require(self.unchanged(&id, record.map(|record| record.revision)));
         if let Some(record) = record
             && record.value.life == Some(session)
         {

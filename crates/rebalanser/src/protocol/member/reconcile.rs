@@ -7,11 +7,11 @@
 //! into line with the plan:
 //!
 //! 1. The coordinator assigns the resource to the next owner.
-//! 2. If the next owner uses preparation, it prepares and then writes a `Ready` record (`prepare`).
+//! 2. If the next owner uses preparation, it prepares and then writes a `Ready` record (`prepare_and_report`).
 //! 3. The holder asks its work to stop. If the next owner prepares, the holder first waits for that record,
 //!    for at most `prepare_budget` (`must_stop_now`).
 //! 4. Once the work has ended or was abandoned, the holder writes the next owner and a larger fencing token
-//!    into the lock (`releases` in `locks.rs`). With `Silence::Wait`, it only frees the lock.
+//!    into the lock (`release_write` in `locks.rs`). With `Silence::Wait`, it only frees the lock.
 //! 5. The next owner sees that it holds the lock, and starts the work (`start_or_renew_token`).
 //!
 //! If the lock is free, or its holder was evicted, the next owner acquires it with a write of its own
@@ -72,14 +72,14 @@ enum PlannedOwner {
 pub(super) struct Work {
     runs: BTreeMap<Name, Run>,
     /// The token with which each resource was last started here.
-    started: BTreeMap<Name, u64>,
-    pub(super) pending: BTreeMap<Name, PendingWrite>,
+    started_tokens: BTreeMap<Name, u64>,
+    pub(super) pending_writes: BTreeMap<Name, PendingWrite>,
     /// The earliest time at which each resource may be started or acquired.
-    held_back: BTreeMap<Name, Duration>,
+    held_back_until: BTreeMap<Name, Duration>,
     /// For each resource, how many times in a row its work ended without being asked to stop.
-    ended: BTreeMap<Name, u32>,
+    unexpected_ends: BTreeMap<Name, u32>,
     /// For each resource to hand over, when this member began to wait for the next owner to prepare.
-    moves: BTreeMap<Name, Duration>,
+    awaiting_ready_since: BTreeMap<Name, Duration>,
     /// Resources to re-evaluate now.
     dirty: BTreeSet<Name>,
     all_dirty: bool,
@@ -88,7 +88,7 @@ pub(super) struct Work {
     /// Resources to re-evaluate at a given time.
     timers: BTreeSet<(Duration, Name)>,
     /// Releases are delayed until this time, so that one write can contain several.
-    batches_releases: Option<Duration>,
+    releases_delayed_until: Option<Duration>,
     may_work: bool,
 }
 
@@ -99,7 +99,7 @@ impl Work {
         runs.all(|run| matches!(run, Run::Preparing { .. }))
     }
 
-    pub(super) fn stops_something(&self) -> bool {
+    pub(super) fn is_stopping_any(&self) -> bool {
         let mut runs = self.runs.values();
         runs.any(|run| matches!(run, Run::Stopping { .. }))
     }
@@ -114,61 +114,69 @@ impl Work {
     /// When the next timer fires, or the delay of releases ends.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let timers = self.timers.first().map(|(at, _)| *at);
-        let batches_releases = self.batches_releases.filter(|at| *at > now);
+        let batches_releases = self.releases_delayed_until.filter(|at| *at > now);
         timers.into_iter().chain(batches_releases).min()
     }
 
     /// Whether to delay a write briefly in order to batch releases.
-    pub(super) fn batches_releases(&mut self, now: Duration) -> bool {
+    pub(super) fn delays_for_more_releases(&mut self, now: Duration) -> bool {
         let has_releases = self
-            .pending
+            .pending_writes
             .values()
             .any(|needed| matches!(needed, PendingWrite::Release(_)));
-        if !has_releases || !self.stops_something() {
-            self.batches_releases = None;
+        if !has_releases || !self.is_stopping_any() {
+            self.releases_delayed_until = None;
             return false;
         }
 
         let until = *self
-            .batches_releases
+            .releases_delayed_until
             .get_or_insert(now + RELEASE_BATCH_DELAY);
         now < until
     }
 
     /// How many times in a row the work on the resource has ended by itself.
     pub(super) fn restarts(&self, name: &Name) -> u32 {
-        self.ended.get(name).copied().unwrap_or(0)
+        self.unexpected_ends.get(name).copied().unwrap_or(0)
     }
 
     /// Delays acquiring or starting the resource.
     pub(super) fn hold_back(&mut self, name: &Name, until: Duration) {
-        self.held_back.insert(name.clone(), until);
+        self.held_back_until.insert(name.clone(), until);
         self.timers.insert((until, name.clone()));
     }
 
-    pub(super) fn wake_at(&mut self, at: Duration, name: &Name) {
+    pub(super) fn reconcile_at(&mut self, at: Duration, name: &Name) {
         self.timers.insert((at, name.clone()));
     }
 
     /// The number of per-resource entries in memory.
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        let maps = [self.runs.len(), self.started.len(), self.pending.len()];
-        let more = [self.held_back.len(), self.ended.len(), self.moves.len()];
+        let maps = [
+            self.runs.len(),
+            self.started_tokens.len(),
+            self.pending_writes.len(),
+        ];
+        let more = [
+            self.held_back_until.len(),
+            self.unexpected_ends.len(),
+            self.awaiting_ready_since.len(),
+        ];
         maps.iter().chain(&more).sum::<usize>() + self.timers.len()
     }
 
     #[cfg(test)]
     pub(super) fn forget_start(&mut self, name: &Name) {
-        self.started.remove(name);
+        self.started_tokens.remove(name);
     }
 
     /// Re-evaluates the resources that waited for the outcome of a write.
-    pub(super) fn outcome_known(&mut self) {
+    pub(super) fn resume_after_outcome(&mut self) {
         self.dirty.append(&mut self.awaiting_outcome);
     }
 
-    fn wake(&mut self, now: Duration) {
+    fn fire_timers(&mut self, now: Duration) {
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             let (_, name) = self.timers.pop_first().expect("there is a first");
             self.dirty.insert(name);
@@ -206,13 +214,13 @@ impl Member {
 
     /// Re-evaluates every resource that has changed, or whose timer has fired.
     pub(super) fn reconcile(&mut self) {
-        self.work.wake(self.now.long);
+        self.work.fire_timers(self.now.long);
 
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
-            let active = self.work.runs.keys().chain(self.work.pending.keys());
+            let active = self.work.runs.keys().chain(self.work.pending_writes.keys());
             // After an eviction, the view no longer shows the resources whose work had just ended here.
-            let started = self.work.started.keys();
+            let started = self.work.started_tokens.keys();
             self.work.dirty.extend(active.chain(started).cloned());
         }
 
@@ -223,29 +231,29 @@ impl Member {
 
     /// Takes the next step in the lifecycle of one resource.
     fn reconcile_one(&mut self, name: &Name) {
-        self.work.pending.remove(name);
-        self.review_lock(name);
+        self.work.pending_writes.remove(name);
+        self.queue_lock_if_outdated(name);
         let planned_owner = self.planned_owner(name);
 
         // Work that is running or stopping returns early, so its lock is never released before it has ended
         // or was abandoned.
         match self.work.runs.get(name).copied() {
             Some(Run::Running { token, since }) => {
-                self.review_running(name, since);
+                self.unmark_if_healthy(name, since);
                 self.stop_if_needed(name, token, planned_owner);
                 return;
             }
             Some(Run::Stopping { token, since }) => {
                 let is_abandoned = self.abandon_if_overdue(name, token, since);
                 if !is_abandoned {
-                    if self.missed_deadline(name).is_some() {
-                        self.hangs_on(name);
+                    if self.detect_hang_or_set_timer(name).is_some() {
+                        self.mark_hanging(name);
                     }
                     return;
                 }
             }
             Some(Run::Preparing { target, .. }) => {
-                self.review_preparation(name, target, planned_owner)
+                self.end_preparation_if_over(name, target, planned_owner)
             }
             None => {}
         }
@@ -254,7 +262,7 @@ impl Member {
             self.forget_unheld(name, planned_owner);
         }
         if let Some(needed) = self.needed_write(name, planned_owner) {
-            self.work.pending.insert(name.clone(), needed);
+            self.work.pending_writes.insert(name.clone(), needed);
         }
     }
 
@@ -272,7 +280,12 @@ impl Member {
     }
 
     /// Ends a preparation once the lock has arrived, or aborts it if the assignment at `target` has changed.
-    fn review_preparation(&mut self, name: &Name, target: Revision, planned_owner: PlannedOwner) {
+    fn end_preparation_if_over(
+        &mut self,
+        name: &Name,
+        target: Revision,
+        planned_owner: PlannedOwner,
+    ) {
         let current_target = self.view.targets.get(name).map(|seen| seen.revision);
         if self.holds(name) {
             self.work.runs.remove(name);
@@ -285,19 +298,19 @@ impl Member {
     /// Drops the state that is no longer needed for a resource whose lock this member does not hold.
     fn forget_unheld(&mut self, name: &Name, planned_owner: PlannedOwner) {
         self.serving.forget(name);
-        self.work.started.remove(name);
-        self.work.moves.remove(name);
+        self.work.started_tokens.remove(name);
+        self.work.awaiting_ready_since.remove(name);
 
         if planned_owner != PlannedOwner::ThisMember {
-            self.work.ended.remove(name);
-            self.work.held_back.remove(name);
+            self.work.unexpected_ends.remove(name);
+            self.work.held_back_until.remove(name);
         }
 
         // Check whether the resource has left this member. Use the plan's record instead of `planned_owner`:
         // with a barrier strategy, `planned_owner` is briefly `Other` even for resources that stay here.
         let assignee = self.view.targets.get(name).map(|seen| &seen.value.to);
         if assignee != Some(&self.name) || !self.view.resources.contains_key(name) {
-            self.review_departed(name);
+            self.unmark_after_backoff(name);
         }
     }
 
@@ -312,7 +325,7 @@ impl Member {
         if self.config.defect == Some(Defect::NoPlanRecheck)
             && let Some(token) = self.view.locks.get(name).map(|seen| seen.value.token)
             && held
-            && self.work.started.get(name) != Some(&token)
+            && self.work.started_tokens.get(name) != Some(&token)
             && self.may_start()
         {
             self.start(name, token);
@@ -344,7 +357,7 @@ impl Member {
         let token = self.view.locks.get(name)?.value.token;
         let is_used = self
             .work
-            .started
+            .started_tokens
             .get(name)
             .is_some_and(|last| *last >= token);
         let reuses_tokens = self.config.defect == Some(Defect::TokenTwice);
@@ -361,7 +374,7 @@ impl Member {
         let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
         let has_live_holder = holder.is_some_and(|session| self.view.has_session(session));
         if has_live_holder && self.config.defect != Some(Defect::TakesFromLiving) {
-            return self.prepare(name);
+            return self.prepare_and_report(name);
         }
 
         // In both cases, look again shortly, when a new plan or the watch may have caught up.
@@ -378,7 +391,7 @@ impl Member {
     /// been restored from a backup, and other members may already have used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.wall_micros().saturating_sub(token);
-        Duration::from_micros(age) > self.config.ttl || token <= self.loss.token()
+        Duration::from_micros(age) > self.config.ttl || token <= self.loss.largest_lost_token()
     }
 
     /// Whether the plan gives this member more resources than its limit. This happens if the plan was made
@@ -405,7 +418,7 @@ impl Member {
     /// Who should hold the resource's lock, according to the view.
     fn planned_owner(&self, name: &Name) -> PlannedOwner {
         let is_removed = !self.view.resources.contains_key(name);
-        if is_removed || self.is_emptying() || self.clears_for_round() {
+        if is_removed || self.must_release_everything() || self.is_clearing_for_round() {
             return PlannedOwner::Other(None);
         }
 
@@ -437,16 +450,20 @@ impl Member {
     fn must_stop_now(&mut self, name: &Name, planned_owner: PlannedOwner) -> bool {
         let PlannedOwner::Other(Some(next_owner)) = planned_owner else {
             // There is no next owner to wait for. Stop only if the lock must be released to nobody.
-            self.work.moves.remove(name);
+            self.work.awaiting_ready_since.remove(name);
             return planned_owner == PlannedOwner::Other(None);
         };
         if !self.uses_preparation(next_owner) || self.has_reported_ready(next_owner, name) {
             return true;
         }
 
-        let waiting_since = *self.work.moves.entry(name.clone()).or_insert(self.now.long);
+        let waiting_since = *self
+            .work
+            .awaiting_ready_since
+            .entry(name.clone())
+            .or_insert(self.now.long);
         let until = waiting_since + self.config.prepare_budget;
-        self.work.wake_at(until, name);
+        self.work.reconcile_at(until, name);
         self.now.long >= until
     }
 
@@ -466,11 +483,11 @@ impl Member {
     }
 
     fn is_held_back(&mut self, name: &Name) -> bool {
-        let until = self.work.held_back.get(name).copied();
+        let until = self.work.held_back_until.get(name).copied();
         if until.is_some_and(|until| self.now.long < until) {
             return true;
         }
-        self.work.held_back.remove(name);
+        self.work.held_back_until.remove(name);
         false
     }
 
@@ -480,7 +497,7 @@ impl Member {
             .charter
             .as_ref()
             .is_some_and(|settings| settings.value.open);
-        open && self.leaving.is_none() && self.may_work() && self.may_acquire_in_round()
+        open && self.leaving_since.is_none() && self.may_work() && self.may_acquire_in_round()
     }
 
     fn may_start(&self) -> bool {
@@ -489,7 +506,7 @@ impl Member {
 
     /// Prepares for an incoming resource that another member still holds, if the application uses
     /// preparation.
-    fn prepare(&mut self, name: &Name) -> Option<PendingWrite> {
+    fn prepare_and_report(&mut self, name: &Name) -> Option<PendingWrite> {
         if !self.config.prepares || self.config.strategy != Strategy::Handover {
             return None;
         }
@@ -509,7 +526,7 @@ impl Member {
         None
     }
 
-    pub(super) fn prepared(&mut self, name: &Name) {
+    pub(super) fn handle_prepared(&mut self, name: &Name) {
         if let Some(Run::Preparing { ready, .. }) = self.work.runs.get_mut(name) {
             *ready = true;
             self.work.dirty.insert(name.clone());

@@ -43,23 +43,23 @@ struct ReducedBatch {
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
     /// The kind of the last write sent, not counting plain heartbeats.
-    sent: Option<Kind>,
+    sent_kind: Option<Kind>,
     next_kind: Kind,
     /// The most recent rejection; cleared when a write is applied.
     last: Option<Rejection>,
-    delays: BTreeMap<Kind, Backoff>,
-    batch: Option<ReducedBatch>,
+    backoffs: BTreeMap<Kind, Backoff>,
+    reduced_batch: Option<ReducedBatch>,
 }
 
 impl Rejections {
-    pub(super) fn allows(&self, kind: Kind, now: Duration) -> bool {
-        self.delays
+    pub(super) fn is_allowed(&self, kind: Kind, now: Duration) -> bool {
+        self.backoffs
             .get(&kind)
             .is_none_or(|backoff| now >= backoff.retry_at)
     }
 
-    pub(super) const fn sent(&mut self, kind: Kind) {
-        self.sent = Some(kind);
+    pub(super) const fn record_sent(&mut self, kind: Kind) {
+        self.sent_kind = Some(kind);
         self.next_kind = kind + 1;
     }
 
@@ -72,8 +72,8 @@ impl Rejections {
     }
 
     /// How many resources or members one write may cover.
-    pub(super) fn batch(&self, now: Duration) -> usize {
-        match self.batch {
+    pub(super) fn batch_size(&self, now: Duration) -> usize {
+        match self.reduced_batch {
             Some(reduced) if now < reduced.until => reduced.size,
             _ => BATCH,
         }
@@ -81,46 +81,46 @@ impl Rejections {
 
     /// When the next delayed kind of write is allowed again.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
-        let ends = self.delays.values().map(|backoff| backoff.retry_at);
+        let ends = self.backoffs.values().map(|backoff| backoff.retry_at);
         ends.filter(|at| *at > now).min()
     }
 
     /// Records an applied write. Returns `true` if heartbeats succeed while another kind of write keeps
     /// timing out. That is the case if this write is a heartbeat that followed such a timeout.
     pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
-        let sent = self.sent;
+        let sent = self.sent_kind;
         if is_heartbeat {
             // If `sent` is set, the write before this heartbeat timed out and can no longer be applied. Count
             // that as an error, because the write may be too large for the registry to apply in time.
-            self.rejected(Rejection::Error, now, ttl);
-        } else if let Some(kind) = self.sent.take() {
-            self.delays.remove(&kind);
+            self.record_rejection(Rejection::Error, now, ttl);
+        } else if let Some(kind) = self.sent_kind.take() {
+            self.backoffs.remove(&kind);
         }
         self.last = None;
 
-        let backoff = sent.and_then(|kind| self.delays.get(&kind));
+        let backoff = sent.and_then(|kind| self.backoffs.get(&kind));
         backoff.is_some_and(|backoff| backoff.count > IMMEDIATE_RETRIES)
     }
 
     /// Records that the last write was rejected, and delays its kind if that keeps happening.
-    pub(super) fn rejected(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
+    pub(super) fn record_rejection(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
         self.last = Some(rejection);
-        let Some(kind) = self.sent.take() else {
+        let Some(kind) = self.sent_kind.take() else {
             return;
         };
 
         // Halve the batch size after an error. A registry outage halves the size only once: after the first
         // error the member sends only heartbeats, and a rejected heartbeat returns early above.
         if rejection == Rejection::Error {
-            self.batch = Some(ReducedBatch {
-                size: (self.batch(now) / 2).max(1),
+            self.reduced_batch = Some(ReducedBatch {
+                size: (self.batch_size(now) / 2).max(1),
                 until: now + ttl * 3,
             });
         }
 
         // Earlier rejections no longer count once their delay has been over for a TTL.
         let recent = self
-            .delays
+            .backoffs
             .get(&kind)
             .filter(|backoff| now < backoff.retry_at + ttl);
         let count = recent.map_or(0, |backoff| backoff.count).saturating_add(1);
@@ -128,7 +128,7 @@ impl Rejections {
             0 => Duration::ZERO,
             doublings => (ttl / 1_000 * (1 << doublings.min(7))).min(LONGEST_DELAY),
         };
-        self.delays.insert(
+        self.backoffs.insert(
             kind,
             Backoff {
                 count,

@@ -16,7 +16,7 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, LogEvent, Now};
 
 /// How long acknowledgements wait for acquisitions and releases, on which the start of other work depends.
-const YIELDS_FOR: Duration = Duration::from_secs(1);
+const DEFERRAL_MAX: Duration = Duration::from_secs(1);
 /// How long a job that has completed still counts as served while its next start is not acknowledged.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(3);
 /// An input that is this late shows that the process was paused. Progress reports may then still be on their
@@ -41,9 +41,9 @@ struct Run {
     state: State,
     since: Duration,
     /// When the work last reported progress, or was started.
-    progress: Duration,
+    progress_at: Duration,
     /// When the progress deadline is checked next.
-    timer: Duration,
+    timer_at: Duration,
 }
 
 /// Describes work that has missed its progress deadline.
@@ -59,11 +59,11 @@ pub(super) struct Hang {
 pub(super) struct Serving {
     runs: BTreeMap<Name, Run>,
     /// The resources whose locks show another state than their runs have.
-    unwritten: BTreeSet<Name>,
+    outdated_locks: BTreeSet<Name>,
     /// Since when acknowledgements have been waiting for other writes.
-    yields_since: Option<Duration>,
+    deferred_since: Option<Duration>,
     /// Until when progress reports may be delayed by a pause of this process.
-    catches_up: Duration,
+    catching_up_until: Duration,
     pub(super) hangs: u64,
 }
 
@@ -71,7 +71,7 @@ impl Serving {
     /// The number of per-resource entries in memory.
     #[cfg(test)]
     pub(super) fn entries(&self) -> usize {
-        self.runs.len() + self.unwritten.len()
+        self.runs.len() + self.outdated_locks.len()
     }
 
     pub(super) fn forget(&mut self, name: &Name) {
@@ -90,13 +90,13 @@ impl Serving {
             .is_some_and(|run| run.state == State::Started)
     }
 
-    pub(super) fn completed(&mut self, name: &Name) {
+    pub(super) fn mark_completed(&mut self, name: &Name) {
         if let Some(run) = self.runs.get_mut(name) {
             run.state = State::Started;
         }
     }
 
-    fn run(&mut self, name: &Name, token: u64) -> Option<&mut Run> {
+    fn run_with_token(&mut self, name: &Name, token: u64) -> Option<&mut Run> {
         self.runs.get_mut(name).filter(|run| run.token == token)
     }
 }
@@ -108,59 +108,60 @@ impl Member {
             token,
             state: State::Unacknowledged,
             since: self.now.long,
-            progress: self.now.long,
-            timer: Duration::ZERO,
+            progress_at: self.now.long,
+            timer_at: Duration::ZERO,
         };
         self.serving.runs.insert(name.clone(), run);
         // New work cannot be late yet, so this only sets the timer for its progress deadline.
-        self.missed_deadline(name);
+        self.detect_hang_or_set_timer(name);
 
         // The lock still says `started` from the last run. Correct that if this run is not acknowledged in time.
         if self.view.is_started(name) {
-            self.work.wake_at(self.now.long + RESTART_TIMEOUT, name);
+            self.work
+                .reconcile_at(self.now.long + RESTART_TIMEOUT, name);
         }
         if !self.options.acknowledges_starts || self.config.defect == Some(Defect::ServedEarly) {
-            self.acknowledged(name, token);
+            self.handle_started(name, token);
         }
     }
 
     /// Handles the application's report that the work has started.
-    pub(super) fn acknowledged(&mut self, name: &Name, token: u64) {
+    pub(super) fn handle_started(&mut self, name: &Name, token: u64) {
         let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
         let state = match self.options.progress_interval() {
-            Some(interval) if has_failed && !self.has_completed(name) => {
+            Some(interval) if has_failed && !self.last_run_completed(name) => {
                 State::Unproven(self.now.long + interval)
             }
             _ => State::Started,
         };
 
-        if let Some(run) = self.serving.run(name, token)
+        if let Some(run) = self.serving.run_with_token(name, token)
             && run.state == State::Unacknowledged
         {
             run.state = state;
-            self.review_lock(name);
+            self.queue_lock_if_outdated(name);
         }
     }
 
     /// Whether the last run of the work on this resource ended by itself, and did not fail.
-    pub(super) fn has_completed(&self, name: &Name) -> bool {
+    pub(super) fn last_run_completed(&self, name: &Name) -> bool {
         self.work.restarts(name) > 0 && !self.failures.has_streak(name)
     }
 
-    pub(super) fn progressed(&mut self, name: &Name, token: u64) {
-        let Some(run) = self.serving.run(name, token) else {
+    pub(super) fn handle_progress(&mut self, name: &Name, token: u64) {
+        let Some(run) = self.serving.run_with_token(name, token) else {
             return;
         };
-        run.progress = self.now.long;
-        if matches!(run.state, State::Unproven(until) if until <= run.progress) {
+        run.progress_at = self.now.long;
+        if matches!(run.state, State::Unproven(until) if until <= run.progress_at) {
             run.state = State::Started;
-            self.review_lock(name);
+            self.queue_lock_if_outdated(name);
         }
     }
 
-    pub(super) fn gave_up(&mut self, name: &Name, token: u64) {
-        if self.serving.run(name, token).is_some() {
-            self.hangs_on(name);
+    pub(super) fn handle_unserved(&mut self, name: &Name, token: u64) {
+        if self.serving.run_with_token(name, token).is_some() {
+            self.mark_hanging(name);
         }
     }
 
@@ -168,21 +169,21 @@ impl Member {
     pub(super) fn set_time(&mut self, now: Now) {
         let is_late = |due: Duration| now.long > due + PAUSE_MIN;
         if self.options.progress_deadline.is_some() && self.deadline().is_some_and(is_late) {
-            self.serving.catches_up = now.long + CATCH_UP;
+            self.serving.catching_up_until = now.long + CATCH_UP;
         }
         self.now = now;
     }
 
     /// Makes the resource count as unserved, because its work does not continue or does not stop.
-    pub(super) fn hangs_on(&mut self, name: &Name) {
+    pub(super) fn mark_hanging(&mut self, name: &Name) {
         if let Some(run) = self.serving.runs.get_mut(name) {
             run.state = State::Hanging;
-            self.review_lock(name);
+            self.queue_lock_if_outdated(name);
         }
     }
 
     /// Returns the hang if the work has missed its progress deadline. Otherwise sets a timer for that deadline.
-    pub(super) fn missed_deadline(&mut self, name: &Name) -> Option<Hang> {
+    pub(super) fn detect_hang_or_set_timer(&mut self, name: &Name) -> Option<Hang> {
         let deadline = self.options.progress_deadline?;
         if self.config.defect == Some(Defect::IgnoresHangs) {
             return None;
@@ -190,29 +191,32 @@ impl Member {
         let run = self.serving.runs.get_mut(name)?;
 
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
-        let normally_due = run.progress.saturating_add(allowed);
+        let normally_due = run.progress_at.saturating_add(allowed);
         // A pause of this process postpones the deadline, but by at most a TTL, because a longer pause ends the
         // lease. Without this limit, repeated pauses would hide a hang forever.
         let latest_due = normally_due.saturating_add(self.config.ttl);
-        let due = self.serving.catches_up.clamp(normally_due, latest_due);
+        let due = self
+            .serving
+            .catching_up_until
+            .clamp(normally_due, latest_due);
 
         let now = self.now.long;
         if now >= due {
-            let ran = run.progress.saturating_sub(run.since);
+            let ran = run.progress_at.saturating_sub(run.since);
             return Some(Hang { deadline, ran });
         }
 
         // Keep one timer per run, however often the work reports progress.
-        if run.timer <= now && due < Duration::MAX {
-            run.timer = due;
-            self.work.wake_at(due, name);
+        if run.timer_at <= now && due < Duration::MAX {
+            run.timer_at = due;
+            self.work.reconcile_at(due, name);
         }
         None
     }
 
     /// Returns whether running work has missed its progress deadline, and counts that as a failure.
     pub(super) fn review_progress(&mut self, name: &Name) -> bool {
-        let Some(Hang { deadline, ran }) = self.missed_deadline(name) else {
+        let Some(Hang { deadline, ran }) = self.detect_hang_or_set_timer(name) else {
             return false;
         };
 
@@ -220,22 +224,22 @@ impl Member {
         self.log(LogEvent::Trouble(format!(
             "work on {name} has reported no progress for {deadline:?}; restarting it"
         )));
-        self.failed(name, ran);
-        self.failures.hung(name, deadline);
+        self.count_failure(name, ran);
+        self.failures.record_hang(name, deadline);
 
         // If the resource must move now, give the coordinator time to plan that before the next start.
         let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
         self.work.hold_back(name, restart_at);
-        self.hangs_on(name);
+        self.mark_hanging(name);
         true
     }
 
     /// Queues a write of the resource's lock if the lock does not show the state of its work.
-    pub(super) fn review_lock(&mut self, name: &Name) {
+    pub(super) fn queue_lock_if_outdated(&mut self, name: &Name) {
         if self.is_lock_outdated(name) {
-            self.serving.unwritten.insert(name.clone());
+            self.serving.outdated_locks.insert(name.clone());
         } else {
-            self.serving.unwritten.remove(name);
+            self.serving.outdated_locks.remove(name);
         }
     }
 
@@ -264,20 +268,20 @@ impl Member {
     }
 
     /// Updates `started` in the next batch of locks that do not show the state of their work.
-    pub(super) fn acknowledgements(&mut self) -> Option<WriteRequest> {
+    pub(super) fn acknowledgement_write(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
         let competes_with_handover =
-            !self.serving.unwritten.is_empty() && !self.work.pending.is_empty();
+            !self.serving.outdated_locks.is_empty() && !self.work.pending_writes.is_empty();
         if competes_with_handover {
-            let yields_since = *self.serving.yields_since.get_or_insert(now);
-            if now < yields_since + YIELDS_FOR {
+            let deferred_since = *self.serving.deferred_since.get_or_insert(now);
+            if now < deferred_since + DEFERRAL_MAX {
                 return None;
             }
         }
 
-        let mut budget = BatchBudget::new(self.rejections.batch(now));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(now));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
-        for name in &self.serving.unwritten {
+        for name in &self.serving.outdated_locks {
             // The view may have lost the lock since the resource was last reviewed.
             if !self.holds(name) {
                 continue;
@@ -300,7 +304,7 @@ impl Member {
         }
 
         if write.changes.is_empty() {
-            self.serving.yields_since = None;
+            self.serving.deferred_since = None;
             return None;
         }
         Some(write)

@@ -12,14 +12,15 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 impl Member {
     pub(super) fn silence_report(&self) -> Option<WriteRequest> {
-        if !self.is_watcher() {
+        if !self.is_heartbeat_watcher() {
             return None;
         }
-        self.unmark_silent().or_else(|| self.mark_silent())
+        self.unmark_silent_write()
+            .or_else(|| self.mark_silent_write())
     }
 
     /// Deletes the record of one session that has resumed its heartbeats or has left the group.
-    fn unmark_silent(&self) -> Option<WriteRequest> {
+    fn unmark_silent_write(&self) -> Option<WriteRequest> {
         let is_outdated = |session: SessionId, mark: &Silent| {
             let has_resumed = self
                 .heartbeats
@@ -42,7 +43,7 @@ impl Member {
     }
 
     /// Records one session as silent, provided that its heartbeat is still unchanged.
-    fn mark_silent(&self) -> Option<WriteRequest> {
+    fn mark_silent_write(&self) -> Option<WriteRequest> {
         let (session, last) = self
             .heartbeats
             .silent(self.now.short)

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use registry::{Entry, Event, Op, Reply, Revision};
 
-use super::pending::Pending;
+use super::pending::PendingRead;
 use super::{Member, SessionEnd};
 use crate::protocol::record::RecordId;
 use crate::protocol::view::{ReplanTrigger, View};
@@ -38,24 +38,24 @@ struct Lag {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ViewSync {
     /// Whether the view has been read, and the watch that follows that read has not ended.
-    pub(super) watching: bool,
+    pub(super) is_watching: bool,
     /// The full reads in flight, each with the latest revision that was known when it was sent.
-    pending: Pending<Revision>,
+    full_reads: PendingRead<Revision>,
     /// The earliest time for the next full read, after a failed one.
-    not_before: Duration,
+    retry_at: Duration,
     /// When the last full read was sent.
-    sent: Duration,
+    read_sent_at: Duration,
     /// When the last full read was applied, and how long its last attempt took. An outage must not count as
     /// slowness, or the member would poll rarely just when the group recovers.
-    read: Duration,
-    took: Duration,
+    read_applied_at: Duration,
+    read_duration: Duration,
     /// When the watch last delivered events, or was last started or tested.
     last_active: Duration,
     /// The reads of the coordinator's record that test the watch.
-    probes: Pending<()>,
-    behind: Option<Lag>,
+    probes: PendingRead<()>,
+    lag: Option<Lag>,
     /// How many watches in a row have ended without an event.
-    gaps: u8,
+    empty_watches: u8,
     is_polling: bool,
 }
 
@@ -83,16 +83,16 @@ impl Member {
 
         // A read in flight may still return locks that were deleted after it was sent, so the view must
         // remember those deletions.
-        let oldest_read = self.sync.pending.oldest().copied();
+        let oldest_read = self.sync.full_reads.oldest().copied();
         self.view
             .forget_deletions(oldest_read.unwrap_or(self.view.synced_revision()));
     }
 
     fn send_full_read(&mut self, timeout: Duration) {
-        let ticket = self.ticket();
-        self.sync.sent = self.now.long;
+        let ticket = self.next_ticket();
+        self.sync.read_sent_at = self.now.long;
         self.sync
-            .pending
+            .full_reads
             .send(ticket, timeout, self.view.synced_revision());
 
         let prefix = self.keys.shared();
@@ -102,7 +102,7 @@ impl Member {
 
     /// Tests a quiet watch by reading the coordinator's record.
     fn send_probe(&mut self, timeout: Duration) {
-        let ticket = self.ticket();
+        let ticket = self.next_ticket();
         self.sync.probes.send(ticket, timeout, ());
         self.sync.last_active = self.now.long;
 
@@ -120,22 +120,22 @@ impl Member {
     /// from a backup, so they are also read while the coordinator is silent, and periodically.
     fn full_read_due(&self) -> Duration {
         let due = if self.sync.is_polling {
-            self.sync.read + self.poll_interval()
-        } else if self.sync.watching {
+            self.sync.read_applied_at + self.poll_interval()
+        } else if self.sync.is_watching {
             self.refresh_due()
         } else {
             Duration::ZERO
         };
 
-        let timeout = self.sync.pending.timeout().unwrap_or_default();
-        due.max(self.sync.not_before).max(timeout)
+        let timeout = self.sync.full_reads.timeout().unwrap_or_default();
+        due.max(self.sync.retry_at).max(timeout)
     }
 
     fn poll_interval(&self) -> Duration {
         // Each member reads about three keys per resource: its record, its assignment and its lock.
         let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
         let for_size = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
-        let for_slowness = self.sync.took * POLL_PAUSE;
+        let for_slowness = self.sync.read_duration * POLL_PAUSE;
         for_size
             .max(for_slowness)
             .clamp(self.read_interval(), self.config.ttl * 2)
@@ -144,22 +144,23 @@ impl Member {
     /// When to read all keys although the watch seems to work.
     fn refresh_due(&self) -> Duration {
         let ttl = self.config.ttl;
-        let while_leaderless = (self.sync.read + ttl * 2).max(self.leaderless_from());
+        let while_leaderless =
+            (self.sync.read_applied_at + ttl * 2).max(self.coordinator_silent_at());
 
         // The period differs between members, to spread the reads.
         let SessionId(random) = self.session;
         let stagger = u32::try_from(random % 5).expect("below 5");
-        let periodic = self.sync.read + ttl * (6 + stagger);
+        let periodic = self.sync.read_applied_at + ttl * (6 + stagger);
 
         while_leaderless.min(periodic)
     }
 
     fn trusts_watch(&self) -> bool {
-        self.sync.watching && !self.sync.is_polling
+        self.sync.is_watching && !self.sync.is_polling
     }
 
     fn probe_due(&self) -> Option<Duration> {
-        let needs_test = self.trusts_watch() && self.sync.behind.is_none();
+        let needs_test = self.trusts_watch() && self.sync.lag.is_none();
         needs_test.then(|| self.sync.last_active + QUIET_MAX.min(self.config.ttl / 2))
     }
 
@@ -168,7 +169,7 @@ impl Member {
         if !self.trusts_watch() {
             return None;
         }
-        Some(self.sync.behind?.since + BEHIND_MAX.min(self.config.ttl / 2))
+        Some(self.sync.lag?.since + BEHIND_MAX.min(self.config.ttl / 2))
     }
 
     /// Notes an entry from a response, which the watch must deliver too.
@@ -177,7 +178,7 @@ impl Member {
             && self.keys.is_shared(&entry.key)
             && self.config.defect != Some(Defect::TrustsWatch)
         {
-            let lag = self.sync.behind.get_or_insert(Lag {
+            let lag = self.sync.lag.get_or_insert(Lag {
                 revision: entry.revision,
                 since: self.now.long,
             });
@@ -185,12 +186,12 @@ impl Member {
         }
     }
 
-    fn view_advanced(&mut self) {
+    fn record_view_progress(&mut self) {
         let now = self.now.long;
         let synced = self.view.synced_revision();
 
         // A watch that is still behind has at least made progress, so its wait starts again.
-        self.sync.behind = match self.sync.behind {
+        self.sync.lag = match self.sync.lag {
             Some(lag) if lag.revision > synced => Some(Lag { since: now, ..lag }),
             _ => None,
         };
@@ -199,8 +200,12 @@ impl Member {
     }
 
     /// Handles the response to a read of this module, and returns any other response.
-    pub(super) fn sync_response(&mut self, ticket: Ticket, response: Response) -> Option<Response> {
-        if let Some(known) = self.sync.pending.finish(ticket, &response) {
+    pub(super) fn consume_sync_response(
+        &mut self,
+        ticket: Ticket,
+        response: Response,
+    ) -> Option<Response> {
+        if let Some(known) = self.sync.full_reads.finish(ticket, &response) {
             self.apply_snapshot(response, known);
             return None;
         }
@@ -223,7 +228,7 @@ impl Member {
             if let Response::Failed(why) = response {
                 self.log_error(why);
             }
-            self.sync.not_before = self.now.long + self.config.ttl / 20;
+            self.sync.retry_at = self.now.long + self.config.ttl / 20;
             return;
         };
         if revision < known {
@@ -232,16 +237,16 @@ impl Member {
         }
 
         let snapshot = View::of(&self.keys, &entries);
-        self.loss.compare(&self.view, known, &snapshot);
+        self.loss.detect(&self.view, known, &snapshot);
         // No event reports the resources that the snapshot takes away from this member.
         self.mark_own_dirty();
         self.view.apply_snapshot(snapshot, revision);
-        self.view_advanced();
-        self.sync.read = self.now.long;
-        self.sync.took = self.now.long.saturating_sub(self.sync.sent);
+        self.record_view_progress();
+        self.sync.read_applied_at = self.now.long;
+        self.sync.read_duration = self.now.long.saturating_sub(self.sync.read_sent_at);
 
         // Start a watch even while polling, because only a new watch can show that watches work again.
-        self.sync.watching = true;
+        self.sync.is_watching = true;
         let prefix = self.keys.shared();
         self.outputs.push_back(Output::Watch(prefix, revision));
 
@@ -252,7 +257,7 @@ impl Member {
     /// Applies the events that the watch has delivered to the view.
     pub(super) fn apply_events(&mut self, events: &[Event]) {
         // Ignore late events from a watch that has ended: the registry may have been replaced since.
-        if !self.sync.watching || events.is_empty() {
+        if !self.sync.is_watching || events.is_empty() {
             return;
         }
 
@@ -271,17 +276,17 @@ impl Member {
         }
 
         // The events show that the watch works.
-        self.sync.gaps = 0;
+        self.sync.empty_watches = 0;
         self.sync.is_polling = false;
-        self.view_advanced();
+        self.record_view_progress();
         self.schedule_plan(strongest);
     }
 
     /// Handles the end of the watch. If every watch ends at once, reading again each time would be a busy loop.
     pub(super) fn watch_ended(&mut self) {
-        if std::mem::take(&mut self.sync.watching) {
-            self.sync.gaps = self.sync.gaps.saturating_add(1);
-            self.sync.is_polling |= self.sync.gaps > 2;
+        if std::mem::take(&mut self.sync.is_watching) {
+            self.sync.empty_watches = self.sync.empty_watches.saturating_add(1);
+            self.sync.is_polling |= self.sync.empty_watches > 2;
         }
     }
 }

@@ -345,7 +345,7 @@ fn work_is_asked_to_stop_one_stop_budget_before_the_lease_ends() {
     assert_eq!(cluster.counts(), [1]);
     // Drop the responses to ann's writes. The registry applies the writes, but they do not renew her lease.
     cluster.members[0].receives = false;
-    let renewed = cluster.members[0].core.sequencer.renewed();
+    let renewed = cluster.members[0].core.sequencer.renewed_at();
     let stop = renewed + TTL - TTL / 100 - Duration::from_secs(2);
     cluster.advance(stop - cluster.now - Duration::from_millis(1));
     assert_eq!(cluster.counts(), [1]);

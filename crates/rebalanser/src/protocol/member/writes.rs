@@ -41,33 +41,33 @@ type Source = fn(&mut Member) -> Option<WriteRequest>;
 
 /// The kinds of writes that a joined member makes. They are tried round-robin, so none can starve another.
 const SOURCES: [Source; 14] = [
-    Member::leave,
-    |member| member.releases(),
-    |member| member.acquisitions(),
-    |member| member.progress_report(),
-    |member| member.eviction(),
+    Member::leave_write,
+    |member| member.release_write(),
+    |member| member.acquire_write(),
+    |member| member.handover_report(),
+    |member| member.eviction_write(),
     |member| member.silence_report(),
-    Member::leadership,
-    Member::housekeeping,
+    Member::coordinator_role_write,
+    Member::housekeeping_write,
     Member::failure_report,
-    Member::planning,
-    Member::collection,
-    Member::acknowledgements,
-    Member::declaration,
+    Member::plan_write,
+    Member::collection_write,
+    Member::acknowledgement_write,
+    Member::declaration_write,
     Member::loss_report,
 ];
 
 impl Member {
     /// Sends the next write, unless the previous one is still awaited or has only just failed.
-    pub(super) fn write(&mut self) {
-        if !self.sequencer.is_free() || self.now.long < self.retry_at {
+    pub(super) fn send_next_write(&mut self) {
+        if !self.sequencer.can_send() || self.now.long < self.retry_at {
             return;
         }
         let Some(write) = self.next_write() else {
             return;
         };
 
-        let ticket = self.ticket();
+        let ticket = self.next_ticket();
         let token = self.next_token(0);
         let op = self.sequencer.write(self.now.long, ticket, write, token);
         self.outputs.push_back(Output::Submit(ticket, op));
@@ -75,7 +75,7 @@ impl Member {
 
     /// When the passing of time next requires a write.
     pub(super) fn write_due(&self) -> Option<Duration> {
-        if !self.sequencer.is_free() || self.phase == Phase::Gone {
+        if !self.sequencer.can_send() || self.phase == Phase::Gone {
             return None;
         }
         let now = self.now.long;
@@ -92,7 +92,7 @@ impl Member {
         // the delay ends instead of immediately.
         let delay_ends = self.rejections.deadline(now);
         let declaration_due = self.declared.deadline().filter(|_| self.has_joined());
-        let tasks = [self.lead_due(), declaration_due]
+        let tasks = [self.coordination_due(), declaration_due]
             .into_iter()
             .flatten()
             .filter(|due| *due > now || delay_ends.is_none());
@@ -112,19 +112,19 @@ impl Member {
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
-        if self.config.defect == Some(Defect::StopBlocksHeartbeats) && self.work.stops_something() {
+        if self.config.defect == Some(Defect::StopBlocksHeartbeats) && self.work.is_stopping_any() {
             return None;
         }
-        if self.work.batches_releases(self.now.long) {
+        if self.work.delays_for_more_releases(self.now.long) {
             return None;
         }
 
-        self.first_of(&SOURCES)
+        self.next_write_from(&SOURCES)
     }
 
     /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
     /// back to a heartbeat if one is due.
-    pub(super) fn first_of(&mut self, sources: &[Source]) -> Option<WriteRequest> {
+    pub(super) fn next_write_from(&mut self, sources: &[Source]) -> Option<WriteRequest> {
         // A rejected write does not renew the lease, so a heartbeat takes priority after one.
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
@@ -138,10 +138,10 @@ impl Member {
         let first = self.rejections.next_kind();
         for offset in 0..sources.len() {
             let kind = (first + offset) % sources.len();
-            if self.rejections.allows(kind, self.now.long)
+            if self.rejections.is_allowed(kind, self.now.long)
                 && let Some(write) = sources[kind](self)
             {
-                self.rejections.sent(kind);
+                self.rejections.record_sent(kind);
                 return Some(write);
             }
         }
@@ -150,7 +150,7 @@ impl Member {
     }
 
     fn heartbeat_due(&self) -> Duration {
-        self.sequencer.renewed() + self.timing.heartbeat
+        self.sequencer.renewed_at() + self.timing.heartbeat
     }
 
     pub(super) fn due_heartbeat(&self) -> Option<WriteRequest> {

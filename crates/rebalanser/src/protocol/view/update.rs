@@ -53,7 +53,7 @@ impl View {
             self.put_member(name, record, traits);
         }
         if let Some(round) = old.round.filter(|round| round.revision > revision) {
-            replace(&mut self.round, round, ReplanTrigger::Nothing);
+            replace_if_newer(&mut self.round, round, ReplanTrigger::Nothing);
         }
     }
 
@@ -114,19 +114,19 @@ impl View {
                 self.put_lock(name, Versioned { value, revision }, stored.value.started)
             }),
             RecordId::Lost(name) => with_record(entry, |record| {
-                insert(&mut self.lost, name, record);
+                insert_if_newer(&mut self.lost, name, record);
                 ReplanTrigger::Lock
             }),
             RecordId::Resource(name) => with_record(entry, |record| {
-                insert(&mut self.resources, name, record);
+                insert_if_newer(&mut self.resources, name, record);
                 ReplanTrigger::Gain
             }),
             RecordId::Ready(name) => with_record(entry, |record| {
-                insert(&mut self.ready, name, record);
+                insert_if_newer(&mut self.ready, name, record);
                 ReplanTrigger::Nothing
             }),
             RecordId::Stopped(name) => with_record(entry, |record| {
-                insert(&mut self.stopped, name, record);
+                insert_if_newer(&mut self.stopped, name, record);
                 ReplanTrigger::Nothing
             }),
             RecordId::Drain(name) => {
@@ -146,18 +146,18 @@ impl View {
                 ReplanTrigger::Loss
             }),
             RecordId::Floor => with_record(entry, |record| {
-                replace(&mut self.floor, record, ReplanTrigger::Nothing)
+                replace_if_newer(&mut self.floor, record, ReplanTrigger::Nothing)
             }),
             RecordId::Lead => with_record(entry, |record| {
-                replace(&mut self.lead, record, ReplanTrigger::Nothing)
+                replace_if_newer(&mut self.lead, record, ReplanTrigger::Nothing)
             }),
             RecordId::Round => with_record(entry, |record| {
-                replace(&mut self.round, record, ReplanTrigger::Nothing)
+                replace_if_newer(&mut self.round, record, ReplanTrigger::Nothing)
             }),
             RecordId::Settings => {
                 let value = GroupSettings::read(&entry.value);
                 let revision = entry.revision;
-                replace(
+                replace_if_newer(
                     &mut self.charter,
                     Versioned { value, revision },
                     ReplanTrigger::Gain,
@@ -198,9 +198,11 @@ impl View {
 
     fn put_target(&mut self, name: Name, record: Versioned<Target>) -> ReplanTrigger {
         let owner = record.value.to.clone();
-        if let Insertion::Stored { replaced } = insert(&mut self.targets, name.clone(), record) {
+        if let Insertion::Stored { replaced } =
+            insert_if_newer(&mut self.targets, name.clone(), record)
+        {
             if let Some(old) = replaced {
-                forget(&mut self.shares, &old.to, &name);
+                remove_from_index(&mut self.shares, &old.to, &name);
             }
             self.shares.entry(owner).or_default().insert(name);
         }
@@ -214,7 +216,9 @@ impl View {
         }
 
         let holder = record.value.holder;
-        if let Insertion::Stored { replaced } = insert(&mut self.locks, name.clone(), record) {
+        if let Insertion::Stored { replaced } =
+            insert_if_newer(&mut self.locks, name.clone(), record)
+        {
             if let Some(old) = replaced {
                 self.forget_holder(&name, &old);
             }
@@ -234,8 +238,8 @@ impl View {
     /// Removes a replaced or deleted lock from the indexes of its holder.
     fn forget_holder(&mut self, name: &Name, lock: &Lock) {
         if let Some(session) = lock.holder {
-            forget(&mut self.held, &session, name);
-            forget(&mut self.unstarted, &session, name);
+            remove_from_index(&mut self.held, &session, name);
+            remove_from_index(&mut self.unstarted, &session, name);
         }
     }
 
@@ -243,32 +247,32 @@ impl View {
     fn remove(&mut self, id: &RecordId, revision: Revision) -> ReplanTrigger {
         match id {
             RecordId::Member(name) => {
-                let removed = take(&mut self.cards, name, revision);
+                let removed = remove_unless_newer(&mut self.cards, name, revision);
                 if let Some(session) = removed.and_then(|record| record.life) {
                     self.sessions.remove(&session);
                 }
                 return ReplanTrigger::Loss;
             }
             RecordId::Resource(name) => {
-                take(&mut self.resources, name, revision);
+                remove_unless_newer(&mut self.resources, name, revision);
                 return ReplanTrigger::Gain;
             }
             RecordId::Target(name) => {
-                if let Some(target) = take(&mut self.targets, name, revision) {
-                    forget(&mut self.shares, &target.to, name);
+                if let Some(target) = remove_unless_newer(&mut self.targets, name, revision) {
+                    remove_from_index(&mut self.shares, &target.to, name);
                 }
                 return ReplanTrigger::Loss;
             }
             RecordId::Lock(name) => {
                 let deleted_at = self.deleted_locks.entry(name.clone()).or_default();
                 *deleted_at = revision.max(*deleted_at);
-                if let Some(lock) = take(&mut self.locks, name, revision) {
+                if let Some(lock) = remove_unless_newer(&mut self.locks, name, revision) {
                     self.forget_holder(name, &lock);
                 }
             }
-            RecordId::Lost(name) => drop(take(&mut self.lost, name, revision)),
-            RecordId::Ready(name) => drop(take(&mut self.ready, name, revision)),
-            RecordId::Stopped(name) => drop(take(&mut self.stopped, name, revision)),
+            RecordId::Lost(name) => drop(remove_unless_newer(&mut self.lost, name, revision)),
+            RecordId::Ready(name) => drop(remove_unless_newer(&mut self.ready, name, revision)),
+            RecordId::Stopped(name) => drop(remove_unless_newer(&mut self.stopped, name, revision)),
             RecordId::Drain(name) => {
                 self.drained.remove(name);
                 self.drained_at.remove(name);
@@ -306,7 +310,7 @@ fn with_record<T: DeserializeOwned>(
     })
 }
 
-/// The result of [`insert`].
+/// The result of [`insert_if_newer`].
 enum Insertion<T> {
     /// The stored record is at least as new, and stays.
     Outdated,
@@ -316,7 +320,7 @@ enum Insertion<T> {
 }
 
 /// Inserts the record unless the stored one is at least as new.
-fn insert<T>(records: &mut Records<T>, name: Name, record: Versioned<T>) -> Insertion<T> {
+fn insert_if_newer<T>(records: &mut Records<T>, name: Name, record: Versioned<T>) -> Insertion<T> {
     let known = records.get(&name).map(|known| known.revision);
     if known.is_some_and(|known| known >= record.revision) {
         return Insertion::Outdated;
@@ -335,7 +339,7 @@ fn newer_than<T>(
 }
 
 /// Stores the record and returns `trigger`, unless the stored one is at least as new.
-fn replace<T>(
+fn replace_if_newer<T>(
     slot: &mut Option<Versioned<T>>,
     record: Versioned<T>,
     trigger: ReplanTrigger,
@@ -350,14 +354,14 @@ fn replace<T>(
 }
 
 /// Removes a record that was deleted at `revision`, unless it was written again later.
-fn take<T>(records: &mut Records<T>, name: &Name, revision: Revision) -> Option<T> {
+fn remove_unless_newer<T>(records: &mut Records<T>, name: &Name, revision: Revision) -> Option<T> {
     if records.get(name)?.revision > revision {
         return None;
     }
     records.remove(name).map(|record| record.value)
 }
 
-fn forget<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, name: &Name) {
+fn remove_from_index<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, name: &Name) {
     if let Some(names) = index.get_mut(key) {
         names.remove(name);
         if names.is_empty() {

@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use super::{End, Run};
 use crate::protocol::member::Member;
-use crate::protocol::member::failing::{FAILURES, SHORT_RUN};
+use crate::protocol::member::failing::{FAILURES_TO_REPORT, SHORT_RUN};
 use crate::protocol::record::Name;
 use crate::protocol::{Defect, LogEvent, Output, Silence};
 
 impl Member {
     pub(super) fn start(&mut self, name: &Name, token: u64) {
         let since = self.now.long;
-        self.work.started.insert(name.clone(), token);
+        self.work.started_tokens.insert(name.clone(), token);
         self.work
             .runs
             .insert(name.clone(), Run::Running { token, since });
-        self.review_running(name, since);
+        self.unmark_if_healthy(name, since);
         self.begin_serving(name, token);
 
         // Renewals are not announced while the member is idle, so announce the lease before the work starts.
         self.outputs
-            .push_back(Output::Until(self.sequencer.until()));
+            .push_back(Output::Until(self.sequencer.lease_end()));
         self.outputs.push_back(Output::Start {
             resource: name.clone(),
             token,
@@ -63,7 +63,7 @@ impl Member {
             }
             // Keep the lock for as long as the work runs, and look again after a TTL.
             Silence::Wait => {
-                self.hangs_on(name);
+                self.mark_hanging(name);
                 self.log(LogEvent::Overdue(name.clone(), took));
                 let again = self.now.long + self.config.ttl;
                 self.work.timers.insert((again, name.clone()));
@@ -81,7 +81,7 @@ impl Member {
     }
 
     /// Stops work that has noticed by itself that its lease expired.
-    pub(in crate::protocol::member) fn expire(&mut self, name: &Name, token: u64) {
+    pub(in crate::protocol::member) fn stop_expired_work(&mut self, name: &Name, token: u64) {
         if let Some(Run::Running { token: current, .. }) = self.work.runs.get(name)
             && *current == token
         {
@@ -90,19 +90,24 @@ impl Member {
     }
 
     /// Records that work has ended. A report with another token is about an earlier run, and is ignored.
-    pub(in crate::protocol::member) fn stopped(&mut self, name: &Name, token: u64, end: End) {
+    pub(in crate::protocol::member) fn handle_work_ended(
+        &mut self,
+        name: &Name,
+        token: u64,
+        end: End,
+    ) {
         match self.work.runs.get(name).copied() {
             Some(Run::Running {
                 token: current,
                 since,
             }) if current == token => {
-                self.ended_by_itself(name, self.now.long.saturating_sub(since), end);
+                self.handle_unexpected_end(name, self.now.long.saturating_sub(since), end);
                 if self.config.defect == Some(Defect::EndedStaysEnded) {
                     return;
                 }
             }
             Some(Run::Stopping { token: current, .. }) if current == token => {
-                self.work.ended.remove(name);
+                self.work.unexpected_ends.remove(name);
             }
             _ => return,
         }
@@ -113,10 +118,10 @@ impl Member {
     }
 
     /// Handles work that ended after running for `ran`, without being asked to stop.
-    fn ended_by_itself(&mut self, name: &Name, ran: Duration, end: End) {
+    fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
         // Back off before the restart. Each restart needs a write, so work that keeps ending
         // immediately would flood the registry.
-        let ended = self.work.ended.entry(name.clone()).or_default();
+        let ended = self.work.unexpected_ends.entry(name.clone()).or_default();
         if ran >= SHORT_RUN {
             *ended = 0;
         }
@@ -125,14 +130,14 @@ impl Member {
         let times = *ended;
         self.work.hold_back(name, self.now.long + backoff);
 
-        if times >= FAILURES {
+        if times >= FAILURES_TO_REPORT {
             self.log(LogEvent::Ended(name.clone(), times, backoff));
         }
 
         match end {
-            End::Failed => self.failed(name, ran),
-            End::Unreported if ran < SHORT_RUN => self.failed(name, ran),
-            End::Unreported | End::Completed => self.recovered(name),
+            End::Failed => self.count_failure(name, ran),
+            End::Unreported if ran < SHORT_RUN => self.count_failure(name, ran),
+            End::Unreported | End::Completed => self.clear_failures(name),
         }
     }
 }
