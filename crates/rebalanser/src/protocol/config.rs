@@ -306,6 +306,12 @@ impl Config {
         self.stop_timeout.unwrap_or(self.ttl)
     }
 
+    /// Returns whether a test has injected `defect`, a deliberate bug. This is always `false` in production.
+    pub(crate) fn has_test_defect(&self, defect: Defect) -> bool {
+        self.defect == Some(defect)
+    }
+
+    /// Returns the settings if they are valid, and otherwise the first problem.
     pub(crate) fn checked(self) -> Result<Self, ConfigError> {
         check_length("group", &self.group)?;
         if let Some(name) = &self.name {
@@ -324,10 +330,13 @@ impl Config {
         if self.share == 0 {
             return Err(ConfigError::NoShare);
         }
-        if self.name.is_none() && !self.grace.is_zero() {
+
+        // Both of these settings rely on recognizing a member that returns.
+        let has_random_name = self.name.is_none();
+        if has_random_name && self.grace > Duration::ZERO {
             return Err(ConfigError::GraceWithoutName);
         }
-        if self.name.is_none() && self.silence == Silence::Wait {
+        if has_random_name && self.silence == Silence::Wait {
             return Err(ConfigError::WaitWithoutName);
         }
         Ok(self)

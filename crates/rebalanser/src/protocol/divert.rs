@@ -2,7 +2,9 @@
 //!
 //! When the plan is balanced, a moved resource counts as load of the member on which it first failed. Without
 //! this rule, a broken member would look idle. It would be given one healthy resource after another, and
-//! would interrupt the work on each.
+//! would interrupt the work on each. The member whose load a resource counts as is its *nominal owner*.
+//!
+//! In this file, a member has *released* a resource if it has asked to move it because its work kept failing.
 
 use std::collections::BTreeMap;
 
@@ -24,20 +26,20 @@ pub(crate) fn plan_around(
     current: &Assignments,
     released: &Released<'_>,
 ) -> Assignments {
-    // A step balances the nominal owners, but cannot make the moves that failures or limits forbid, so the
-    // next step may try others. Accepting only improvements ends at a plan that the next call keeps.
     let draft = DraftPlan::new(candidates, weights, released);
     let mut best = current.clone();
-    let mut lowest = draft.cost(current);
+    let mut best_cost = draft.cost(current);
 
+    // Propose plans until one is no improvement. One proposal is not enough, because failures or limits may
+    // forbid some of its moves. Planning again from the result then changes nothing.
     loop {
         let next = propose_plan(draft.clone(), balance, candidates, &best);
         let cost = draft.cost(&next);
-        if cost >= lowest {
+        if cost >= best_cost {
             return best;
         }
         best = next;
-        lowest = cost;
+        best_cost = cost;
     }
 }
 
@@ -55,7 +57,8 @@ struct Cost {
     imbalance: u128,
 }
 
-/// Proposes the plan that follows `current`.
+/// Proposes the plan that follows `current`: balances the nominal owners, and then follows that result as far
+/// as failures and resource limits allow. `draft` must have no assignments yet.
 fn propose_plan(
     mut draft: DraftPlan<'_>,
     balance: Balance,
@@ -64,9 +67,11 @@ fn propose_plan(
 ) -> Assignments {
     let balanced = balance(candidates, draft.weights, &draft.nominal_owners(current));
 
-    // Members may reach their resource limits, so assign the resources in order of priority.
+    // Members may reach their resource limits, so first reserve room for the resources that stay in place.
     draft.keep_diverted(current);
     draft.keep_unmoved(current, &balanced);
+
+    // Each other resource goes where the balanced plan wants it, or else to any member that can take it.
     for names in draft.by_priority(current) {
         draft.follow_balanced(&names, &balanced);
         for name in names {
@@ -76,6 +81,7 @@ fn propose_plan(
     draft.next
 }
 
+/// What a member has in a draft, and what it may still take.
 #[derive(Clone, Copy, Debug)]
 struct Load {
     eligibility: Eligibility,
@@ -97,12 +103,13 @@ struct DraftPlan<'a> {
 }
 
 impl<'a> DraftPlan<'a> {
+    /// Starts a plan in which no resource is assigned yet.
     fn new(candidates: &'a [Candidate], weights: &'a Weights, released: &'a Released<'a>) -> Self {
         let load = |candidate: &Candidate| Load {
-            eligibility: candidate.door,
+            eligibility: candidate.eligibility(),
             weight: 0,
             share: u64::from(candidate.share.max(1)),
-            room: candidate.most.map_or(u64::MAX, u64::from),
+            room: candidate.max_resources().map_or(u64::MAX, u64::from),
         };
         let mut loads: BTreeMap<_, _> = candidates
             .iter()
@@ -122,7 +129,7 @@ impl<'a> DraftPlan<'a> {
 
         let open = candidates
             .iter()
-            .filter(|candidate| candidate.door == Eligibility::Open);
+            .filter(|candidate| candidate.eligibility() == Eligibility::Open);
         Self {
             weights,
             released,
@@ -207,40 +214,55 @@ impl<'a> DraftPlan<'a> {
         }
     }
 
-    /// Rates a plan. Must be called before any resource is placed.
+    /// Rates a plan; a lower cost is better. This draft must have no assignments yet, because each member's
+    /// `room` is read as its limit.
     fn cost(&self, plan: &Assignments) -> Cost {
         let mut cost = Cost {
             unassigned: self.weights.len(),
             ..Cost::default()
         };
         let mut counts: BTreeMap<&Name, u64> = BTreeMap::new();
-        let mut nominal: BTreeMap<&Name, u128> = BTreeMap::new();
+        let mut nominal_loads: BTreeMap<&Name, u128> = BTreeMap::new();
 
         for (name, owner) in plan {
             let (Some(&weight), Some(load)) = (self.weights.get(name), self.loads.get(owner))
             else {
+                // The resource or its owner no longer exists.
                 cost.invalid += 1;
                 continue;
             };
+            cost.unassigned -= 1;
 
             let count = counts.entry(owner).or_default();
             *count += 1;
-            cost.invalid += usize::from(*count > load.room);
-            cost.unassigned -= 1;
-            cost.on_departing += usize::from(load.eligibility == Eligibility::Out);
-            cost.on_failing += usize::from(self.has_released(name, owner));
+            if *count > load.room {
+                cost.invalid += 1;
+            }
+            if load.eligibility == Eligibility::Out {
+                cost.on_departing += 1;
+            }
+            if self.has_released(name, owner) {
+                cost.on_failing += 1;
+            }
 
-            let charged = self.first_to_release(name).unwrap_or(owner);
-            *nominal.entry(charged).or_default() += u128::from(weight.max(1));
+            let nominal_owner = self.first_to_release(name).unwrap_or(owner);
+            *nominal_loads.entry(nominal_owner).or_default() += u128::from(weight.max(1));
         }
 
-        for (member, load) in nominal {
+        cost.imbalance = self.imbalance(nominal_loads);
+        cost
+    }
+
+    /// Sums the squared loads, each divided by its member's share. The sum is smallest if the loads are
+    /// proportional to the shares.
+    fn imbalance(&self, loads: BTreeMap<&Name, u128>) -> u128 {
+        let mut sum: u128 = 0;
+        for (member, load) in loads {
             // The scale keeps the quotient from rounding to zero for large shares.
             let square = (load * load).saturating_mul(1 << u32::BITS);
-            let term = square / u128::from(self.loads[member].share);
-            cost.imbalance = cost.imbalance.saturating_add(term);
+            sum = sum.saturating_add(square / u128::from(self.loads[member].share));
         }
-        cost
+        sum
     }
 
     fn has_released(&self, name: &Name, member: &Name) -> bool {
@@ -270,8 +292,8 @@ impl<'a> DraftPlan<'a> {
 
     /// Assigns a resource that is still unassigned. Prefers its current owner, then the least loaded member
     /// on which it has not failed, then any member with capacity.
-    fn find_owner(&mut self, name: &Name, current: Option<&Name>) {
-        if let Some(owner) = current
+    fn find_owner(&mut self, name: &Name, current_owner: Option<&Name>) {
+        if let Some(owner) = current_owner
             && self.eligibility(owner) != Eligibility::Out
         {
             self.offer(name, owner);
@@ -280,10 +302,11 @@ impl<'a> DraftPlan<'a> {
             return;
         }
 
+        // The current owner is among the choices again, because moving is pointless if the work fails everywhere.
         self.takers.retain(|member| self.loads[member].room > 0);
         let untried = self.least_loaded_untried(name);
         let any_taker = self.takers.first().copied();
-        let mut choices: Vec<&Name> = [untried, current, any_taker]
+        let mut choices: Vec<&Name> = [untried, current_owner, any_taker]
             .into_iter()
             .flatten()
             .collect();

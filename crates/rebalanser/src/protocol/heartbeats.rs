@@ -22,6 +22,7 @@ pub(crate) struct LastHeartbeat {
     pub silence: Silence,
 }
 
+/// The heartbeats of all sessions, as of the last read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heartbeats {
     latest: BTreeMap<SessionId, LastHeartbeat>,
@@ -29,7 +30,7 @@ pub(crate) struct Heartbeats {
 }
 
 impl Heartbeats {
-    /// Records the heartbeats that were read at `now`.
+    /// Replaces the known heartbeats with the `entries` that were read at `now`. Skips unreadable entries.
     pub(crate) fn handle_read(&mut self, keys: &Keys, now: Duration, entries: &[Entry]) {
         let before = std::mem::take(&mut self.latest);
         self.read_at = now;

@@ -6,7 +6,7 @@ use super::View;
 use super::record::{Name, SessionId};
 
 /// How many examples a warning names.
-const NAMED: usize = 3;
+const EXAMPLES_MAX: usize = 3;
 
 impl View {
     /// Returns whether a member declares the group's resources; see
@@ -40,17 +40,18 @@ impl View {
             return None;
         }
 
-        let mut by_list = BTreeMap::<_, Vec<&Name>>::new();
-        for (name, seen) in &self.cards {
-            if let Some(session) = seen.value.life {
-                let list = self.declared_digest(session);
-                by_list.entry(list).or_default().push(name);
+        // Group the present members by the hash of their list, which is `None` if they declare no list.
+        let mut by_list = BTreeMap::<Option<u64>, Vec<&Name>>::new();
+        for (name, record) in self.members() {
+            if let Some(session) = record.session() {
+                let digest = self.declared_digest(session);
+                by_list.entry(digest).or_default().push(name);
             }
         }
 
         let descriptions = by_list
             .iter()
-            .take(NAMED)
+            .take(EXAMPLES_MAX)
             .map(|(digest, members)| describe_list(*digest, members));
         let lists = Vec::from_iter(descriptions).join("; ");
         Some(format!(
@@ -94,7 +95,7 @@ fn describe_list(digest: Option<u64>, members: &[&Name]) -> String {
 }
 
 fn examples<'a>(mut names: impl Iterator<Item = &'a Name>) -> String {
-    let first = Vec::from_iter(names.by_ref().take(NAMED).map(|name| &**name)).join(", ");
+    let first = Vec::from_iter(names.by_ref().take(EXAMPLES_MAX).map(|name| &**name)).join(", ");
     match names.count() {
         0 => first,
         more => format!("{first} and {more} more"),

@@ -29,7 +29,7 @@ use registry::Revision;
 
 use super::heartbeats::Heartbeats;
 use super::record::{Keys, Name, SessionId};
-use super::sequencer::WriteSequencer;
+use super::sequencer::{SessionEnd, WriteSequencer};
 use super::view::View;
 use super::{
     BootInfo, Config, ConfigError, Ending, Input, LogEvent, Now, Options, Output, Request,
@@ -75,6 +75,7 @@ pub struct Member {
     declared: Declared,
     loss: Loss,
     rejections: Rejections,
+    /// How far the member has come in the current round of a barrier strategy.
     stage: Stage,
     coordinator: Coordinator,
     reader: HeartbeatReader,
@@ -92,10 +93,10 @@ const PAST_SESSIONS: usize = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The member is not in the group, and may not join before `after`. For an evicted member, that is one
+    /// The member is not in the group, and may not join until `not_before`. For an evicted member, that is one
     /// TTL after the eviction. The member reads the others' heartbeats while it waits, so that it does not
     /// need another TTL to detect a crash.
-    Joining { after: Duration },
+    Joining { not_before: Duration },
     /// The member is in the group.
     Present,
     /// The member has left permanently.
@@ -120,15 +121,6 @@ impl FirstSeen {
             },
         }
     }
-}
-
-/// Why a session ends although the member was not asked to leave.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum SessionEnd {
-    /// The session's heartbeat record is gone.
-    Evicted,
-    /// The registry was wiped, was restored from a backup, or has failed over to a stale replica.
-    RegistryLostWrites,
 }
 
 impl Member {
@@ -163,6 +155,7 @@ impl Member {
 
         let mut boot_info = boot_info;
         let session = random_session_id(&mut boot_info);
+        // A member without a fixed name is named after its session.
         let name = config
             .name
             .clone()
@@ -187,7 +180,7 @@ impl Member {
             boot_info,
             now: Now::default(),
             phase: Phase::Joining {
-                after: Duration::ZERO,
+                not_before: Duration::ZERO,
             },
             previous_lease_end: Duration::ZERO,
             leaving_since: None,
@@ -224,6 +217,7 @@ impl Member {
         }
 
         match input {
+            // `advance` does whatever has become due.
             Input::Tick => {}
             Input::Answered(ticket, response) => self.handle_response(ticket, response),
             Input::Events(events) => self.apply_events(&events),
@@ -269,7 +263,7 @@ impl Member {
             return None;
         }
 
-        let next = [
+        let deadlines = [
             self.sequencer.deadline(),
             Some(self.sync_due()),
             self.phase_due(),
@@ -278,7 +272,7 @@ impl Member {
             self.write_due(),
             self.heartbeat_read_due(),
         ];
-        let soonest = next.into_iter().flatten().min()?;
+        let soonest = deadlines.into_iter().flatten().min()?;
         Some(soonest.max(self.now.long + Duration::from_millis(1)))
     }
 
@@ -303,8 +297,7 @@ impl Member {
     /// Returns whether the member is the coordinator in its own view.
     #[must_use]
     pub fn is_coordinator(&self) -> bool {
-        let lead = self.view.lead.as_ref();
-        self.phase == Phase::Present && lead.is_some_and(|lead| lead.value.life == self.session)
+        self.has_joined() && self.view.coordinator() == Some(self.session)
     }
 
     /// Returns whether the member is in the group and may work.
@@ -384,8 +377,8 @@ impl Member {
         self.session = random_session_id(&mut self.boot_info);
     }
 
-    /// Resets the state that belongs to one session. The new session joins no earlier than `after`.
-    fn begin_session(&mut self, after: Duration) {
+    /// Resets the state that belongs to one session. The new session may join from `not_before` on.
+    fn begin_session(&mut self, not_before: Duration) {
         let name = self.name.clone();
         let config = self.config.clone();
         self.sequencer = WriteSequencer::new(
@@ -403,13 +396,13 @@ impl Member {
         self.coordinator = Coordinator::default();
         self.stage = Stage::default();
         self.reader = HeartbeatReader::default();
-        self.phase = Phase::Joining { after };
+        self.phase = Phase::Joining { not_before };
     }
 
     /// When the member may join, or when a leaving member stops waiting for an orderly handover.
     fn phase_due(&self) -> Option<Duration> {
         let joins = match self.phase {
-            Phase::Joining { after } => Some(after),
+            Phase::Joining { not_before } => Some(not_before),
             _ => None,
         };
         let leaves = self.leaving_since.map(|since| since + self.config.ttl / 2);
@@ -419,19 +412,19 @@ impl Member {
 
     /// Passes a response to the part that sent the request: the view, the heartbeat reader or the sequencer.
     fn handle_response(&mut self, ticket: Ticket, response: Response) {
-        let Some(response) = self.consume_sync_response(ticket, response) else {
-            return;
-        };
-        if self.reader.is_awaited(ticket) {
+        if self.sync.is_awaited(ticket) {
+            self.handle_sync_response(ticket, response);
+        } else if self.reader.is_awaited(ticket) {
             self.handle_read(ticket, response);
         } else {
             self.handle_write_response(ticket, response);
         }
     }
 
+    /// Lets the sequencer interpret the response to a write, and acts on the outcome.
     fn handle_write_response(&mut self, ticket: Ticket, response: Response) {
-        // If the registry is unreachable, the error arrives after the write has timed out. By then the
-        // sequencer has forgotten the ticket and will not report the error, so log it here.
+        // The sequencer reports errors only for the writes that it still remembers. If the registry is
+        // unreachable, an error may arrive after that, so log it here.
         if let Response::Failed(why) = &response
             && !self.sequencer.is_unsettled(ticket)
         {
@@ -443,6 +436,7 @@ impl Member {
             .handle_response(self.now.long, ticket, response);
         self.handle_outcome(outcome);
 
+        // Starts are postponed while a write that may have released their lock has an unknown outcome.
         if !self.sequencer.has_unknown_outcome() {
             self.work.resume_after_outcome();
         }
@@ -451,7 +445,7 @@ impl Member {
     /// If the group uses another protocol version or strategy, returns that as the reason to leave. The
     /// member then leaves before it does any work.
     fn incompatibility(&self) -> Option<Ending> {
-        let settings = &self.view.charter.as_ref()?.value;
+        let settings = self.view.settings()?;
         let ours = super::record::VERSION;
         if settings.version != ours {
             let theirs = settings.version;
@@ -480,6 +474,7 @@ impl Member {
         let now = self.now.long;
         let may_end = match self.phase {
             Phase::Gone => return,
+            // If the session may have a heartbeat in the registry, try for half a TTL to delete it.
             Phase::Joining { .. } => {
                 let has_written_nothing =
                     !self.sequencer.has_unknown_outcome() && !self.sequencer.has_heartbeat();

@@ -41,6 +41,18 @@ pub struct Candidate {
     pub door: Eligibility,
 }
 
+impl Candidate {
+    /// Returns whether the member may gain or lose resources.
+    pub(crate) const fn eligibility(&self) -> Eligibility {
+        self.door
+    }
+
+    /// Returns the maximum number of resources for the member, or `None` if there is no limit.
+    pub(crate) const fn max_resources(&self) -> Option<u32> {
+        self.most
+    }
+}
+
 /// Whether a member may gain or lose resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Eligibility {
@@ -63,6 +75,7 @@ pub type Assignments = BTreeMap<Name, Name>;
 pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) -> Assignments {
     let mut planner = Planner::new(candidates, weights, current);
     if planner.open.is_empty() {
+        // No member may gain resources, so nothing can move.
         return planner.assignments(candidates, current);
     }
 
@@ -72,11 +85,17 @@ pub fn plan(candidates: &[Candidate], weights: &Weights, current: &Assignments) 
         planner.even_out();
     } else {
         planner.place_by_weight();
-        // A pass sets members aside that its later moves may make worth another look. Only a pass that
-        // moves nothing shows that the next plan, which starts with the same pass, moves nothing either.
-        while planner.level_loads() {}
+        loop {
+            // Repeat until a pass moves nothing, because a move can help a member that the pass has already
+            // given up on. The next plan starts with the same pass, so it then moves nothing either.
+            let has_moved = planner.level_loads();
+            if !has_moved {
+                break;
+            }
+        }
     }
 
+    // The planner has decided how many resources move. `spread` chooses which ones.
     spread(weights, current, planner.assignments(candidates, current))
 }
 
@@ -90,11 +109,13 @@ pub fn adopt(candidates: &[Candidate], weights: &Weights, current: &Assignments)
     spread(weights, current, planner.assignments(candidates, current))
 }
 
-/// A load divided by a share. The scale exceeds every share, so any change of the load changes the result.
+/// Returns the *pressure* on a member: its load divided by its share, as a fixed-point number. The scale
+/// exceeds every share, so any change of the load changes the result.
 fn pressure(load: u64, share: u64) -> u128 {
     (u128::from(load) << u32::BITS) / u128::from(share.max(1))
 }
 
+/// A resource.
 struct Item<'a> {
     name: &'a Name,
     weight: u64,
@@ -131,9 +152,13 @@ struct Claim {
 impl<'a> Planner<'a> {
     /// Starts from the `current` plan. A resource becomes an orphan if its owner cannot keep it.
     fn new(candidates: &[Candidate], weights: &'a Weights, current: &Assignments) -> Self {
-        let is_open = |index: &usize| candidates[*index].door == Eligibility::Open;
+        let is_open = |index: &usize| candidates[*index].eligibility() == Eligibility::Open;
         let share = |candidate: &Candidate| u64::from(candidate.share.max(1));
-        let limit = |candidate: &Candidate| candidate.most.map_or(usize::MAX, |most| most as usize);
+        let limit = |candidate: &Candidate| {
+            candidate
+                .max_resources()
+                .map_or(usize::MAX, |max| max as usize)
+        };
         let mut planner = Self {
             items: Vec::with_capacity(weights.len()),
             open: (0..candidates.len()).filter(is_open).collect(),
@@ -149,13 +174,15 @@ impl<'a> Planner<'a> {
             .enumerate()
             .map(|(index, candidate)| (&*candidate.name, index))
             .collect();
+
         for (item, (name, weight)) in weights.iter().enumerate() {
             let weight = u64::from((*weight).max(1));
             planner.items.push(Item { name, weight });
 
+            // The current owner keeps the resource, unless that owner is gone, must give everything up, or is full.
             if let Some(owner_name) = current.get(name)
                 && let Some(&owner) = index_by_name.get(&**owner_name)
-                && candidates[owner].door != Eligibility::Out
+                && candidates[owner].eligibility() != Eligibility::Out
                 && planner.has_room(owner)
             {
                 planner.give(item, owner);
@@ -175,14 +202,17 @@ impl<'a> Planner<'a> {
         self.load[to] += self.items[item].weight;
     }
 
-    /// Moves resources from the candidates above their quota to those below it.
+    /// Gives each open candidate exactly its quota of resources, for a plan in which all weights are equal.
     fn even_out(&mut self) {
         let quotas = self.quotas();
+
+        // Candidates above their quota give up the surplus.
         for (&candidate, &quota) in self.open.iter().zip(&quotas) {
             let keeps = quota.min(self.items_of[candidate].len());
             self.orphans.extend(self.items_of[candidate].drain(keeps..));
         }
 
+        // Candidates below their quota are filled up with the surplus and the other unowned resources.
         let mut orphans = std::mem::take(&mut self.orphans).into_iter();
         for (&candidate, &quota) in self.open.iter().zip(&quotas) {
             let missing = quota - self.items_of[candidate].len();
@@ -201,7 +231,7 @@ impl<'a> Planner<'a> {
             .iter()
             .map(|&candidate| self.items_of[candidate].len())
             .sum();
-        let mut left = kept + self.orphans.len();
+        let mut remaining = kept + self.orphans.len();
 
         // A slot is a position in `open`, and in `quotas`.
         let mut quotas = vec![0; self.open.len()];
@@ -214,31 +244,38 @@ impl<'a> Planner<'a> {
                 .iter()
                 .map(|&slot| u128::from(self.share_of(slot)))
                 .sum();
-            // This is `left * share / shares > most`, without the rounding of a division.
+            // This is `remaining * share / shares > limit`, without the rounding of a division.
             let exceeds_limit = |&slot: &usize| {
-                left as u128 * u128::from(self.share_of(slot))
+                remaining as u128 * u128::from(self.share_of(slot))
                     > self.limit_of(slot) as u128 * shares
             };
             let Some(position) = unfilled.iter().position(exceeds_limit) else {
-                self.round_quotas(&mut quotas, &unfilled, left, shares);
+                // All other candidates can take their proportional number.
+                self.round_quotas(&mut quotas, &unfilled, remaining, shares);
                 break;
             };
 
             let slot = unfilled.remove(position);
             quotas[slot] = self.limit_of(slot);
-            left -= quotas[slot];
+            remaining -= quotas[slot];
         }
         quotas
     }
 
-    /// Divides `left` resources among the `unfilled` candidates in proportion to their shares, and rounds the
+    /// Divides `remaining` resources among the `unfilled` candidates in proportion to their shares, and rounds the
     /// results to whole `quotas`. `shares` is the sum of those shares.
-    fn round_quotas(&self, quotas: &mut [usize], unfilled: &[usize], left: usize, shares: u128) {
+    fn round_quotas(
+        &self,
+        quotas: &mut [usize],
+        unfilled: &[usize],
+        remaining: usize,
+        shares: u128,
+    ) {
         // Round every quota down.
-        let mut spare = left;
+        let mut spare = remaining;
         let mut claims = Vec::with_capacity(unfilled.len());
         for &slot in unfilled {
-            let numerator = left as u128 * u128::from(self.share_of(slot));
+            let numerator = remaining as u128 * u128::from(self.share_of(slot));
             let quota = usize::try_from(numerator / shares).expect("at most all resources");
             quotas[slot] = quota;
             spare -= quota;
@@ -250,10 +287,15 @@ impl<'a> Planner<'a> {
         }
 
         // The spare resources go to the largest remainders. In a tie, prefer a candidate that already has the
-        // extra resource, which saves a move.
+        // extra resource, which saves a move, and then one with few resources like those to be placed.
         claims.sort_by_cached_key(|claim| {
-            let need = Reverse((claim.remainder, claim.has_extra));
-            (need, self.count_like_first_orphan(claim.slot), claim.slot)
+            let similar = self.count_like_first_orphan(claim.slot);
+            (
+                Reverse(claim.remainder),
+                Reverse(claim.has_extra),
+                similar,
+                claim.slot,
+            )
         });
         for Claim { slot, .. } in claims {
             if spare > 0 && quotas[slot] < self.limit_of(slot) {
@@ -263,7 +305,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Breaks ties, because resources that are added in turn would otherwise give each member one kind.
+    /// Counts the resources of a candidate that are of the same [`Kind`] as the first unowned resource. Without
+    /// this tie-breaker, kinds that are added in turn would give each member only one kind.
     fn count_like_first_orphan(&self, slot: usize) -> usize {
         let kind_of = |item: &usize| Kind::of(self.items[*item].name);
         let Some(kind) = self.orphans.first().map(kind_of) else {
@@ -285,7 +328,7 @@ impl<'a> Planner<'a> {
         pressure(self.load[candidate], self.share[candidate])
     }
 
-    /// The open candidates, each after its pressure, so that the least loaded comes first.
+    /// Returns the open candidates as `(pressure, candidate)`, so that the least loaded comes first.
     fn by_pressure(&self) -> BTreeSet<(u128, usize)> {
         let open = self.open.iter();
         open.map(|&candidate| (self.pressure(candidate), candidate))
@@ -296,6 +339,7 @@ impl<'a> Planner<'a> {
     fn place_by_weight(&mut self) {
         let mut orphans = std::mem::take(&mut self.orphans);
         orphans.sort_by_key(|&item| (Reverse(self.items[item].weight), item));
+
         let mut candidates = self.by_pressure();
         candidates.retain(|&(_, candidate)| self.has_room(candidate));
 
@@ -317,6 +361,7 @@ impl<'a> Planner<'a> {
     ///
     /// Each move leaves both candidates below the higher of their earlier pressures, so moves cannot cycle.
     fn level_loads(&mut self) -> bool {
+        // These totals over the candidates give the average pressure.
         let mut shares: u64 = self
             .open
             .iter()
@@ -334,6 +379,7 @@ impl<'a> Planner<'a> {
         let mut has_moved = false;
 
         loop {
+            // A candidate is overloaded if its pressure exceeds 105 % of the average.
             let tolerated = pressure(load.saturating_mul(105), shares.max(1) * 100);
             let most_loaded = candidates
                 .iter()
@@ -352,6 +398,7 @@ impl<'a> Planner<'a> {
             };
 
             let Some(position) = self.best_move(from, to, from_pressure) else {
+                // No move helps `from`, so leave it out of the average too.
                 stuck.insert(from);
                 shares -= self.share[from];
                 load = load.saturating_sub(self.load[from]);
@@ -375,9 +422,10 @@ impl<'a> Planner<'a> {
         self.give(item, to);
     }
 
-    /// Picks the resource to move from `from` to `to`, as an index into `items_of[from]`. The best move leaves the
-    /// two candidates most evenly loaded. A move must keep the `pressure` of `to` below `limit`.
-    fn best_move(&self, from: usize, to: usize, limit: u128) -> Option<usize> {
+    /// Picks the resource to move from `from` to `to`, as an index into `items_of[from]`. The best move leaves
+    /// the two candidates most evenly loaded. Returns `None` if every move would raise the pressure of `to` to
+    /// `pressure_limit` or more.
+    fn best_move(&self, from: usize, to: usize, pressure_limit: u128) -> Option<usize> {
         let giver_after =
             |item: usize| pressure(self.load[from] - self.items[item].weight, self.share[from]);
         let taker_after =
@@ -387,7 +435,7 @@ impl<'a> Planner<'a> {
             .iter()
             .copied()
             .enumerate()
-            .filter(|&(_, item)| taker_after(item) < limit)
+            .filter(|&(_, item)| taker_after(item) < pressure_limit)
             .min_by_key(|&(position, item)| {
                 let higher_pressure = giver_after(item).max(taker_after(item));
                 // Of equally good moves, the last one wins.
@@ -406,6 +454,7 @@ impl<'a> Planner<'a> {
             }
         }
 
+        // The remaining orphans found no new owner, so they stay where they are if possible.
         let mut counts: Vec<usize> = self.items_of.iter().map(Vec::len).collect();
         for &item in &self.orphans {
             let name = self.items[item].name;

@@ -7,6 +7,10 @@ use super::divert::{Balance, Released, plan_around};
 use super::plan::{Assignments, Candidate, Eligibility, Weights, adopt, plan};
 use super::record::{MemberRecord, Name, SessionId};
 
+/// Among shares of at most this many resources, a new member that has received a part of its share cannot be
+/// distinguished from a member of a balanced group.
+const SMALL_SHARE: usize = 3;
+
 /// Whether a plan moves resources only to even out the load.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Balancing {
@@ -38,25 +42,31 @@ impl View {
     /// Returns the resources of `member` that no other member could take if `member` were drained.
     #[must_use]
     pub fn cannot_move(&self, member: &str) -> Vec<Name> {
-        // Plan as if the member were drained.
+        let next = self.plan_if_drained(member);
+
+        // During a handover, a member may hold resources that are no longer assigned to it.
+        let mut assigned_or_held: BTreeSet<&Name> = self.share_of(member).collect();
+        if let Some(session) = self.session_of(member) {
+            assigned_or_held.extend(self.held_by(session));
+        }
+
+        let finds_other_owner =
+            |name: &Name| next.get(name).is_some_and(|owner| **owner != *member);
+        assigned_or_held
+            .into_iter()
+            .filter(|name| self.resources.contains_key(*name) && !finds_other_owner(name))
+            .cloned()
+            .collect()
+    }
+
+    fn plan_if_drained(&self, member: &str) -> Assignments {
         let mut candidates = self.candidates();
         for candidate in &mut candidates {
             if *candidate.name == *member {
                 candidate.door = Eligibility::Out;
             }
         }
-        let next = self.plan_for(&candidates, Balancing::EvenOut);
-
-        let mut own: BTreeSet<&Name> = self.share_of(member).collect();
-        if let Some(session) = self.cards.get(member).and_then(|record| record.value.life) {
-            own.extend(self.held_by(session));
-        }
-
-        own.into_iter()
-            .filter(|name| self.resources.contains_key(*name))
-            .filter(|name| next.get(*name).is_none_or(|owner| **owner == *member))
-            .cloned()
-            .collect()
+        self.plan_for(&candidates, Balancing::EvenOut)
     }
 
     /// Returns whether a member holds the resource and has started its work, and the work neither hangs nor
@@ -66,13 +76,15 @@ impl View {
     /// TTL; see [`Group::silent`](crate::Group::silent).
     #[must_use]
     pub fn is_served(&self, resource: &str) -> bool {
-        let holder = self.responsive_holder(resource);
+        let Some(holder) = self.responsive_holder(resource) else {
+            return false;
+        };
+
+        // Members of earlier releases acknowledge no start.
+        let counts_as_started = self.is_started(resource) || !self.traits(holder).acknowledges;
         let marks = self.failing.get(resource);
-        holder.is_some_and(|session| {
-            // Members of earlier releases acknowledge no start.
-            (self.is_started(resource) || !self.traits(session).acknowledges)
-                && marks.is_none_or(|marks| !marks.contains_key(&session))
-        })
+        let keeps_failing = marks.is_some_and(|marks| marks.contains_key(&holder));
+        counts_as_started && !keeps_failing
     }
 
     /// Returns the members on which work on the resource keeps failing, or did until it was moved
@@ -93,11 +105,13 @@ impl View {
             .collect()
     }
 
+    /// Returns the holder of the resource's lock, if it is in the group and not recorded as silent.
     pub(super) fn responsive_holder(&self, resource: &str) -> Option<SessionId> {
-        let holder = self.locks.get(resource)?.value.holder;
+        let holder = self.lock_holder(resource);
         holder.filter(|session| self.has_session(*session) && !self.silent.contains_key(session))
     }
 
+    /// Computes the plan that follows the current one, for these candidates.
     fn plan_for(&self, candidates: &[Candidate], balancing: Balancing) -> Assignments {
         let weights: Weights = self
             .resources
@@ -107,10 +121,8 @@ impl View {
         let mut current = self.plan();
         self.unassign_from_silent(&mut current);
 
-        let is_paused = self
-            .charter
-            .as_ref()
-            .is_some_and(|settings| settings.value.paused);
+        // `adopt` assigns only the resources without an eligible owner, whereas `plan` also evens out the load.
+        let is_paused = self.settings().is_some_and(|settings| settings.paused);
         if is_paused {
             return adopt(candidates, &weights, &current);
         }
@@ -123,6 +135,7 @@ impl View {
             }
         };
 
+        // Keep resources away from the members that have given them up after repeated failures.
         let released: Released<'_> = self
             .failing
             .keys()
@@ -136,16 +149,15 @@ impl View {
         }
     }
 
-    /// A silent member (`Silence::Wait`) keeps its locks. Unassigns the resources that are planned for it but
-    /// that it does not hold, so that they can go to other members.
+    /// Unassigns the resources that are planned for a silent member but that it does not hold, so that they can
+    /// go to other members. A silent member (`Silence::Wait`) keeps the locks that it has.
     fn unassign_from_silent(&self, current: &mut Assignments) {
         for &session in self.silent.keys() {
             let Some(member) = self.name_of(session) else {
                 continue;
             };
             for name in self.share_of(member) {
-                let holder = self.locks.get(name).and_then(|lock| lock.value.holder);
-                if holder != Some(session) {
+                if self.lock_holder(name) != Some(session) {
                     current.remove(name);
                 }
             }
@@ -154,23 +166,23 @@ impl View {
 
     /// Gives all resources of each member that is gone or leaving to one new member, if there is one. Spreading
     /// them would leave the last new members of a deploy with too few.
+    ///
+    /// A member counts as new if it has so few resources that it can take a whole share.
     fn pass_shares_to_successors(&self, candidates: &[Candidate], current: &mut Assignments) {
         let mut successors = self.successors_by_share_size(candidates);
         let owners = BTreeSet::from_iter(current.values().cloned());
+        let size_limit = self.successor_size_limit(&owners);
 
-        // A large plan takes several writes, so a new member may already have a part. Among shares of three or fewer,
-        // such a member cannot be distinguished from one of a balanced group.
-        let largest_share = owners.iter().map(|owner| self.share_size(owner)).max();
-        let limit = match largest_share {
-            Some(size) if size > 3 => size + 1,
-            _ => 0,
-        };
-
-        for owner in owners.iter().filter(|owner| !self.is_staying(owner)) {
-            // Choose the fullest successor that stays within the limit with this owner's resources.
-            let room = limit.saturating_sub(self.share_size(owner).max(3));
-            let Some(&(size, successor)) = successors.iter().rfind(|(size, _)| *size <= room)
-            else {
+        let departing_owners = owners.iter().filter(|owner| !self.is_staying(owner));
+        for owner in departing_owners {
+            // Choose the fullest successor that stays within the limit with this owner's resources. A member
+            // without resources always qualifies.
+            let incoming = self.share_size(owner).max(SMALL_SHARE);
+            let largest_eligible = size_limit.saturating_sub(incoming);
+            let fullest = successors
+                .iter()
+                .rfind(|(size, _)| *size <= largest_eligible);
+            let Some(&(size, successor)) = fullest else {
                 continue;
             };
 
@@ -181,12 +193,24 @@ impl View {
         }
     }
 
-    /// The members that may take over a whole share, each after the number of resources that it already has.
+    /// Returns how many resources a successor may have after it has taken over a share: one more than the
+    /// largest share of these `owners`. A large plan takes several writes, so a new member may already have a part.
+    ///
+    /// If all shares are small, returns 0, so that only members without any resources count as new.
+    fn successor_size_limit(&self, owners: &BTreeSet<Name>) -> usize {
+        let largest_share = owners.iter().map(|owner| self.share_size(owner)).max();
+        match largest_share {
+            Some(size) if size > SMALL_SHARE => size + 1,
+            _ => 0,
+        }
+    }
+
+    /// Returns the members that may take over a whole share, as `(number of resources, name)`.
     fn successors_by_share_size<'a>(
         &self,
         candidates: &'a [Candidate],
     ) -> BTreeSet<(usize, &'a Name)> {
-        // A member on which work keeps failing has few resources, but is not new.
+        // Leave out the members on which work keeps failing. They have few resources, but are not new.
         let failing: BTreeSet<&Name> = self
             .failing
             .values()
@@ -196,34 +220,35 @@ impl View {
 
         candidates
             .iter()
-            .filter(|candidate| candidate.door == Eligibility::Open)
+            .filter(|candidate| candidate.eligibility() == Eligibility::Open)
             .filter(|candidate| !failing.contains(&candidate.name))
             .map(|candidate| (self.share_size(&candidate.name), &candidate.name))
             .collect()
     }
 
     fn is_staying(&self, member: &Name) -> bool {
-        let record = self.cards.get(member).map(|seen| &seen.value);
-        record.is_some_and(|record| record.life.is_some() && !record.leaving)
+        let record = self.member(member).map(|stored| &stored.value);
+        record.is_some_and(|record| record.session().is_some() && !record.leaving)
     }
 
     fn candidates(&self) -> Vec<Candidate> {
-        self.cards
-            .iter()
+        self.members()
             .map(|(name, record)| Candidate {
                 name: name.clone(),
-                share: record.value.share,
-                most: record.value.most,
-                door: self.eligibility(name, &record.value),
+                share: record.share,
+                most: record.most,
+                door: self.eligibility(name, record),
             })
             .collect()
     }
 
+    /// Decides whether a member must give up its resources (`Out`), keeps them but gains none (`Shut`), or
+    /// takes part in balancing (`Open`).
     fn eligibility(&self, member: &Name, record: &MemberRecord) -> Eligibility {
         // A leaving member with a grace period is expected to return, so it keeps its assignments.
         let leaves_for_good = record.leaving && record.grace_ms == 0;
         let is_absent_or_silent = record
-            .life
+            .session()
             .is_none_or(|session| self.silent.contains_key(&session));
 
         if leaves_for_good || self.drained.contains(member) {

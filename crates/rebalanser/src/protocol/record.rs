@@ -118,6 +118,13 @@ pub struct MemberRecord {
     pub process: Option<Name>,
 }
 
+impl MemberRecord {
+    /// Returns the session that holds the member's name, or `None` if the member is absent.
+    pub(crate) const fn session(&self) -> Option<SessionId> {
+        self.life
+    }
+}
+
 /// A [`MemberRecord`] as it is stored, with the fields that only the protocol uses.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct StoredMemberRecord {
@@ -232,20 +239,22 @@ pub struct GroupSettings {
 }
 
 impl GroupSettings {
-    /// Decodes the group's settings. Another protocol version may store them in an unreadable format. In that
-    /// case, returns settings with `open` unset and the `version` found in the record, or 0. If unreadable
-    /// settings counted as absent, a new member would try to create them forever.
+    /// Decodes the group's settings, which another protocol version may store in an unreadable format.
+    ///
+    /// Unreadable settings are returned as those of a closed group with another version, so that the member
+    /// refuses to join. If they counted as absent, a new member would try to create them forever.
     pub(crate) fn read(value: &[u8]) -> Self {
-        read(value).unwrap_or_else(|| {
-            let named = read::<serde_json::Value>(value)
-                .and_then(|any| u32::try_from(any.get("version")?.as_u64()?).ok());
-            Self {
-                version: named.filter(|named| *named != VERSION).unwrap_or(0),
-                strategy: Strategy::default(),
-                open: false,
-                paused: false,
-            }
-        })
+        if let Some(settings) = read(value) {
+            return settings;
+        }
+
+        let other_version = version_field(value).filter(|version| *version != VERSION);
+        Self {
+            version: other_version.unwrap_or(UNKNOWN_VERSION),
+            strategy: Strategy::default(),
+            open: false,
+            paused: false,
+        }
     }
 }
 
@@ -258,6 +267,15 @@ pub struct Round {
 
 /// The protocol version. A member cannot join a group that uses another version.
 pub const VERSION: u32 = 1;
+
+/// Stands for the version of unreadable settings that name no other version.
+const UNKNOWN_VERSION: u32 = 0;
+
+/// Returns the field `version` of any JSON object.
+fn version_field(value: &[u8]) -> Option<u32> {
+    let object = read::<serde_json::Value>(value)?;
+    u32::try_from(object.get("version")?.as_u64()?).ok()
+}
 
 const fn one() -> u32 {
     1
@@ -370,6 +388,7 @@ impl Keys {
         SessionId::parse(text)
     }
 
+    /// Returns the registry key of a record. This is the inverse of [`Self::parse`].
     pub(crate) fn at(&self, id: &RecordId) -> Key {
         let (kind, name) = match id {
             RecordId::Member(name) => ("member/", name),
@@ -392,9 +411,12 @@ impl Keys {
         format!("{}s/{kind}{}", self.root, encode(name)).into()
     }
 
+    /// Returns the record that a key names, or `None` if the key is malformed, of an unknown kind, or not among
+    /// the keys of this group that all members watch.
     pub(crate) fn parse(&self, key: &str) -> Option<RecordId> {
         let rest = key.strip_prefix(&self.root)?.strip_prefix("s/")?;
         let Some((kind, name)) = rest.split_once('/') else {
+            // These records exist once per group, so their keys contain no name.
             return match rest {
                 "floor" => Some(RecordId::Floor),
                 "lead" => Some(RecordId::Lead),
@@ -439,6 +461,7 @@ fn encode(name: &str) -> String {
     key
 }
 
+/// Reverses [`encode`]. Returns `None` if an escape is malformed or the result is not UTF-8.
 fn decode(key: &str) -> Option<Name> {
     if !key.contains('%') {
         return Some(key.into());

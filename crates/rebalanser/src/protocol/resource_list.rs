@@ -28,7 +28,8 @@ impl ResourceList {
         let mut weights = BTreeMap::new();
         for (name, weight) in resources {
             let name = checked_name(name.as_ref())?;
-            if let Some(other) = weights.insert(Name::from(name), weight)
+            let earlier_weight = weights.insert(Name::from(name), weight);
+            if let Some(other) = earlier_weight
                 && other != weight
             {
                 let why = format!("the resource {name} has two weights, {other} and {weight}");

@@ -4,6 +4,8 @@
 //! the session last wrote it. A delayed write therefore cannot be applied after a later one. The condition
 //! also fails if the member was evicted or the registry lost writes, so the member detects both at its next
 //! write. The lease is measured from the time at which the last acknowledged write was *sent*.
+//!
+//! A write is *unsettled* while the sequencer does not know whether the registry has applied it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -34,6 +36,7 @@ pub(crate) enum Purpose {
     Leave,
 }
 
+/// The changes that a member wants to make, and the conditions under which the registry may apply them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct WriteRequest {
     pub purpose: Purpose,
@@ -50,6 +53,7 @@ impl WriteRequest {
         }
     }
 
+    /// Adds a condition to the write, unless it already has that condition.
     pub(crate) fn require(&mut self, compare: Compare) {
         if !self.compares.contains(&compare) {
             self.compares.push(compare);
@@ -64,19 +68,32 @@ pub(crate) enum Outcome {
     Nothing,
     /// The outcome is unknown. The registry may have applied the write, or may apply it later.
     Unknown,
+    /// The write was applied at this revision.
     Applied(WriteRequest, Revision),
     /// The write was rejected because one of the request's own comparisons failed. The session is intact.
-    Refused(WriteRequest, Revision, Vec<Option<Entry>>),
+    Refused {
+        request: WriteRequest,
+        /// The registry's revision when it refused the write.
+        revision: Revision,
+        /// The current entry of each key that the request compared, or `None` if the key is absent.
+        present: Vec<Option<Entry>>,
+    },
     /// An earlier write with unknown outcome was in fact applied. That write was only a heartbeat, and the
     /// sequencer has already forgotten it, so there is no request to return.
     AppliedEarlier,
-    /// The session has ended, because its heartbeat record is missing or was overwritten. `went_back` is set
-    /// if the registry has lost writes.
-    SessionEnded {
-        went_back: bool,
-    },
+    /// The session has ended, because its heartbeat record is missing or was overwritten.
+    SessionEnded(SessionEnd),
     /// The registry returned an error.
     Failed(Purpose, String),
+}
+
+/// Why a session ends although the member was not asked to leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SessionEnd {
+    /// The session's heartbeat record is gone.
+    Evicted,
+    /// The registry was wiped, was restored from a backup, or has failed over to a stale replica.
+    RegistryLostWrites,
 }
 
 /// A write that was sent, and whose outcome is not known yet.
@@ -189,7 +206,7 @@ impl WriteSequencer {
     /// Returns the time at which the lease expires and all work must have stopped. Each acknowledged write
     /// extends the lease.
     pub(crate) fn lease_end(&self) -> Duration {
-        if self.config.defect == Some(Defect::NoMargin) {
+        if self.config.has_test_defect(Defect::NoMargin) {
             return self.renewed_at + self.config.ttl;
         }
         // End the lease 1 % early, because the clocks of different machines run at different rates.
@@ -211,7 +228,9 @@ impl WriteSequencer {
         }
     }
 
-    /// Builds the write that applies `request` and renews the lease.
+    /// Builds the registry operation that applies `request` and renews the lease, and remembers it as
+    /// unsettled. `next_token` is the fencing token that the member would issue now, which the heartbeat
+    /// records for backups.
     pub(crate) fn write(
         &mut self,
         now: Duration,
@@ -223,11 +242,12 @@ impl WriteSequencer {
 
         // The session's own comparison comes first, which is where `handle_refused` expects it.
         let mut compares = Vec::with_capacity(request.compares.len() + 1);
-        if self.config.defect != Some(Defect::WritesUnguarded) {
+        if !self.config.has_test_defect(Defect::WritesUnguarded) {
             compares.push(self.heartbeat_unchanged());
         }
         compares.extend(request.compares.iter().cloned());
 
+        // Every write replaces the heartbeat, except the last one of a session, which deletes it.
         let mut changes = Vec::with_capacity(request.changes.len() + 1);
         if request.purpose == Purpose::Leave {
             changes.push(Change::Delete(self.heartbeat_key.clone()));
@@ -285,6 +305,7 @@ impl WriteSequencer {
         response: Response,
     ) -> Outcome {
         let Some(index) = self.unsettled.iter().position(|sent| sent.ticket == ticket) else {
+            // The write is already settled or forgotten, or belongs to an earlier session.
             return Outcome::Nothing;
         };
 
@@ -293,12 +314,14 @@ impl WriteSequencer {
             Response::Reply(Reply::Refused { revision, present }) => {
                 self.handle_refused(index, revision, present)
             }
+            // Only a read is answered with entries.
             Response::Reply(Reply::Entries { .. }) => Outcome::Nothing,
             Response::Unknown => {
                 // Keep the write in the list, because the registry may still apply it.
                 self.unsettled[index].is_awaited = false;
                 Outcome::Unknown
             }
+            // The registry did not apply the write, which settles it.
             Response::Failed(why) => match self.unsettled.remove(index) {
                 Some(sent) => Outcome::Failed(sent.request.purpose, why),
                 None => Outcome::Nothing,
@@ -313,18 +336,18 @@ impl WriteSequencer {
         };
         // Revisions decrease only if the registry has lost writes.
         if revision < sent.highest_revision {
-            return Outcome::SessionEnded { went_back: true };
+            return Outcome::SessionEnded(SessionEnd::RegistryLostWrites);
         }
 
         self.confirmed = Some(ConfirmedHeartbeat {
             revision,
             count: sent.count,
         });
-        self.highest_revision = self.highest_revision.max(revision);
+        self.observe_revision(revision);
 
         // Other members may see the heartbeat, and start to time its TTL, long before the response arrives
         // here. They cannot see it before it was sent, so the lease counts from then.
-        let counts_from_response = self.config.defect == Some(Defect::NoMargin);
+        let counts_from_response = self.config.has_test_defect(Defect::NoMargin);
         self.renewed_at = if counts_from_response {
             now
         } else {
@@ -348,38 +371,48 @@ impl WriteSequencer {
         let Some(sent) = self.unsettled.remove(index) else {
             return Outcome::Nothing;
         };
-        if self.config.defect == Some(Defect::WritesUnguarded) {
-            return Outcome::Refused(sent.request, revision, present);
+        if self.config.has_test_defect(Defect::WritesUnguarded) {
+            return Outcome::Refused {
+                request: sent.request,
+                revision,
+                present,
+            };
         }
 
-        self.highest_revision = self.highest_revision.max(revision);
+        self.observe_revision(revision);
+        // Revisions decrease only if the registry has lost writes.
         if revision < sent.highest_revision {
-            return Outcome::SessionEnded { went_back: true };
+            return Outcome::SessionEnded(SessionEnd::RegistryLostWrites);
         }
 
         let mut present = present.into_iter();
         let heartbeat = present.next().flatten();
-        let found = heartbeat.as_ref().map(|entry| entry.revision);
-        let expected = self.confirmed.map(|confirmed| confirmed.revision);
-        if found == expected {
+        let stored_revision = heartbeat.as_ref().map(|entry| entry.revision);
+        let expected_revision = self.confirmed.map(|confirmed| confirmed.revision);
+        if stored_revision == expected_revision {
             // The heartbeat is intact, so one of the request's own comparisons failed.
-            return Outcome::Refused(sent.request, revision, present.collect());
+            return Outcome::Refused {
+                request: sent.request,
+                revision,
+                present: present.collect(),
+            };
         }
 
         match heartbeat {
             Some(heartbeat) => self.handle_changed_heartbeat(&heartbeat),
             // The heartbeat was deleted, which is how other members evict this one.
-            None => Outcome::SessionEnded { went_back: false },
+            None => Outcome::SessionEnded(SessionEnd::Evicted),
         }
     }
 
     /// Handles a stored heartbeat that is not the confirmed one. Only this session writes that record, so
     /// either a write with unknown outcome was applied, or the registry has gone back to an older heartbeat.
     fn handle_changed_heartbeat(&mut self, stored: &Entry) -> Outcome {
+        // Sequence numbers start at 1, so 0 stands for an unreadable or missing heartbeat.
         let count = read::<Heartbeat>(&stored.value).map_or(0, |heartbeat| heartbeat.count);
         let confirmed_count = self.confirmed.map_or(0, |confirmed| confirmed.count);
         if count <= confirmed_count {
-            return Outcome::SessionEnded { went_back: true };
+            return Outcome::SessionEnded(SessionEnd::RegistryLostWrites);
         }
 
         // The sequence number identifies the write that was applied. The others no longer can be.

@@ -15,6 +15,7 @@ use super::Config;
 /// The longest time that is reserved for reconnecting and for one write after a failover.
 const RECONNECT: Duration = Duration::from_secs(1);
 
+/// The intervals at which a member writes, waits and retries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timing {
     /// The longest time between two writes.
@@ -28,10 +29,15 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
+    /// Chooses the intervals so that work keeps running while the registry is unavailable for `failover`, if
+    /// the TTL is long enough for that.
     pub(crate) fn new(config: &Config, failover: Duration) -> Self {
         let ttl = config.ttl;
         let window = (ttl - ttl / 100).saturating_sub(config.stop_budget);
-        let spare = window.saturating_sub(failover + RECONNECT.min(failover / 3));
+        let reconnect = RECONNECT.min(failover / 3);
+        // This is what remains for the heartbeat interval, the write timeout and the retry delay together.
+        let spare = window.saturating_sub(failover + reconnect);
+
         // If `spare` is below a sixth of the TTL, surviving the slowest failover would take about ten or more
         // writes per TTL. Give up that guarantee, but send frequent heartbeats, as most failovers are faster.
         if spare < ttl / 6 {
@@ -42,6 +48,8 @@ impl Timing {
                 survives_failover: false,
             };
         }
+
+        // Divide `spare` into 70 %, 25 % and 5 %, but send at least three heartbeats per TTL.
         Self {
             heartbeat: (spare * 7 / 10).min(ttl / 3),
             write_timeout: spare / 4,

@@ -25,12 +25,14 @@ pub struct Versioned<T> {
 
 type Records<T> = BTreeMap<Name, Versioned<T>>;
 
-/// Whether a change requires the coordinator to plan again.
+/// Whether a change requires the coordinator to plan again, from the least to the most urgent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ReplanTrigger {
+    /// The change does not affect the plan.
     #[default]
     Nothing,
-    /// A lock, or another record that may become unused, changed. A new plan is needed only if some resources are waiting for others to move first.
+    /// A lock, or another record that may become unused, changed. A new plan is needed only if some resources
+    /// are waiting for others to move first.
     Lock,
     /// The group has changed, but no resource has lost its owner. For example, a member has joined.
     Gain,
@@ -64,7 +66,9 @@ pub struct View {
     pub(crate) drained_at: BTreeMap<Name, Revision>,
     /// For each member, the latest plan number (see `round`) for which it has reported its work as stopped.
     pub(crate) stopped: Records<Round>,
+    /// The largest fencing token of any deleted lock.
     pub(crate) floor: Option<Versioned<Floor>>,
+    /// The sessions that have stopped their heartbeats, but keep their locks because of `Silence::Wait`.
     pub(crate) silent: BTreeMap<SessionId, Versioned<Silent>>,
     /// For each resource, the sessions in which the resource's work keeps failing.
     pub(crate) failing: BTreeMap<Name, BTreeMap<SessionId, Versioned<Failing>>>,
@@ -75,6 +79,7 @@ pub struct View {
     /// The revision at which each lock was deleted. Without this entry, a late response could restore an
     /// older version of the lock, which might name this member as the holder.
     deleted_locks: BTreeMap<Name, Revision>,
+    /// The member name and the protocol features of each session in the group.
     sessions: BTreeMap<SessionId, (Name, Traits)>,
     /// The resources that the plan assigns to each member.
     shares: BTreeMap<Name, BTreeSet<Name>>,
@@ -85,6 +90,53 @@ pub struct View {
 }
 
 impl View {
+    /// Returns the group's settings, or `None` if the group has not been created.
+    pub(crate) fn settings(&self) -> Option<&GroupSettings> {
+        self.charter.as_ref().map(|stored| &stored.value)
+    }
+
+    /// Returns the session that the coordinator record names. That session may have ended.
+    pub(crate) fn coordinator(&self) -> Option<SessionId> {
+        self.lead.as_ref().map(|stored| stored.value.life)
+    }
+
+    /// Returns the name and record of every member, including absent members in their grace period.
+    pub(crate) fn members(&self) -> impl ExactSizeIterator<Item = (&Name, &MemberRecord)> {
+        self.cards
+            .iter()
+            .map(|(name, stored)| (name, &stored.value))
+    }
+
+    /// Returns a member's record.
+    pub(crate) fn member(&self, name: &str) -> Option<&Versioned<MemberRecord>> {
+        self.cards.get(name)
+    }
+
+    /// Returns the session of a member, or `None` if the member is unknown or absent.
+    pub(crate) fn session_of(&self, member: &str) -> Option<SessionId> {
+        self.member(member)?.value.session()
+    }
+
+    /// Returns the member to which the plan assigns a resource.
+    pub(crate) fn assignee(&self, resource: &str) -> Option<&Name> {
+        self.targets.get(resource).map(|stored| &stored.value.to)
+    }
+
+    /// Returns the revision at which a resource was last assigned.
+    pub(crate) fn assignment_revision(&self, resource: &str) -> Option<Revision> {
+        self.targets.get(resource).map(|stored| stored.revision)
+    }
+
+    /// Returns the session that a resource's lock names. That session may have ended.
+    pub(crate) fn lock_holder(&self, resource: &str) -> Option<SessionId> {
+        self.locks.get(resource)?.value.holder
+    }
+
+    /// Returns whether a session holds at least one lock.
+    pub(crate) fn holds_any_lock(&self, session: SessionId) -> bool {
+        self.held_by(session).next().is_some()
+    }
+
     /// Returns the largest fencing token of any deleted lock. New locks get a token above this floor.
     pub(crate) fn floor(&self) -> u64 {
         self.floor.as_ref().map_or(0, |floor| floor.value.token)
@@ -114,7 +166,7 @@ impl View {
     /// Whether the holder of the resource's lock has acknowledged the start.
     pub(crate) fn is_started(&self, resource: &str) -> bool {
         let lock = self.locks.get(resource);
-        lock.is_none_or(|seen| is_started(&self.unstarted, resource, &seen.value))
+        lock.is_none_or(|stored| is_started(&self.unstarted, resource, &stored.value))
     }
 
     /// Returns whether every member gives new locks a token above [`Self::floor()`]. Members that run version
@@ -154,32 +206,35 @@ impl View {
         self.shares.get(name).map_or(0, BTreeSet::len)
     }
 
-    /// The number of resources that are not [served](Self::is_served), computed without visiting each
-    /// resource. A removed resource whose work is still stopping makes the result too low by one.
+    /// Counts the resources that are not [served](Self::is_served), without visiting each resource. A removed
+    /// resource whose work is still stopping makes the result too low by one.
     pub(crate) fn unserved(&self) -> usize {
-        let held: usize = self
-            .sessions
-            .keys()
-            .filter(|session| !self.silent.contains_key(session))
-            .filter_map(|session| self.held.get(session))
-            .map(BTreeSet::len)
-            .sum();
+        let served = self.count_held() - self.count_held_but_unserved();
+        self.resources.len().saturating_sub(served)
+    }
 
-        // A held resource is unserved only if its start is unacknowledged or its work keeps failing.
+    /// Counts the locks whose holders are in the group and not silent.
+    fn count_held(&self) -> usize {
+        self.session_ids()
+            .filter(|session| !self.silent.contains_key(session))
+            .map(|session| self.held.get(&session).map_or(0, BTreeSet::len))
+            .sum()
+    }
+
+    /// Counts those locks of [`Self::count_held`] whose work has not started or keeps failing.
+    fn count_held_but_unserved(&self) -> usize {
+        // Members of earlier releases acknowledge no start, so their work always counts as started.
         let unstarted = self
             .unstarted
             .iter()
             .filter(|(session, _)| self.traits(**session).acknowledges)
             .flat_map(|(_, names)| names);
-        let suspects = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
-        let held_but_unserved = suspects
+        let unstarted_or_failing = BTreeSet::from_iter(unstarted.chain(self.failing.keys()));
+
+        unstarted_or_failing
             .into_iter()
             .filter(|name| self.responsive_holder(name).is_some() && !self.is_served(name))
-            .count();
-
-        self.resources
-            .len()
-            .saturating_sub(held - held_but_unserved)
+            .count()
     }
 
     /// Returns the resources whose locks a session holds.

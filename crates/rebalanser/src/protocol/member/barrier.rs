@@ -4,7 +4,7 @@
 //! it then reports that it has stopped, and waits until all other members have too. Finally it acquires its
 //! new resources, and starts work only once it holds all of them.
 
-use super::{Member, Phase};
+use super::Member;
 use crate::protocol::{Defect, Strategy};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -57,35 +57,37 @@ impl Member {
     }
 
     fn has_released_everything(&self) -> bool {
-        self.stage.round > 0
-            && self.work.is_idle()
-            && self.view.held_by(self.session).next().is_none()
+        self.stage.round > 0 && self.work.is_idle() && !self.view.holds_any_lock(self.session)
     }
 
     /// Whether member `name` has reported that it stopped all work for the current round or a later one.
     fn has_reported_stopped(&self, name: &str) -> bool {
-        let any = self.config.defect == Some(Defect::StoppedWithoutRound);
+        let accepts_any_round = self.config.has_test_defect(Defect::StoppedWithoutRound);
         let report = self.view.stopped.get(name);
-        report.is_some_and(|report| any || report.value.number >= self.stage.round)
+        report.is_some_and(|report| accepts_any_round || report.value.number >= self.stage.round)
     }
 
     fn all_have_reported(&self) -> bool {
         self.view
-            .cards
-            .iter()
-            .filter(|(_, record)| record.value.life.is_some())
+            .members()
+            .filter(|(_, record)| record.session().is_some())
             .all(|(name, _)| self.has_reported_stopped(name))
     }
 
     /// Enters the round that the view shows, or advances to the next step of the current round.
     pub(super) fn follow_round(&mut self) {
-        if !self.has_rounds() || self.phase != Phase::Present {
+        let takes_part = self.has_rounds() && self.has_joined();
+        if !takes_part {
             return;
         }
 
         // Any change of the round number starts a new round. The number can also decrease, if the registry
         // was restored from a backup.
-        let round = self.view.round.as_ref().map_or(0, |seen| seen.value.number);
+        let round = self
+            .view
+            .round
+            .as_ref()
+            .map_or(0, |stored| stored.value.number);
         let step = if round == self.stage.round {
             self.next_step()
         } else {

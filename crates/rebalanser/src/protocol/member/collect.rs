@@ -28,6 +28,7 @@ const DRAINED_KEPT: usize = 1_000;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Collector {
+    /// When the next scan for unused keys is due.
     scan_at: Option<Duration>,
     /// The unused keys that the last scan found. Each is checked again before it is deleted.
     queue: VecDeque<RecordId>,
@@ -50,7 +51,7 @@ impl Collector {
 }
 
 impl Member {
-    /// Deletes the next batch of unused keys.
+    /// Returns the coordinator's write that deletes the next batch of unused keys, if there are any.
     pub(super) fn collection_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -65,6 +66,7 @@ impl Member {
         let mut write = WriteRequest::new(Purpose::Collect);
         let mut largest_token = 0;
         while let Some(id) = self.coordinator.collector.queue.pop_front() {
+            // The key may be in use again since the scan.
             if !self.is_garbage(&id) {
                 continue;
             }
@@ -72,10 +74,14 @@ impl Member {
                 self.coordinator.collector.queue.push_front(id);
                 break;
             }
-            let token = self.delete(&id, &mut write);
-            largest_token = largest_token.max(token);
+
+            self.add_deletion(&id, &mut write);
+            if let RecordId::Lock(name) = &id {
+                largest_token = largest_token.max(self.view.locks[name].value.token);
+            }
         }
 
+        // Save the largest token of the deleted locks in the same write, so that no token is issued twice.
         self.raise_floor(largest_token, &mut write);
         if write.changes.is_empty() {
             return None;
@@ -88,11 +94,11 @@ impl Member {
 
     /// Makes `write` save `token` as the group's floor, unless the floor is already that high.
     fn raise_floor(&self, token: u64, write: &mut WriteRequest) {
-        if token <= self.view.floor() || self.config.defect == Some(Defect::FloorStays) {
+        if token <= self.view.floor() || self.config.has_test_defect(Defect::FloorStays) {
             return;
         }
 
-        let revision = self.view.floor.as_ref().map(|seen| seen.revision);
+        let revision = self.view.floor.as_ref().map(|stored| stored.revision);
         write.require(self.unchanged(&RecordId::Floor, revision));
         let key = self.keys.at(&RecordId::Floor);
         write
@@ -129,7 +135,7 @@ impl Member {
             .view
             .drained_at
             .iter()
-            .filter(|(name, _)| !self.view.cards.contains_key(*name))
+            .filter(|(name, _)| self.view.member(name).is_none())
             .collect();
         absent.sort_by_key(|(_, revision)| Reverse(**revision));
         absent
@@ -138,6 +144,7 @@ impl Member {
             .map(|(name, _)| RecordId::Drain(name.clone()))
     }
 
+    /// Whether the view shows that a record is no longer needed.
     fn is_garbage(&self, id: &RecordId) -> bool {
         let view = &self.view;
         match id {
@@ -148,9 +155,10 @@ impl Member {
                     && self.has_free_lock(name)
                     && view.all_read_floor()
             }
+            // The resource is back, or the members' common list decides which resources exist.
             RecordId::Lost(name) => view.resources.contains_key(name) || view.is_list_agreed(),
             RecordId::Ready(name) => !view.resources.contains_key(name),
-            RecordId::Stopped(name) | RecordId::Drain(name) => !view.cards.contains_key(name),
+            RecordId::Stopped(name) | RecordId::Drain(name) => view.member(name).is_none(),
             RecordId::Failing(session, _) => !view.has_session(*session),
             _ => false,
         }
@@ -166,8 +174,8 @@ impl Member {
             .is_none_or(|session| !self.view.has_session(session))
     }
 
-    /// Adds the deletion of one key to `write`. Returns its fencing token if it is a lock, and 0 otherwise.
-    fn delete(&self, id: &RecordId, write: &mut WriteRequest) -> u64 {
+    /// Adds the deletion of one unused key to `write`.
+    fn add_deletion(&self, id: &RecordId, write: &mut WriteRequest) {
         write.changes.push(Change::Delete(self.keys.at(id)));
 
         // The view may be stale. Where it matters, the registry must confirm that the key is still unused.
@@ -175,20 +183,18 @@ impl Member {
             RecordId::Lock(name) => {
                 let lock = &self.view.locks[name];
                 write.require(self.unchanged(id, Some(lock.revision)));
-                write.require(self.unchanged(&RecordId::Resource(name.clone()), None));
+                write.require(self.absent(&RecordId::Resource(name.clone())));
                 if let Some(holder) = lock.value.holder {
                     write.require(Compare::Absent(self.keys.heartbeat(holder)));
                 }
-                return lock.value.token;
             }
             RecordId::Stopped(name) | RecordId::Drain(name) => {
-                write.require(self.unchanged(&RecordId::Member(name.clone()), None));
+                write.require(self.absent(&RecordId::Member(name.clone())));
             }
             RecordId::Failing(session, _) => {
                 write.require(Compare::Absent(self.keys.heartbeat(*session)))
             }
             _ => {}
         }
-        0
     }
 }

@@ -23,14 +23,23 @@ use crate::protocol::{LogEvent, Strategy};
 /// Members try to become coordinator one after another, in order of rank and this far apart.
 const STAGGER: Duration = Duration::from_millis(50);
 
+/// A difference between the stored plan and the next one.
+#[derive(Clone, Debug)]
+struct Reassignment {
+    resource: Name,
+    /// The new owner, or `None` if the resource's assignment is deleted.
+    owner: Option<Name>,
+}
+
+/// The state of the coordinator's tasks. Other members use it only to become the coordinator.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Coordinator {
     /// When the next plan is due.
     plan_due: Option<Duration>,
     /// The time at which this member noticed that the group has no coordinator.
     vacant_since: Option<Duration>,
-    /// The assignments of the last plan that are not yet written: each resource with its new owner, if any.
-    unwritten_assignments: VecDeque<(Name, Option<Name>)>,
+    /// The assignments of the last plan that are not yet written.
+    unwritten_assignments: VecDeque<Reassignment>,
     /// Whether some moves of the last plan are waiting to start, because of the `moves_at_once` limit.
     has_postponed_moves: bool,
     /// When the last write of the coordinator record was sent.
@@ -47,24 +56,31 @@ pub(super) struct Coordinator {
 }
 
 impl Member {
-    /// Schedules a new plan if a change requires one.
+    /// Schedules the tasks that a change of the view calls for: a scan for unused keys, a comparison of the
+    /// declared resources, and a new plan.
     pub(super) fn schedule_plan(&mut self, trigger: ReplanTrigger) {
         let now = self.now.long;
         if trigger != ReplanTrigger::Nothing {
             self.coordinator.collector.schedule(now);
         }
-        if trigger > ReplanTrigger::Lock {
+        if matches!(trigger, ReplanTrigger::Gain | ReplanTrigger::Loss) {
             self.schedule_list_comparison();
         }
 
-        let at = match trigger {
-            ReplanTrigger::Nothing => return,
+        let delay = match trigger {
+            // A resource may be unserved, so plan at once.
+            ReplanTrigger::Loss => Duration::ZERO,
+            // Nothing is urgent, so let one plan cover several changes.
+            ReplanTrigger::Gain => self.config.debounce,
             // A changed lock matters only if it may have finished a move that others are waiting for.
-            ReplanTrigger::Lock if !self.coordinator.has_postponed_moves => return,
-            ReplanTrigger::Loss => now,
-            ReplanTrigger::Lock => now + self.config.debounce / 10,
-            ReplanTrigger::Gain => now + self.config.debounce,
+            ReplanTrigger::Lock if self.coordinator.has_postponed_moves => {
+                self.config.debounce / 10
+            }
+            ReplanTrigger::Lock | ReplanTrigger::Nothing => return,
         };
+
+        // Never postpone a plan that is already scheduled.
+        let at = now + delay;
         self.coordinator.plan_due = Some(self.coordinator.plan_due.map_or(at, |due| due.min(at)));
     }
 
@@ -80,7 +96,8 @@ impl Member {
         self.renewal_write()
     }
 
-    /// Ends the startup delay of a new group, and removes absent members whose grace period has ended.
+    /// Returns the coordinator's write, if one is due, that ends a new group's startup delay or removes an
+    /// absent member.
     pub(super) fn housekeeping_write(&mut self) -> Option<WriteRequest> {
         if !self.is_coordinator() {
             return None;
@@ -90,7 +107,7 @@ impl Member {
 
     fn renewal_due(&self) -> Duration {
         // In a larger group, the members that read no heartbeats rely on this record to notice a failure.
-        let longest = if self.view.cards.len() > WATCHERS {
+        let longest = if self.view.members().len() > WATCHERS {
             LEAD_INTERVAL
         } else {
             LEAD_INTERVAL_MAX
@@ -105,10 +122,11 @@ impl Member {
         }
         let coordinator = &self.coordinator;
         if !self.is_coordinator() {
-            return Some(self.candidacy_due(coordinator.vacant_since?));
+            let vacant_since = coordinator.vacant_since?;
+            return Some(self.candidacy_due(vacant_since));
         }
 
-        let opening = coordinator
+        let startup_delay_ends = coordinator
             .closed_settings
             .map(|closed| closed.since + self.config.ttl);
         let grace_ends = coordinator
@@ -117,7 +135,7 @@ impl Member {
             .filter_map(|(name, absence)| self.grace_ends(name, absence));
         let tasks = [
             coordinator.plan_due,
-            opening,
+            startup_delay_ends,
             Some(self.renewal_due()),
             coordinator.collector.deadline(),
         ];
@@ -130,20 +148,20 @@ impl Member {
     }
 
     fn grace_ends(&self, member: &Name, absence: &FirstSeen) -> Option<Duration> {
-        let record = self.view.cards.get(member)?;
+        let record = self.view.member(member)?;
         Some(absence.since + Duration::from_millis(record.value.grace_ms))
     }
 
-    /// Tries to become coordinator if there is none. The member first waits [`STAGGER`] for each member that
-    /// ranks before it. It also replaces an unresponsive coordinator that cannot be evicted
-    /// (`Silence::Wait`), so that planning continues. The write increments the epoch, which makes the old
-    /// coordinator's writes fail.
+    /// Returns the write that makes this member the coordinator, if the role is vacant and it is this member's
+    /// turn. The member first waits [`STAGGER`] for each member that ranks before it.
+    ///
+    /// The role also counts as vacant if the coordinator is silent but cannot be evicted (`Silence::Wait`), so
+    /// that planning continues. The write increments the epoch, which makes the old coordinator's writes fail.
     fn candidacy_write(&mut self) -> Option<WriteRequest> {
-        let lead = self.view.lead.as_ref();
-        let incumbent = lead.map(|lead| lead.value.life);
+        let incumbent = self.view.coordinator();
         let is_present = incumbent.is_some_and(|session| self.view.has_session(session));
         let is_responsive = is_present && !self.is_coordinator_silent();
-        if is_responsive || self.leaving_since.is_some() {
+        if is_responsive || self.is_leaving() {
             self.coordinator.vacant_since = None;
             return None;
         }
@@ -153,6 +171,8 @@ impl Member {
             return None;
         }
 
+        // Of several candidates, only the first finds the coordinator record unchanged.
+        let lead = self.view.lead.as_ref();
         let revision = lead.map(|lead| lead.revision);
         let mut compares = vec![self.unchanged(&RecordId::Lead, revision)];
         // The view may be stale, so the registry must confirm that the old coordinator is gone.
@@ -161,6 +181,7 @@ impl Member {
         {
             compares.push(Compare::Absent(self.keys.heartbeat(session)));
         }
+
         let epoch = lead.map_or(0, |lead| lead.value.epoch) + 1;
         Some(self.coordinator_record_write(epoch, compares))
     }
@@ -177,7 +198,7 @@ impl Member {
         }
     }
 
-    /// Rewrites the coordinator record to show that the coordinator is alive.
+    /// Returns the write that rewrites the coordinator record, to show that the coordinator is alive.
     fn renewal_write(&self) -> Option<WriteRequest> {
         let lead = self.view.lead.as_ref()?;
         let compares = vec![self.unchanged(&RecordId::Lead, Some(lead.revision))];
@@ -191,7 +212,9 @@ impl Member {
         };
         self.coordinator.renewed_at = self.sequencer.renewed_at();
 
-        if self.coordinator.epoch != Some(epoch) {
+        let is_new_epoch = self.coordinator.epoch != Some(epoch);
+        if is_new_epoch {
+            // The previous coordinator may have left its tasks unfinished.
             self.coordinator.epoch = Some(epoch);
             self.coordinator.plan_due = Some(self.now.long);
             self.coordinator.collector.schedule(self.now.long);
@@ -199,14 +222,13 @@ impl Member {
         }
     }
 
-    /// Ends a new group's startup delay, one TTL after this member first saw the group's settings.
+    /// Returns the write that ends a new group's startup delay, one TTL after this member first saw the group's
+    /// settings. If the settings are missing, returns the write that creates them.
     fn opening_write(&mut self) -> Option<WriteRequest> {
-        let closed_settings = self
-            .view
-            .charter
-            .clone()
-            .filter(|settings| !settings.value.open);
+        let stored_settings = self.view.charter.clone();
+        let closed_settings = stored_settings.filter(|settings| !settings.value.open);
         let Some(Versioned { value, revision }) = closed_settings else {
+            // The group is already open, or has no settings.
             self.coordinator.closed_settings = None;
             return self.settings_creation_write();
         };
@@ -218,7 +240,7 @@ impl Member {
             return None;
         }
 
-        let open = record::GroupSettings {
+        let open_settings = record::GroupSettings {
             open: true,
             ..value
         };
@@ -226,11 +248,12 @@ impl Member {
         Some(WriteRequest {
             purpose: Purpose::Housekeeping,
             compares: vec![self.unchanged(&RecordId::Settings, Some(revision))],
-            changes: vec![Change::Put(key, record::write(&open))],
+            changes: vec![Change::Put(key, record::write(&open_settings))],
         })
     }
 
-    /// Removes a member that has been absent for longer than its grace period.
+    /// Returns the write that removes one member that has been absent for longer than its grace period, if
+    /// there is one.
     fn absent_removal_write(&mut self) -> Option<WriteRequest> {
         self.track_absences();
 
@@ -251,7 +274,7 @@ impl Member {
     fn track_absences(&mut self) {
         let before = std::mem::take(&mut self.coordinator.absent);
         for (name, record) in &self.view.cards {
-            if record.value.life.is_none() {
+            if record.value.session().is_none() {
                 let absence =
                     FirstSeen::observe(before.get(name).copied(), record.revision, self.now.long);
                 self.coordinator.absent.insert(name.clone(), absence);
@@ -277,7 +300,8 @@ impl Member {
         self.next_plan_batch()
     }
 
-    /// Computes the changed assignments, which are then written in batches.
+    /// Computes the next plan, and queues its differences from the stored plan. They are then written in
+    /// batches.
     fn compute_plan(&mut self) {
         // While rebalancing is delayed, move nothing only to even out the load. Plan again when the delay ends.
         let delay = self.options.rebalance_delay;
@@ -294,10 +318,14 @@ impl Member {
         let current = self.view.plan();
         self.coordinator.unwritten_assignments.clear();
         let moved = self.queue_assignments(&current, &next);
-        for name in current.keys().filter(|name| !next.contains_key(*name)) {
+        let dropped = current.keys().filter(|name| !next.contains_key(*name));
+        for name in dropped {
             self.coordinator
                 .unwritten_assignments
-                .push_back((name.clone(), None));
+                .push_back(Reassignment {
+                    resource: name.clone(),
+                    owner: None,
+                });
         }
 
         let changed = self.coordinator.unwritten_assignments.len();
@@ -319,10 +347,10 @@ impl Member {
                 continue;
             }
 
-            let owner_record = owner.and_then(|owner| self.view.cards.get(owner));
-            let has_live_owner = owner_record.is_some_and(|record| record.value.life.is_some());
+            let has_live_owner = owner.is_some_and(|owner| self.view.session_of(owner).is_some());
             if has_live_owner {
                 if in_progress + moved >= self.config.moves_at_once as usize {
+                    // A later plan makes this move, once others have finished.
                     self.coordinator.has_postponed_moves = true;
                     continue;
                 }
@@ -330,7 +358,10 @@ impl Member {
             }
             self.coordinator
                 .unwritten_assignments
-                .push_back((name.clone(), Some(next_owner.clone())));
+                .push_back(Reassignment {
+                    resource: name.clone(),
+                    owner: Some(next_owner.clone()),
+                });
         }
         moved
     }
@@ -339,7 +370,7 @@ impl Member {
     fn moves_in_progress(&self) -> usize {
         let is_moving = |name: &Name, lock: &record::Lock| {
             let holder = lock.holder.and_then(|session| self.view.name_of(session));
-            let assignee = self.view.targets.get(name).map(|seen| &seen.value.to);
+            let assignee = self.view.assignee(name);
             holder.is_some() && assignee.is_some() && holder != assignee
         };
         self.view
@@ -349,7 +380,8 @@ impl Member {
             .count()
     }
 
-    /// The write that stores the next batch of changed assignments.
+    /// Returns the write that stores the next batch of changed assignments. They stay queued until the write is
+    /// applied.
     fn next_plan_batch(&self) -> Option<WriteRequest> {
         // The write is refused if another member has become the coordinator.
         let lead = self.view.lead.as_ref()?.revision;
@@ -359,14 +391,14 @@ impl Member {
             .push(self.unchanged(&RecordId::Lead, Some(lead)));
 
         let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
-        for (name, owner) in &self.coordinator.unwritten_assignments {
-            let id = RecordId::Target(name.clone());
+        for Reassignment { resource, owner } in &self.coordinator.unwritten_assignments {
+            let id = RecordId::Target(resource.clone());
             let key = self.keys.at(&id);
             if !budget.try_add(&key) {
                 break;
             }
 
-            let revision = self.view.targets.get(name).map(|seen| seen.revision);
+            let revision = self.view.assignment_revision(resource);
             write.compares.push(self.unchanged(&id, revision));
             write.changes.push(match owner {
                 Some(owner) => Change::Put(key, record::write(&Target { to: owner.clone() })),
@@ -427,12 +459,13 @@ impl Member {
     /// Whether another member is present that may be given this member's resources.
     fn has_successor(&self) -> bool {
         let may_take_over = |name: &Name, record: &MemberRecord| {
-            let is_other_session = record.life.is_some_and(|session| session != self.session);
+            let is_other_session = record
+                .session()
+                .is_some_and(|session| session != self.session);
             is_other_session && !record.leaving && !self.view.drained.contains(name)
         };
         self.view
-            .cards
-            .iter()
-            .any(|(name, record)| may_take_over(name, &record.value))
+            .members()
+            .any(|(name, record)| may_take_over(name, record))
     }
 }

@@ -11,15 +11,17 @@ use registry::Change;
 
 use super::Member;
 use super::writes::BatchBudget;
+use crate::protocol::plan::Weights;
 use crate::protocol::record::{self, Name, RecordId, Resource};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
-use crate::protocol::{Defect, ResourceList};
+use crate::protocol::{Defect, ResourceList, View};
 
 /// How long after a change the list is compared with the view. One comparison then covers many changes.
 const SCAN_DELAY: Duration = Duration::from_millis(50);
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Declared {
+    /// When the list is next compared with the view.
     scan_at: Option<Duration>,
     /// The resources that differed in the last comparison. Each is checked again before it is written.
     queue: VecDeque<Name>,
@@ -49,13 +51,19 @@ impl Member {
     pub(super) fn declaration_write(&mut self) -> Option<WriteRequest> {
         let now = self.now.long;
         let list = self.options.resources.clone()?;
-        // With nothing queued, there is work only if a comparison is due.
+
+        // With no differences queued, there is work only if a comparison is due.
         if self.declared.queue.is_empty() {
-            self.declared.scan_at.take_if(|at| *at <= now)?;
+            let is_due = self.declared.scan_at.is_some_and(|at| at <= now);
+            if !is_due {
+                return None;
+            }
+            self.declared.scan_at = None;
         }
 
-        // The others must see the new hash before the new resources, or they would remove them again.
-        let write = if self.view.declared_digest(self.session) != Some(list.digest()) {
+        let published_digest = self.view.declared_digest(self.session);
+        let write = if published_digest != Some(list.digest()) {
+            // Publish the hash of the list first. Otherwise, the other members would remove its new resources again.
             self.member_record_write(Purpose::Housekeeping)?
         } else if self.view.first_to_declare(list.digest()) == Some(self.session) {
             self.correction_write(&list)?
@@ -65,44 +73,29 @@ impl Member {
             return None;
         };
 
-        // The next comparison finds the same differences if the write is not applied.
+        // Schedule another comparison, which finds the same differences if the write is not applied.
         self.schedule_list_comparison();
         Some(write)
     }
 
-    /// Adds, reweights or removes the next batch of resources that differ from `list`.
+    /// Returns the write that adds, reweights or removes the next batch of resources that differ from `list`.
     fn correction_write(&mut self, list: &ResourceList) -> Option<WriteRequest> {
-        let view = &self.view;
-        let weights = list.weights();
-        let is_agreed =
-            view.is_list_agreed() || self.config.defect == Some(Defect::EnforcesOwnList);
-        let needs_correction = |name: &Name| match view.resources.get(name) {
-            None => weights.contains_key(name),
-            Some(seen) => {
-                // A record that the watch has not reached may come from a member that is not in the view yet.
-                let is_synced = seen.revision <= view.synced_revision();
-                is_agreed && is_synced && weights.get(name) != Some(&seen.value.weight)
-            }
+        let comparison = Comparison {
+            view: &self.view,
+            declared: list.weights(),
+            is_agreed: self.view.is_list_agreed()
+                || self.config.has_test_defect(Defect::EnforcesOwnList),
         };
-
         // Compare the whole list only once the previous differences are used up.
         if self.declared.queue.is_empty() {
-            let undeclared = view
-                .resources
-                .keys()
-                .filter(|name| !weights.contains_key(*name));
-            self.declared.queue = weights
-                .keys()
-                .chain(undeclared)
-                .filter(|name| needs_correction(name))
-                .cloned()
-                .collect();
+            self.declared.queue = comparison.differences();
         }
 
         let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         while let Some(name) = self.declared.queue.pop_front() {
-            if !needs_correction(&name) {
+            // The view may have changed since the resource was queued.
+            if !comparison.needs_correction(&name) {
                 continue;
             }
             let id = RecordId::Resource(name.clone());
@@ -112,13 +105,50 @@ impl Member {
                 break;
             }
 
-            let revision = view.resources.get(&name).map(|seen| seen.revision);
+            let revision = self.view.resources.get(&name).map(|stored| stored.revision);
             write.compares.push(self.unchanged(&id, revision));
-            write.changes.push(match weights.get(&name) {
+            write.changes.push(match list.weights().get(&name) {
                 Some(&weight) => Change::Put(key, record::write(&Resource { weight })),
                 None => Change::Delete(key),
             });
         }
         (!write.changes.is_empty()).then_some(write)
+    }
+}
+
+/// Compares the group's resources with a declared list.
+struct Comparison<'a> {
+    view: &'a View,
+    declared: &'a Weights,
+    /// Whether all members declare this list, so that resources may also be removed or reweighted.
+    is_agreed: bool,
+}
+
+impl Comparison<'_> {
+    /// Returns all resources that must be added, reweighted or removed.
+    fn differences(&self) -> VecDeque<Name> {
+        let undeclared = self
+            .view
+            .resources
+            .keys()
+            .filter(|name| !self.declared.contains_key(*name));
+        self.declared
+            .keys()
+            .chain(undeclared)
+            .filter(|name| self.needs_correction(name))
+            .cloned()
+            .collect()
+    }
+
+    fn needs_correction(&self, name: &Name) -> bool {
+        let Some(stored) = self.view.resources.get(name) else {
+            return self.declared.contains_key(name);
+        };
+
+        // Leave a record alone until the watch has reached it. It may come from a member with another list
+        // that is not in the view yet.
+        let is_synced = stored.revision <= self.view.synced_revision();
+        let differs = self.declared.get(name) != Some(&stored.value.weight);
+        self.is_agreed && is_synced && differs
     }
 }

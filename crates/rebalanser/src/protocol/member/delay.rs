@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use registry::Revision;
 
+use crate::protocol::record::MemberRecord;
 use crate::protocol::{SessionId, View};
 
 /// Changes extend a delay to at most this many times its length, so that a member that keeps restarting
@@ -20,6 +21,7 @@ struct Period {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct RebalanceDelay {
+    /// The sessions that were in the group at the last plan.
     members: Vec<SessionId>,
     /// The revision of the group's settings, which `Group::rebalance` rewrites.
     settings: Option<Revision>,
@@ -28,7 +30,8 @@ pub(super) struct RebalanceDelay {
 }
 
 impl RebalanceDelay {
-    /// Returns the time until which running work stays in place, or `None` if it may move now.
+    /// Begins, extends or ends the delay according to `view`. Returns the time until which running work stays
+    /// in place, or `None` if it may move now.
     pub(super) fn until(
         &mut self,
         now: Duration,
@@ -41,19 +44,20 @@ impl RebalanceDelay {
             self.begin_or_extend(now, delay);
         }
 
-        let settings = view.charter.as_ref().map(|seen| seen.revision);
+        // An operator requests rebalancing by rewriting the settings.
+        let settings = view.charter.as_ref().map(|stored| stored.revision);
         let before = std::mem::replace(&mut self.settings, settings);
         let is_requested = before.is_some() && before != settings;
 
         // Nothing needs to stay in place in a group that is just starting.
-        let holds_nothing = |session| view.held_by(session).next().is_none();
-        let is_idle = view
-            .cards
-            .values()
-            .all(|record| record.value.life.is_some_and(holds_nothing));
+        let is_starting = view
+            .members()
+            .all(|(_, record)| is_present_without_locks(view, record));
 
-        self.period
-            .take_if(|period| period.ends <= now || is_requested || is_idle);
+        let has_expired = self.period.is_some_and(|period| period.ends <= now);
+        if has_expired || is_requested || is_starting {
+            self.period = None;
+        }
         self.period.map(|period| period.ends)
     }
 
@@ -62,5 +66,12 @@ impl RebalanceDelay {
         let latest_end = began.saturating_add(delay.saturating_mul(EXTENSIONS));
         let ends = now.saturating_add(delay).min(latest_end);
         self.period = Some(Period { began, ends });
+    }
+}
+
+fn is_present_without_locks(view: &View, record: &MemberRecord) -> bool {
+    match record.session() {
+        Some(session) => !view.holds_any_lock(session),
+        None => false,
     }
 }

@@ -27,6 +27,7 @@ const LONG_RUN: Duration = Duration::from_secs(20 * 60);
 const BACKOFF_TTLS: u32 = 6;
 const DOUBLINGS: u32 = 6;
 
+/// The consecutive failures of the work on one resource.
 #[derive(Clone, Copy, Debug, Default)]
 struct Streak {
     count: u32,
@@ -35,10 +36,13 @@ struct Streak {
     hang_detection_time: Duration,
 }
 
+/// Marks a resource as failing on this member.
 #[derive(Clone, Copy, Debug)]
 struct Mark {
     record: Failing,
+    /// When the backoff ends, so that this member may be given the resource again.
     expires: Duration,
+    /// How many times that backoff has doubled.
     doublings: u32,
 }
 
@@ -105,11 +109,13 @@ impl Failures {
         }
     }
 
+    /// Returns how long a failing resource stays away from this member. The time doubles if the work fails soon
+    /// after the last backoff has ended, and starts over if it fails much later.
     fn next_backoff(&mut self, now: Duration, ttl: Duration) -> Duration {
-        if let Some(retried) = self.last_expired.take() {
-            let failed_again = now < retried.expires + LONG_RUN * (FAILURES_TO_REPORT + 1);
+        if let Some(expired) = self.last_expired.take() {
+            let failed_again = now < expired.expires + LONG_RUN * (FAILURES_TO_REPORT + 1);
             self.doublings = if failed_again {
-                (retried.doublings + 1).clamp(self.doublings, DOUBLINGS)
+                (expired.doublings + 1).clamp(self.doublings, DOUBLINGS)
             } else {
                 0
             };
@@ -119,7 +125,8 @@ impl Failures {
 }
 
 impl Member {
-    /// Counts a failure of work that ran for `ran`.
+    /// Counts a failure of work that ran for `ran`, and marks the resource as failing after
+    /// [`FAILURES_TO_REPORT`] failures in a row.
     pub(super) fn count_failure(&mut self, name: &Name, ran: Duration) {
         self.failures.total += 1;
 
@@ -138,6 +145,7 @@ impl Member {
 
     /// Marks a resource whose work has failed `count` times in a row, and restarts its backoff.
     fn mark_failing(&mut self, name: &Name, count: u32) {
+        // Once this member has asked to move the resource, it keeps asking for as long as the mark lasts.
         let before = self.failures.record_of(name);
         let was_released = before.is_some_and(|record| record.release);
         let record = Failing {
@@ -151,6 +159,8 @@ impl Member {
             doublings: self.failures.doublings,
         };
         self.failures.marks.insert(name.clone(), mark);
+
+        // The registry stores only the record, so a new expiry needs no write.
         if before == Some(record) {
             return;
         }
@@ -166,8 +176,8 @@ impl Member {
 
     /// Whether to ask the coordinator to move a resource whose work has failed `count` times in a row.
     ///
-    /// That takes [`FAILURES_TO_REPORT`] failures, plus two more for each other member that has already given the
-    /// resource up. Each failure lengthens the delay before the next restart, so a resource that fails on
+    /// That takes [`FAILURES_TO_REPORT`] failures, plus two more for each other member that has already given
+    /// the resource up. Each failure lengthens the delay before the next restart, so a resource that fails on
     /// every member moves less and less often.
     fn should_move(&self, name: &Name, count: u32) -> bool {
         let released_by = self.view.released_by(name);
@@ -185,7 +195,8 @@ impl Member {
         self.serving.mark_completed(name);
     }
 
-    /// Deletes a resource's [`Failing`] record once its work has run clearly longer than the failed runs did.
+    /// Deletes a resource's [`Failing`] record once the work that started at `since` has run clearly longer
+    /// than the failed runs did. Until then, sets a timer for that moment.
     pub(super) fn unmark_if_healthy(&mut self, name: &Name, since: Duration) {
         if self.failures.record_of(name).is_none() {
             return;
@@ -194,6 +205,7 @@ impl Member {
         // If the resource moved away and came back, it has a `Failing` record but no entry in `streaks`.
         let streak = self.failures.streaks.get(name).copied().unwrap_or_default();
         let probation = (streak.longest_run * 2).clamp(SHORT_RUN, LONG_RUN);
+        // Work that hangs shows it only after its progress deadline, so wait for that too.
         let healthy_at = since + probation + streak.hang_detection_time;
         if self.now.long < healthy_at {
             self.work.reconcile_at(healthy_at, name);
@@ -211,6 +223,7 @@ impl Member {
             return;
         };
 
+        // A removed resource needs no backoff.
         if self.view.resources.contains_key(name) {
             if self.now.long < mark.expires {
                 self.work.reconcile_at(mark.expires, name);
@@ -221,7 +234,8 @@ impl Member {
         self.failures.unmark(name);
     }
 
-    /// Writes or deletes the next batch of [`Failing`] records that have changed.
+    /// Returns the write that stores or deletes the next batch of [`Failing`] records that have changed, if
+    /// any.
     pub(super) fn failure_report(&mut self) -> Option<WriteRequest> {
         let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut marks = Vec::new();
@@ -240,6 +254,7 @@ impl Member {
             marks.push((name.clone(), mark));
         }
 
+        // The purpose lists what is written, because a mark may change again before the write is applied.
         (!changes.is_empty()).then(|| WriteRequest {
             changes,
             ..WriteRequest::new(Purpose::Report(marks))

@@ -47,14 +47,14 @@ impl Member {
 
     /// The other session that uses this member's name, if any.
     pub(super) fn rival_for_name(&self) -> Option<SessionId> {
-        let session = self.view.cards.get(&self.name)?.value.life?;
+        let session = self.view.session_of(&self.name)?;
         (session != self.session).then_some(session)
     }
 
     /// The members that rank before this one: the coordinator, and those with a lower session id. The rank
     /// decides who reads heartbeats and who becomes coordinator.
     fn predecessors(&self) -> impl Iterator<Item = SessionId> {
-        let coordinator = self.view.lead.as_ref().map(|lead| lead.value.life);
+        let coordinator = self.view.coordinator();
         let ranks_before =
             move |session: &SessionId| *session < self.session || Some(*session) == coordinator;
 
@@ -88,7 +88,9 @@ impl Member {
     /// Whether this member reads the others' heartbeats continuously, and evicts those that stop.
     pub(super) fn is_heartbeat_watcher(&self) -> bool {
         match self.phase {
-            Phase::Joining { after } => self.now.long < after || self.rival_for_name().is_some(),
+            Phase::Joining { not_before } => {
+                self.now.long < not_before || self.rival_for_name().is_some()
+            }
             Phase::Present => self.live_rank(WATCHERS) < WATCHERS || self.is_coordinator_silent(),
             Phase::Gone => false,
         }
@@ -98,29 +100,36 @@ impl Member {
     fn next_read_at(&self) -> Option<Duration> {
         let last_read = self.reader.last_sent_at;
         if self.is_heartbeat_watcher() {
+            // The first read is due at once.
             return Some(last_read.map_or(Duration::ZERO, |last| last + self.read_interval()));
         }
-        if self.phase != Phase::Present {
+        if !self.has_joined() {
             return None;
         }
 
         // The other members begin to read only once the coordinator's record is late.
         let late_at = self.coordinator_late_at()?;
-        let Some(last_read) = last_read.filter(|last| *last >= late_at) else {
-            return Some(late_at);
-        };
+        match last_read {
+            Some(last_read) if last_read >= late_at => {
+                Some(last_read + self.fallback_read_interval())
+            }
+            _ => Some(late_at),
+        }
+    }
 
-        // The coordinator has not rewritten its record in time, so all members read the heartbeats. The more
-        // live members rank before this one, the less often it reads. Without that rule, each of n members
-        // would read n heartbeats every second after a registry outage.
+    /// The interval between the reads of a member that is not a watcher, while the coordinator's record is late.
+    ///
+    /// The more live members rank before this one, the less often it reads, but at least twice per TTL. Without
+    /// that rule, each of n members would read n heartbeats every second after a registry outage.
+    fn fallback_read_interval(&self) -> Duration {
         let tier = u32::try_from(self.live_rank(100) / WATCHERS).expect("at most 100");
-        let longest = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl) / 2;
-        Some(last_read + (self.read_interval() * tier).min(longest))
+        let shortest_ttl = self.heartbeats.shortest_ttl().unwrap_or(self.config.ttl);
+        (self.read_interval() * tier).min(shortest_ttl / 2)
     }
 
     /// When the coordinator's record counts as late, unless it is rewritten first.
     fn coordinator_late_at(&self) -> Option<Duration> {
-        let coordinator = self.view.lead.as_ref()?.value.life;
+        let coordinator = self.view.coordinator()?;
         // A coordinator of version 0.1.0 rewrites its record only three times per TTL, so wait longer before
         // treating its record as late. That version is recognized by not setting `reads_floor`.
         let patience = if self.view.reads_floor(coordinator) {
@@ -134,6 +143,7 @@ impl Member {
     /// Sends a read of all heartbeats if one is due.
     pub(super) fn read_heartbeats(&mut self) {
         let now = self.now.long;
+        // Track when the coordinator's record last changed, because that decides who must read.
         if let Some(lead) = &self.view.lead {
             self.reader.coordinator_record = Some(FirstSeen::observe(
                 self.reader.coordinator_record,
@@ -143,7 +153,11 @@ impl Member {
         }
 
         let awaits_response = self.reader.pending.timeout().is_some_and(|at| now < at);
-        if awaits_response || self.next_read_at().is_none_or(|due| now < due) {
+        if awaits_response {
+            return;
+        }
+        let is_due = self.next_read_at().is_some_and(|due| due <= now);
+        if !is_due {
             return;
         }
 
@@ -158,6 +172,7 @@ impl Member {
 
     /// When the next read is due or, on a watcher, when another member's TTL runs out, if that is earlier.
     pub(super) fn heartbeat_read_due(&self) -> Option<Duration> {
+        // A read in flight postpones the next one until it times out.
         let timeout = self.reader.pending.timeout().unwrap_or_default();
         let read_due = self.next_read_at()?.max(timeout);
 
@@ -178,17 +193,20 @@ impl Member {
             return;
         };
 
-        let name_holder = self.rival_for_name();
-        let holder_revision = name_holder.and_then(|session| self.heartbeats.revision(session));
+        // If another session has this member's name, a change of its heartbeat in this read shows that it is alive.
+        let rival = self.rival_for_name();
+        let rival_revision_before = rival.and_then(|session| self.heartbeats.revision(session));
 
         self.heartbeats
             .handle_read(&self.keys, self.now.short, &entries);
-        if !self.own_writes_succeed() && self.config.defect != Some(Defect::EvictsAfterSilence) {
+
+        // While this member cannot write, the others may be unable too, so their silence does not count.
+        if !self.own_writes_succeed() && !self.config.has_test_defect(Defect::EvictsAfterSilence) {
             self.heartbeats.restart_ttls(self.now.short);
         }
 
-        if let Some(holder) = name_holder {
-            self.log_name_conflict(holder, holder_revision);
+        if let Some(rival) = rival {
+            self.log_name_conflict(rival, rival_revision_before);
         }
     }
 
@@ -197,7 +215,8 @@ impl Member {
     fn log_name_conflict(&mut self, holder: SessionId, before: Option<Revision>) {
         let after = self.heartbeats.revision(holder);
         let is_alive = before.is_some() && after.is_some() && before != after;
-        if is_alive && self.reader.logged_rival != Some(holder) {
+        let is_logged = self.reader.logged_rival == Some(holder);
+        if is_alive && !is_logged {
             self.reader.logged_rival = Some(holder);
             self.log(LogEvent::NameTaken(self.name.clone(), holder));
         }

@@ -22,13 +22,9 @@ impl Member {
     /// the process if work is still running at its deadline.
     pub(super) fn enforce_lease(&mut self) {
         let may_work = self.may_work();
-        if self.phase == Phase::Present && self.work.set_may_work(may_work) {
-            if may_work {
-                self.log(LogEvent::Heard);
-            } else {
-                let silent_for = self.now.long.saturating_sub(self.sequencer.renewed_at());
-                self.log(LogEvent::Silent(silent_for));
-            }
+        if self.has_joined() && may_work != self.work.is_permitted {
+            self.work.is_permitted = may_work;
+            self.log_lease_change();
             // `reconcile` then stops or restarts the work on each resource.
             self.mark_all_dirty();
         }
@@ -36,6 +32,16 @@ impl Member {
         let has_expired = self.now.long >= self.work_deadline();
         if has_expired && self.config.silence == Silence::Exit && !self.work.is_idle() {
             self.outputs.push_back(Output::Exit);
+        }
+    }
+
+    /// Logs that work must stop because the lease is running out, or that it may resume.
+    fn log_lease_change(&mut self) {
+        if self.may_work() {
+            self.log(LogEvent::Heard);
+        } else {
+            let silent_for = self.now.long.saturating_sub(self.sequencer.renewed_at());
+            self.log(LogEvent::Silent(silent_for));
         }
     }
 
@@ -69,18 +75,22 @@ impl Member {
     /// Ends the session: all work stops, and no resource is acquired for a TTL. The member then joins again
     /// with a new session.
     pub(super) fn end_session(&mut self, cause: SessionEnd) {
-        let went_back = cause == SessionEnd::RegistryLostWrites;
-        let rests = self.config.ttl;
-        if self.phase == Phase::Present {
+        let rejoin_delay = self.config.ttl;
+        if self.has_joined() {
+            // Running work keeps the deadline of the old lease, which the new session must not extend.
             self.previous_lease_end = self.sequencer.lease_end();
-            self.log(LogEvent::Lost { went_back, rests });
+            self.log(LogEvent::Lost {
+                went_back: cause == SessionEnd::RegistryLostWrites,
+                rests: rejoin_delay,
+            });
         }
 
         self.renew_session_id();
         if self.config.name.is_none() {
+            // A member without a fixed name is named after its session.
             self.name = self.session.to_string().into();
         }
-        self.begin_session(self.now.long + rests);
+        self.begin_session(self.now.long + rejoin_delay);
 
         // Read the registry afresh. The old view is kept only to find out what the registry has lost.
         let old_view = std::mem::take(&mut self.view);

@@ -38,7 +38,8 @@ impl Member {
         self.boot_info.wall_micros.saturating_add(micros)
     }
 
-    /// Gives up the locks of resources that must leave this member, and whose work has stopped.
+    /// Returns the write that gives up the next batch of locks, if any. Their resources must leave this member,
+    /// and their work has stopped.
     pub(super) fn release_write(&self) -> Option<WriteRequest> {
         let releases = self.pending_batch(|needed| matches!(needed, PendingWrite::Release(_)));
         let mut write = WriteRequest::new(Purpose::Release(names(&releases)));
@@ -73,8 +74,9 @@ impl Member {
         (!write.changes.is_empty()).then_some(write)
     }
 
-    /// Takes locks with new fencing tokens. Each lock is new, free, left by a member that is gone, or already
-    /// held by this member, which needs a new token to restart the work.
+    /// Returns the write that takes the next batch of locks with new fencing tokens, if any. Each lock is new,
+    /// free, left by a member that is gone, or already held by this member, which needs a new token to restart
+    /// the work.
     pub(super) fn acquire_write(&self) -> Option<WriteRequest> {
         let acquisitions = self.pending_batch(|needed| *needed == PendingWrite::Acquire);
         let mut write = WriteRequest::new(Purpose::Acquire(names(&acquisitions)));
@@ -82,7 +84,9 @@ impl Member {
         for (name, _) in acquisitions {
             let id = RecordId::Lock(name.clone());
             let lock = self.view.locks.get(&name);
-            if self.config.defect != Some(Defect::TakesUnseen) {
+
+            // Of several members that try to take the lock, only the first finds it unchanged.
+            if !self.config.has_test_defect(Defect::TakesUnseen) {
                 let revision = lock.map(|lock| lock.revision);
                 write.compares.push(self.unchanged(&id, revision));
             }
@@ -90,13 +94,13 @@ impl Member {
             // The view may be stale, so the registry must confirm that the last holder is gone.
             if let Some(holder) = lock.and_then(|lock| lock.value.holder)
                 && holder != self.session
-                && self.config.defect != Some(Defect::TakesFromLiving)
+                && !self.config.has_test_defect(Defect::TakesFromLiving)
             {
                 write.require(Compare::Absent(self.keys.heartbeat(holder)));
             }
 
-            // A new lock starts above the floor. The floor in the view is recent enough only if the resource
-            // has not been removed and added again since; see `collect.rs`.
+            // A new lock starts above the floor, the largest token of any deleted lock. The floor in the view is
+            // recent enough only if the resource has not been removed and added again since; see `collect.rs`.
             if lock.is_none() {
                 let revision = self.view.resources.get(&name)?.revision;
                 write.require(self.unchanged(&RecordId::Resource(name.clone()), Some(revision)));
@@ -123,7 +127,8 @@ impl Member {
         }
     }
 
-    /// Reports that the member has prepared for resources, or has stopped all work for a barrier.
+    /// Returns the write, if one is needed, that reports that the member has stopped all work for a barrier, or
+    /// has prepared for resources.
     pub(super) fn handover_report(&self) -> Option<WriteRequest> {
         if self.must_report_stopped() {
             Some(self.stopped_report())
@@ -143,12 +148,13 @@ impl Member {
         write
     }
 
-    /// Tells the holders of incoming resources that this member has prepared, so that they stop their work.
+    /// Returns the write, if one is needed, that tells the holders of incoming resources that this member has
+    /// prepared, so that they stop their work.
     fn ready_report(&self) -> Option<WriteRequest> {
         let mut write = WriteRequest::new(Purpose::Ready);
         for (name, _) in self.pending_batch(|needed| *needed == PendingWrite::ReportReady) {
             // The report names the assignment, so that it does not count for a later handover.
-            let Revision(target) = self.view.targets.get(&name)?.revision;
+            let Revision(target) = self.view.assignment_revision(&name)?;
             let ready = Ready {
                 life: self.session,
                 target,

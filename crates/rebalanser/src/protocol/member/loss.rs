@@ -46,15 +46,22 @@ impl Loss {
         previous.is_loss_certain |= cause == SessionEnd::RegistryLostWrites;
     }
 
-    /// Compares a snapshot with the earlier view. `current` is the view of this session, of which the snapshot
-    /// must include everything up to the revision `known`.
-    pub(super) fn detect(&mut self, current: &View, known: Revision, snapshot: &View) {
+    /// Checks whether a new snapshot lacks writes that this member has seen before, and if so, remembers what
+    /// was lost. `current` is this session's view, which had reached `revision_at_request` when the snapshot was
+    /// requested. Later writes may be missing from the snapshot without being lost.
+    pub(super) fn detect(
+        &mut self,
+        current: &View,
+        revision_at_request: Revision,
+        snapshot: &View,
+    ) {
         if let Some(ended) = self.previous.take() {
             // The snapshot was requested after that session had ended, so it must include all of its view.
-            if ended.is_loss_certain || has_lower_token(&ended.view, Revision(u64::MAX), snapshot) {
+            let any_revision = Revision(u64::MAX);
+            if ended.is_loss_certain || has_lower_token(&ended.view, any_revision, snapshot) {
                 self.remember_lost(&ended.view, snapshot);
             }
-        } else if has_lower_token(current, known, snapshot) {
+        } else if has_lower_token(current, revision_at_request, snapshot) {
             self.remember_lost(current, snapshot);
         }
     }
@@ -71,14 +78,15 @@ impl Loss {
     }
 }
 
-/// Whether `snapshot` has a lower token than the `old` view for any lock that was written up to `known`.
-fn has_lower_token(old: &View, known: Revision, snapshot: &View) -> bool {
+/// Whether `snapshot` has a lower token than the `old` view for any lock that was written by the revision `up_to`.
+fn has_lower_token(old: &View, up_to: Revision, snapshot: &View) -> bool {
     old.locks
         .iter()
-        .filter(|(_, lock)| lock.revision <= known)
+        .filter(|(_, lock)| lock.revision <= up_to)
         .any(|(name, old_lock)| {
             let token = match snapshot.locks.get(name) {
                 Some(lock) => lock.value.token,
+                // The floor is at least the token of every deleted lock.
                 None => snapshot.floor(),
             };
             token < old_lock.value.token
@@ -86,37 +94,42 @@ fn has_lower_token(old: &View, known: Revision, snapshot: &View) -> bool {
 }
 
 impl Member {
-    /// Records the resources that the registry has lost, unless they were added again or are already recorded.
+    /// Returns the write that records the next batch of resources that the registry has lost, if any. Skips
+    /// those that were added again or are already recorded.
     pub(super) fn loss_report(&mut self) -> Option<WriteRequest> {
-        // A declared list restores itself.
+        // A member that declares a list adds the missing resources again, so it has nothing to report.
         if self.options.resources.is_some() {
             self.loss.unwritten.clear();
         }
 
         let view = &self.view;
-        let is_known = |name| view.resources.contains_key(name) || view.lost.contains_key(name);
+        let is_restored_or_recorded =
+            |name| view.resources.contains_key(name) || view.lost.contains_key(name);
 
         let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
-        let mut done = Vec::new();
+        let mut settled = Vec::new();
         for (name, resource) in &self.loss.unwritten {
-            if is_known(name) {
-                done.push(name.clone());
+            if is_restored_or_recorded(name) {
+                settled.push(name.clone());
                 continue;
             }
             let key = self.keys.at(&RecordId::Lost(name.clone()));
             if !budget.try_add(&key) {
                 break;
             }
+
+            // The record is written only if the resource is still missing.
             write
                 .compares
-                .push(self.unchanged(&RecordId::Resource(name.clone()), None));
+                .push(self.absent(&RecordId::Resource(name.clone())));
             write
                 .changes
                 .push(Change::Put(key, record::write(resource)));
         }
 
-        for name in done {
+        // The other resources stay queued until the view shows their records.
+        for name in settled {
             self.loss.unwritten.remove(&name);
         }
         (!write.changes.is_empty()).then_some(write)

@@ -4,32 +4,33 @@ use registry::{Change, Compare, Entry, Revision};
 
 use super::rejections::Rejection;
 use super::{Member, Phase, SessionEnd};
-use crate::protocol::record::{Lock, Name, RecordId, SessionId, read};
+use crate::protocol::record::{Lock, Name, SessionId, read};
 use crate::protocol::sequencer::{Outcome, Purpose, WriteRequest};
 use crate::protocol::view::ReplanTrigger;
 use crate::protocol::{Defect, Ending, LogEvent, Output};
 
 impl Member {
+    /// Acts on the sequencer's interpretation of the response to a write.
     pub(super) fn handle_outcome(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Nothing => {}
+            // After the delay, a plain heartbeat finds out whether the write was applied.
             Outcome::Unknown => self.retry_at = self.now.long + self.timing.retry_delay,
             Outcome::Applied(write, revision) => self.handle_applied(write, revision),
-            Outcome::Refused(write, revision, present) => {
-                self.handle_conflict(&write, revision, present)
-            }
+            Outcome::Refused {
+                request,
+                revision,
+                present,
+            } => self.handle_conflict(&request, revision, present),
             Outcome::AppliedEarlier => {
                 self.record_success(&Purpose::Heartbeat);
                 self.announce_lease();
             }
             // A member that is leaving and has stopped its work has no reason to join again.
-            Outcome::SessionEnded { .. } if self.leaving_since.is_some() && self.work.is_idle() => {
+            Outcome::SessionEnded(_) if self.is_leaving() && self.work.is_idle() => {
                 self.end(Ending::Left);
             }
-            Outcome::SessionEnded { went_back: true } => {
-                self.end_session(SessionEnd::RegistryLostWrites)
-            }
-            Outcome::SessionEnded { went_back: false } => self.end_session(SessionEnd::Evicted),
+            Outcome::SessionEnded(cause) => self.end_session(cause),
             Outcome::Failed(purpose, why) => self.handle_error(&purpose, why),
         }
     }
@@ -44,8 +45,9 @@ impl Member {
         if let Purpose::Acquire(names) = purpose
             && self.rejections.batch_size(now) == 1
         {
-            self.work.hold_back(&names[0], now + self.config.ttl);
-            self.mark_dirty(&self.keys.lock(&names[0]));
+            let name = &names[0];
+            self.work.hold_back(name, now + self.config.ttl);
+            self.mark_dirty(&self.keys.lock(name));
         }
 
         self.rejections
@@ -56,10 +58,14 @@ impl Member {
 
     /// Updates the backoff after an applied write, and warns if only heartbeats get through.
     fn record_success(&mut self, purpose: &Purpose) {
-        let is_heartbeat = *purpose == Purpose::Heartbeat;
+        if *purpose != Purpose::Heartbeat {
+            self.rejections.record_applied_write();
+            return;
+        }
+
         let others_time_out = self
             .rejections
-            .applied(is_heartbeat, self.now.long, self.config.ttl);
+            .record_applied_heartbeat(self.now.long, self.config.ttl);
         if others_time_out {
             self.log_error(
                 "the registry confirms heartbeats, but larger writes keep timing out; \
@@ -79,13 +85,14 @@ impl Member {
         }
     }
 
+    /// Makes the member present in the group, once its join was applied.
     fn handle_joined(&mut self) {
         self.phase = Phase::Present;
-        self.work.set_may_work(true);
+        self.work.is_permitted = true;
         self.log(LogEvent::Joined(self.session));
 
-        let settings = self.view.charter.as_ref();
-        if settings.is_some_and(|settings| !settings.value.open) {
+        let is_in_startup_delay = self.view.settings().is_some_and(|settings| !settings.open);
+        if is_in_startup_delay {
             self.log(LogEvent::Closed(self.config.ttl));
         }
 
@@ -93,6 +100,8 @@ impl Member {
         self.schedule_plan(ReplanTrigger::Gain);
     }
 
+    /// Handles a write that the registry has applied at `revision`: updates the view and the lease of running
+    /// work, and then completes whatever the write was for.
     fn handle_applied(&mut self, write: WriteRequest, revision: Revision) {
         // Log first, while the view still shows the previous holders.
         self.log_lock_changes(&write);
@@ -109,6 +118,7 @@ impl Member {
             Purpose::Lead => self.handle_coordinator_record_written(),
             Purpose::Plan => self.plan_batch_written(keys_written),
             Purpose::Leave => self.end(Ending::Left),
+            // For these, updating the view is enough.
             Purpose::Heartbeat
             | Purpose::Acquire(_)
             | Purpose::Release(_)
@@ -122,8 +132,9 @@ impl Member {
 
     /// Puts the records of an applied write into the view, without waiting for the watch to deliver them.
     fn apply_own_changes(&mut self, changes: Vec<Change>, revision: Revision) {
-        let mut trigger = ReplanTrigger::Nothing;
+        let mut most_urgent = ReplanTrigger::Nothing;
         for change in changes {
+            // Deletions reach the view through the watch.
             let Change::Put(key, value) = change else {
                 continue;
             };
@@ -135,12 +146,12 @@ impl Member {
                 revision,
             };
             self.expect_event(&entry);
-            let caused = self
+            let trigger = self
                 .view
                 .apply_response(&self.keys, &entry.key, Some(&entry), revision);
-            trigger = trigger.max(caused);
+            most_urgent = most_urgent.max(trigger);
         }
-        self.schedule_plan(trigger);
+        self.schedule_plan(most_urgent);
     }
 
     fn handle_evicted(&mut self, sessions: Vec<SessionId>) {
@@ -166,8 +177,8 @@ impl Member {
             };
 
             let log_event = if matches!(write.purpose, Purpose::Acquire(_)) {
-                let from = self.view.locks.get(name).and_then(|seen| seen.value.holder);
-                LogEvent::Took(name.clone(), lock.token, from)
+                let previous_holder = self.view.lock_holder(name);
+                LogEvent::Took(name.clone(), lock.token, previous_holder)
             } else {
                 LogEvent::Gave(name.clone(), lock.holder)
             };
@@ -175,8 +186,9 @@ impl Member {
         }
     }
 
-    /// Handles a failed comparison: updates the view from the response and re-evaluates the
-    /// affected resources.
+    /// Handles a write that was refused because one of its comparisons failed, which means that the view was
+    /// stale. `present` has the current entry of each compared key. Updates the view from it, and re-evaluates
+    /// the affected resources.
     fn handle_conflict(
         &mut self,
         write: &WriteRequest,
@@ -186,35 +198,43 @@ impl Member {
         self.rejections
             .record_rejection(Rejection::Conflict, self.now.long, self.config.ttl);
 
-        let mut trigger = ReplanTrigger::Nothing;
-        let mut holders_live = false;
+        let mut most_urgent = ReplanTrigger::Nothing;
+        let mut found_live_holder = false;
         for (compare, entry) in write.compares.iter().zip(present) {
             let key = compare.key();
             self.mark_dirty(key);
 
             if let Some(session) = self.keys.session_of(key) {
-                // The key is a heartbeat. An acquisition requires that of the last holder to be absent.
-                holders_live |= matches!(compare, Compare::Absent(_)) && entry.is_some();
+                // The key is a heartbeat. If it exists although it had to be absent, a session that the view
+                // shows as gone is alive.
+                if matches!(compare, Compare::Absent(_)) && entry.is_some() {
+                    found_live_holder = true;
+                }
                 self.forget_changed_heartbeat(session, compare, entry.as_ref());
             }
 
             if let Some(entry) = &entry {
                 self.expect_event(entry);
             }
-            let caused = self
+            let trigger = self
                 .view
                 .apply_response(&self.keys, key, entry.as_ref(), revision);
-            trigger = trigger.max(caused);
+            most_urgent = most_urgent.max(trigger);
         }
-        self.schedule_plan(trigger);
+        self.schedule_plan(most_urgent);
         self.discard_plan_if_rejected(&write.purpose);
 
         if let Purpose::Acquire(names) = &write.purpose {
-            if self.config.defect == Some(Defect::RejectionEndsSession) {
+            if self.config.has_test_defect(Defect::RejectionEndsSession) {
                 self.end_session(SessionEnd::Evicted);
                 return;
             }
-            self.reconsider(names, holders_live);
+            if found_live_holder {
+                self.postpone_acquisitions(names);
+            }
+            for name in names {
+                self.mark_dirty(&self.keys.lock(name));
+            }
         }
     }
 
@@ -235,16 +255,11 @@ impl Member {
         }
     }
 
-    /// Re-evaluates resources whose locks could not be acquired. `holders_live` means that the view is stale:
-    /// it shows a lock's holder as gone, but the holder is alive. The retry is then delayed, so that the
-    /// watch can update the view first.
-    fn reconsider(&mut self, names: &[Name], holders_live: bool) {
+    /// Delays the next attempt to acquire these resources, so that the watch can update the view first.
+    fn postpone_acquisitions(&mut self, names: &[Name]) {
+        let retry_at = self.now.long + self.config.ttl / 50;
         for name in names {
-            if holders_live {
-                self.work
-                    .hold_back(name, self.now.long + self.config.ttl / 50);
-            }
-            self.mark_dirty(&self.keys.at(&RecordId::Lock(name.clone())));
+            self.work.hold_back(name, retry_at);
         }
     }
 

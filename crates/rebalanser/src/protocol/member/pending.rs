@@ -29,29 +29,31 @@ impl<T> PendingRead<T> {
 
     /// The data stored with the oldest attempt that may still succeed.
     pub(super) fn oldest(&self) -> Option<&T> {
-        self.attempts.front().map(|(_, note)| note)
+        self.attempts.front().map(|(_, context)| context)
     }
 
-    pub(super) fn send(&mut self, ticket: Ticket, timeout: Duration, note: T) {
+    pub(super) fn send(&mut self, ticket: Ticket, timeout: Duration, context: T) {
         if self.attempts.len() >= REMEMBERED {
             self.attempts.pop_front();
         }
-        self.attempts.push_back((ticket, note));
+        self.attempts.push_back((ticket, context));
         self.timeout = Some(timeout);
     }
 
-    /// Ends one attempt and returns the data stored with it. If it succeeded, all other attempts end too.
+    /// Ends the attempt with this ticket and returns the data stored with it, or `None` if the ticket is
+    /// unknown. If the attempt succeeded, all other attempts end too.
     pub(super) fn finish(&mut self, ticket: Ticket, response: &Response) -> Option<T> {
         let index = self.attempts.iter().position(|(sent, _)| *sent == ticket)?;
-        let (_, note) = self.attempts.remove(index)?;
+        let (_, context) = self.attempts.remove(index)?;
         if matches!(response, Response::Reply(_)) {
             self.attempts.clear();
         }
 
+        // The timeout belongs to the latest attempt, so it ends with that one.
         let has_later_attempt = index < self.attempts.len();
         if !has_later_attempt {
             self.timeout = None;
         }
-        Some(note)
+        Some(context)
     }
 }

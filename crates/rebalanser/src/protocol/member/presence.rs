@@ -15,12 +15,13 @@ use crate::protocol::sequencer::{Purpose, WriteRequest};
 use crate::protocol::{Defect, ResourceList, Silence};
 
 impl Member {
+    /// Builds this member's record from its settings and its current state.
     fn member_record(&self) -> StoredMemberRecord {
         let record = MemberRecord {
             life: Some(self.session),
             share: self.config.share,
             most: self.config.most,
-            leaving: self.leaving_since.is_some(),
+            leaving: self.is_leaving(),
             grace_ms: millis(self.config.grace),
             prepares: self.config.prepares,
             process: self.config.process.clone(),
@@ -36,7 +37,7 @@ impl Member {
     /// The write that brings this member's record up to date.
     pub(super) fn member_record_write(&self, purpose: Purpose) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
-        let revision = self.view.cards.get(&self.name)?.revision;
+        let revision = self.view.member(&self.name)?.revision;
         let value = record::write(&self.member_record());
         Some(WriteRequest {
             purpose,
@@ -45,62 +46,70 @@ impl Member {
         })
     }
 
-    /// The next write of a session that has not joined yet. The first write creates the heartbeat, and the
-    /// join then requires that heartbeat to be unchanged. If the join only required the name and the
-    /// heartbeat key to be free, a delayed join could be applied after its session had ended.
-    pub(super) fn joining_write(&mut self, after: Duration) -> Option<WriteRequest> {
-        if self.config.defect == Some(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
+    /// Returns the next write of a session that has not joined yet, and may join from `not_before` on.
+    ///
+    /// The first write creates the heartbeat, and the join then requires that heartbeat to be unchanged. If the
+    /// join only required the name and the heartbeat key to be free, a delayed join could be applied after its
+    /// session had ended.
+    pub(super) fn joining_write(&mut self, not_before: Duration) -> Option<WriteRequest> {
+        if self.config.has_test_defect(Defect::JoinsAgain) && self.sequencer.has_unknown_outcome() {
             self.renew_session_id();
             self.name = self.session.to_string().into();
-            self.begin_session(after);
+            self.begin_session(not_before);
         }
+        // A plain heartbeat finds out whether the previous write was applied.
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
 
         // A member that leaves before it has joined only needs to delete its heartbeat.
         let has_heartbeat = self.sequencer.has_heartbeat();
-        if self.leaving_since.is_some() {
+        if self.is_leaving() {
             return has_heartbeat.then(|| WriteRequest::new(Purpose::Leave));
         }
 
-        // Only send heartbeats until the member may join and has read the group's state.
-        let must_wait = self.now.long < after;
-        if must_wait || !self.sync.is_watching {
+        // Until the member may join and has read the group's state, it only keeps its heartbeat alive.
+        let is_too_early = self.now.long < not_before;
+        let has_read_group = self.sync.is_watching;
+        if is_too_early || !has_read_group {
             if has_heartbeat {
                 return self.due_heartbeat();
             }
-            return must_wait.then(|| WriteRequest::new(Purpose::Heartbeat));
+            return is_too_early.then(|| WriteRequest::new(Purpose::Heartbeat));
         }
 
         if let Some(ending) = self.incompatibility() {
             self.end(ending);
             return None;
         }
-        if !has_heartbeat && self.config.defect != Some(Defect::JoinsAtOnce) {
-            return Some(WriteRequest::new(Purpose::Heartbeat));
+
+        if has_heartbeat || self.config.has_test_defect(Defect::JoinsAtOnce) {
+            // This applies the backoff of rejected writes to the join too.
+            self.next_write_from(&[|member| member.join_write()])
+        } else {
+            Some(WriteRequest::new(Purpose::Heartbeat))
         }
-        self.next_write_from(&[|member| member.join_write()])
     }
 
     /// Whether `session`, an earlier holder of this member's name, is known to have stopped all work.
     fn has_ended(&self, session: SessionId) -> bool {
-        let own = self.past_sessions.contains(&session) && self.work.is_idle();
-        own || self.config.replaces == Some(session)
+        let is_own_and_stopped = self.past_sessions.contains(&session) && self.work.is_idle();
+        is_own_and_stopped || self.config.replaces == Some(session)
     }
 
     /// Whether this member must wait for `session` to give up the name that both use. A session with the
     /// `Wait` policy keeps its name however long it is silent, because it may only be paused.
     pub(super) fn must_wait_for(&self, session: SessionId) -> bool {
         let silence = self.heartbeats.get(session).map(|last| last.silence);
-        let broken = self.config.defect == Some(Defect::TakesNameInUse);
-        silence == Some(Silence::Wait) && !self.has_ended(session) && !broken
+        let ignores_policy = self.config.has_test_defect(Defect::TakesNameInUse);
+        silence == Some(Silence::Wait) && !self.has_ended(session) && !ignores_policy
     }
 
-    /// Joins the group, if the name is free or its previous holder is silent.
+    /// Returns the write that adds this member to the group, or `None` while another session may still be using
+    /// its name.
     fn join_write(&self) -> Option<WriteRequest> {
         let id = RecordId::Member(self.name.clone());
-        let revision = self.view.cards.get(&self.name).map(|seen| seen.revision);
+        let revision = self.view.member(&self.name).map(|stored| stored.revision);
         let value = record::write(&self.member_record());
         let mut write = WriteRequest {
             purpose: Purpose::Join,
@@ -120,10 +129,12 @@ impl Member {
                     .push(Compare::Unchanged(key.clone(), last.revision));
                 write.changes.push(Change::Delete(key));
             } else {
+                // No heartbeat of that session is known, so the registry must confirm that it has none.
                 write.compares.push(Compare::Absent(key));
             }
         }
 
+        // The first member of a group also creates its settings.
         if let Some(creation) = self.settings_creation_write() {
             write.compares.extend(creation.compares);
             write.changes.extend(creation.changes);
@@ -136,29 +147,33 @@ impl Member {
         !self.must_wait_for(holder) && (is_silent || self.has_ended(holder))
     }
 
-    /// Creates the settings of a new group, or of one that was deleted while this member joined.
+    /// Returns the write that creates the group's settings, if it has none. That is the case in a new group,
+    /// and in one that was deleted while this member joined.
     pub(super) fn settings_creation_write(&self) -> Option<WriteRequest> {
         let settings = GroupSettings {
             version: VERSION,
             strategy: self.config.strategy,
-            open: !self.config.wary,
+            open: !self.config.startup_delay(),
             paused: false,
         };
         let id = RecordId::Settings;
-        self.view.charter.is_none().then(|| WriteRequest {
+        self.view.settings().is_none().then(|| WriteRequest {
             purpose: Purpose::Housekeeping,
-            compares: vec![self.unchanged(&id, None)],
+            compares: vec![self.absent(&id)],
             changes: vec![Change::Put(self.keys.at(&id), record::write(&settings))],
         })
     }
 
-    /// Leaves the group once all resources are released. Until then, announces that this member is leaving,
-    /// so that the coordinator can plan their handover.
+    /// Returns the next write of a member that was asked to leave. The first announces that it is leaving, so
+    /// that the coordinator can plan the handover. The last removes it from the group, once all its resources
+    /// are released.
     pub(super) fn leave_write(&mut self) -> Option<WriteRequest> {
-        self.leaving_since?;
-        let record = self.view.cards.get(&self.name)?;
+        if !self.is_leaving() {
+            return None;
+        }
+        let record = self.view.member(&self.name)?;
 
-        let leaves_early = self.config.defect == Some(Defect::LeavesBeforeStopping);
+        let leaves_early = self.config.has_test_defect(Defect::LeavesBeforeStopping);
         if self.has_handed_over_everything() || leaves_early {
             let id = RecordId::Member(self.name.clone());
             return Some(WriteRequest {
@@ -177,7 +192,7 @@ impl Member {
 
     /// Whether a leaving member runs no work, holds no lock, and need not wait for a new plan.
     fn has_handed_over_everything(&self) -> bool {
-        let holds_locks = self.view.held_by(self.session).next().is_some();
+        let holds_locks = self.view.holds_any_lock(self.session);
         let is_assigned = self.view.share_of(&self.name).next().is_some();
         self.work.is_idle() && !holds_locks && (!is_assigned || self.must_release_everything())
     }
@@ -198,7 +213,7 @@ impl Member {
         let mut changes = vec![Change::Delete(key)];
         // A randomly generated name is never used again, so delete its drain record too.
         let is_generated = record
-            .life
+            .session()
             .is_some_and(|session| session.to_string() == **name);
         if is_generated && self.view.drained.contains(name) {
             changes.push(Change::Delete(self.keys.at(&RecordId::Drain(name.clone()))));
@@ -206,7 +221,8 @@ impl Member {
         changes
     }
 
-    /// Removes the members that have been silent for their whole TTL.
+    /// Returns the write that removes the next batch of members that have been silent for their whole TTL, if
+    /// there are any. Only the members that watch the heartbeats evict others.
     pub(super) fn eviction_write(&self) -> Option<WriteRequest> {
         if !self.is_heartbeat_watcher() {
             return None;
@@ -214,8 +230,8 @@ impl Member {
 
         // The normal batch size allows two operations per member. An eviction needs up to three, so halve it.
         let mut budget = BatchBudget::new((self.rejections.batch_size(self.now.long) / 2).max(1));
-        let mut write = WriteRequest::new(Purpose::Heartbeat);
-        let mut sessions = Vec::new();
+        let mut write = WriteRequest::new(Purpose::Evict(Vec::new()));
+        let mut evicted = Vec::new();
         for (session, last) in self.heartbeats.silent(self.now.short) {
             // Evict a session with the `Wait` policy only if it has no member record. Such a session does no
             // work: it never joined, or its first heartbeat was applied after it had left.
@@ -227,10 +243,10 @@ impl Member {
                 break;
             }
             self.add_eviction(&mut write, session, last);
-            sessions.push(session);
+            evicted.push(session);
         }
 
-        write.purpose = Purpose::Evict(sessions);
+        write.purpose = Purpose::Evict(evicted);
         (!write.changes.is_empty()).then_some(write)
     }
 
@@ -239,17 +255,17 @@ impl Member {
     fn add_eviction(&self, write: &mut WriteRequest, session: SessionId, last: &LastHeartbeat) {
         // The eviction is refused if the session has renewed its lease after all.
         let key = self.keys.heartbeat(session);
-        if self.config.defect != Some(Defect::EvictsUnseen) {
+        if !self.config.has_test_defect(Defect::EvictsUnseen) {
             write.require(Compare::Unchanged(key.clone(), last.revision));
         }
         write.changes.push(Change::Delete(key));
 
         // Remove the member record only if it belongs to this session, and not to another with the same name.
         let id = RecordId::Member(last.name.clone());
-        let record = self.view.cards.get(&last.name);
+        let record = self.view.member(&last.name);
         write.require(self.unchanged(&id, record.map(|record| record.revision)));
         if let Some(record) = record
-            && record.value.life == Some(session)
+            && record.value.session() == Some(session)
         {
             write
                 .changes

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use registry::Revision;
 
-use super::{Member, Phase};
+use super::Member;
 use crate::protocol::record::{Name, RecordId, SessionId};
 use crate::protocol::{Defect, Output, Strategy};
 
@@ -55,24 +55,30 @@ enum Run {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum PendingWrite {
     Acquire,
+    /// Pass the lock to this session, or free it if the session is `None`.
     Release(Option<SessionId>),
     ReportReady,
 }
 
+/// Who should hold a resource's lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PlannedOwner {
     ThisMember,
     /// The plan assigns the resource to no member that is present, so the current holder keeps it.
     Unassigned,
-    /// This member must release the resource to the given session, or to nobody if the session is `None`.
-    Other(Option<SessionId>),
+    /// This member must hand the resource over to the given session.
+    Other(SessionId),
+    /// This member must free the lock, and there is no next owner yet.
+    Nobody,
 }
 
+/// The state of this member's work, and the resources that must be re-evaluated.
 #[derive(Debug, Default)]
 pub(super) struct Work {
     runs: BTreeMap<Name, Run>,
     /// The token with which each resource was last started here.
     started_tokens: BTreeMap<Name, u64>,
+    /// The write that each resource needs next.
     pub(super) pending_writes: BTreeMap<Name, PendingWrite>,
     /// The earliest time at which each resource may be started or acquired.
     held_back_until: BTreeMap<Name, Duration>,
@@ -82,6 +88,7 @@ pub(super) struct Work {
     awaiting_ready_since: BTreeMap<Name, Duration>,
     /// Resources to re-evaluate now.
     dirty: BTreeSet<Name>,
+    /// Whether to re-evaluate all resources of this member now.
     all_dirty: bool,
     /// Resources to re-evaluate once the last write's outcome is known.
     awaiting_outcome: BTreeSet<Name>,
@@ -89,7 +96,8 @@ pub(super) struct Work {
     timers: BTreeSet<(Duration, Name)>,
     /// Releases are delayed until this time, so that one write can contain several.
     releases_delayed_until: Option<Duration>,
-    may_work: bool,
+    /// Whether the lease permitted work when it was last checked.
+    pub(super) is_permitted: bool,
 }
 
 impl Work {
@@ -104,13 +112,6 @@ impl Work {
         runs.any(|run| matches!(run, Run::Stopping { .. }))
     }
 
-    /// Records whether the member may work, and returns whether that changed.
-    pub(super) const fn set_may_work(&mut self, may_work: bool) -> bool {
-        let changed = self.may_work != may_work;
-        self.may_work = may_work;
-        changed
-    }
-
     /// When the next timer fires, or the delay of releases ends.
     pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
         let timers = self.timers.first().map(|(at, _)| *at);
@@ -118,13 +119,16 @@ impl Work {
         timers.into_iter().chain(batches_releases).min()
     }
 
-    /// Whether to delay a write briefly in order to batch releases.
+    /// Returns whether the next write should wait, because a release is pending and other work is about to end.
+    /// One write can then release all those locks. The first such call starts the wait, which lasts at most
+    /// [`RELEASE_BATCH_DELAY`].
     pub(super) fn delays_for_more_releases(&mut self, now: Duration) -> bool {
         let has_releases = self
             .pending_writes
             .values()
             .any(|needed| matches!(needed, PendingWrite::Release(_)));
-        if !has_releases || !self.is_stopping_any() {
+        let expects_more = has_releases && self.is_stopping_any();
+        if !expects_more {
             self.releases_delayed_until = None;
             return false;
         }
@@ -146,6 +150,7 @@ impl Work {
         self.timers.insert((until, name.clone()));
     }
 
+    /// Re-evaluates the resource at the time `at`.
     pub(super) fn reconcile_at(&mut self, at: Duration, name: &Name) {
         self.timers.insert((at, name.clone()));
     }
@@ -196,7 +201,8 @@ impl Member {
         self.work.dirty.extend(held.chain(assigned).cloned());
     }
 
-    /// Re-evaluates the resource to which a changed key belongs.
+    /// Marks the resource to which a changed key belongs for re-evaluation. A change of a member or of the
+    /// settings may affect every resource.
     pub(super) fn mark_dirty(&mut self, key: &str) {
         match self.keys.parse(key) {
             Some(
@@ -218,8 +224,9 @@ impl Member {
 
         if std::mem::take(&mut self.work.all_dirty) {
             self.mark_own_dirty();
+
+            // Add the resources that have state here, because the view may no longer show them, as after an eviction.
             let active = self.work.runs.keys().chain(self.work.pending_writes.keys());
-            // After an eviction, the view no longer shows the resources whose work had just ended here.
             let started = self.work.started_tokens.keys();
             self.work.dirty.extend(active.chain(started).cloned());
         }
@@ -229,8 +236,10 @@ impl Member {
         }
     }
 
-    /// Takes the next step in the lifecycle of one resource.
+    /// Takes the next step in the lifecycle of one resource: stops or starts its work, or queues the write that
+    /// it needs.
     fn reconcile_one(&mut self, name: &Name) {
+        // The needed write is derived afresh below.
         self.work.pending_writes.remove(name);
         self.queue_lock_if_outdated(name);
         let planned_owner = self.planned_owner(name);
@@ -246,6 +255,7 @@ impl Member {
             Some(Run::Stopping { token, since }) => {
                 let is_abandoned = self.abandon_if_overdue(name, token, since);
                 if !is_abandoned {
+                    // Work can also hang while it stops. The resource then counts as unserved.
                     if self.detect_hang_or_set_timer(name).is_some() {
                         self.mark_hanging(name);
                     }
@@ -258,23 +268,26 @@ impl Member {
             None => {}
         }
 
+        // From here on, no work is running on the resource.
         if !self.holds(name) {
             self.forget_unheld(name, planned_owner);
         }
-        if let Some(needed) = self.needed_write(name, planned_owner) {
+        if let Some(needed) = self.start_or_choose_write(name, planned_owner) {
             self.work.pending_writes.insert(name.clone(), needed);
         }
     }
 
     /// Stops running work that has lost its lock or its lease, must be handed over, or hangs.
     fn stop_if_needed(&mut self, name: &Name, token: u64, planned_owner: PlannedOwner) {
-        // A restore raises the tokens of held locks, because larger ones may have been in use.
-        let has_lost_lock = !self.holds(name) || self.view.locks[name].value.token > token;
-        if has_lost_lock
-            || !self.may_work()
-            || self.must_stop_now(name, planned_owner)
-            || self.review_progress(name)
-        {
+        // The lock must also still have this work's token. Restoring a backup raises the tokens of held locks,
+        // because larger ones may have been in use.
+        let has_valid_lock = self.holds(name) && self.view.locks[name].value.token <= token;
+        let may_continue = has_valid_lock && self.may_work();
+
+        if !may_continue || self.must_stop_now(name, planned_owner) {
+            self.stop(name, token);
+        } else if let Some(hang) = self.detect_hang_or_set_timer(name) {
+            self.handle_hang(name, hang);
             self.stop(name, token);
         }
     }
@@ -286,7 +299,7 @@ impl Member {
         target: Revision,
         planned_owner: PlannedOwner,
     ) {
-        let current_target = self.view.targets.get(name).map(|seen| seen.revision);
+        let current_target = self.view.assignment_revision(name);
         if self.holds(name) {
             self.work.runs.remove(name);
         } else if planned_owner != PlannedOwner::ThisMember || current_target != Some(target) {
@@ -301,53 +314,73 @@ impl Member {
         self.work.started_tokens.remove(name);
         self.work.awaiting_ready_since.remove(name);
 
+        // The backoff of restarts still applies if this member is to acquire the lock again.
         if planned_owner != PlannedOwner::ThisMember {
             self.work.unexpected_ends.remove(name);
             self.work.held_back_until.remove(name);
         }
 
         // Check whether the resource has left this member. Use the plan's record instead of `planned_owner`:
-        // with a barrier strategy, `planned_owner` is briefly `Other` even for resources that stay here.
-        let assignee = self.view.targets.get(name).map(|seen| &seen.value.to);
-        if assignee != Some(&self.name) || !self.view.resources.contains_key(name) {
+        // with a barrier strategy, `planned_owner` is briefly `Nobody` even for resources that stay here.
+        let stays_here =
+            self.view.assignee(name) == Some(&self.name) && self.view.resources.contains_key(name);
+        if !stays_here {
             self.unmark_after_backoff(name);
         }
     }
 
-    /// Returns the write that is needed for a resource whose work is not running. If this member already
-    /// holds the resource and needs no write, starts the work instead.
-    fn needed_write(&mut self, name: &Name, planned_owner: PlannedOwner) -> Option<PendingWrite> {
-        if self.phase != Phase::Present {
+    /// Decides what to do with a resource whose work is not running. Returns the write that it needs, if any.
+    /// If this member holds the resource and should keep it, this may start the work instead.
+    fn start_or_choose_write(
+        &mut self,
+        name: &Name,
+        planned_owner: PlannedOwner,
+    ) -> Option<PendingWrite> {
+        if !self.has_joined() {
             return None;
         }
-        let held = self.holds(name);
-
-        if self.config.defect == Some(Defect::NoPlanRecheck)
-            && let Some(token) = self.view.locks.get(name).map(|seen| seen.value.token)
-            && held
-            && self.work.started_tokens.get(name) != Some(&token)
+        if self.config.has_test_defect(Defect::NoPlanRecheck)
+            && let Some(token) = self.unused_token(name)
             && self.may_start()
         {
             self.start(name, token);
             return None;
         }
 
+        let holds_lock = self.holds(name);
         match planned_owner {
-            PlannedOwner::Other(to) if held => Some(PendingWrite::Release(to)),
-            PlannedOwner::ThisMember if held && self.may_start() && !self.is_held_back(name) => {
+            PlannedOwner::Other(next_owner) if holds_lock => {
+                Some(PendingWrite::Release(Some(next_owner)))
+            }
+            PlannedOwner::Nobody if holds_lock => Some(PendingWrite::Release(None)),
+            PlannedOwner::ThisMember
+                if holds_lock && self.may_start() && !self.is_held_back(name) =>
+            {
                 self.start_or_renew_token(name)
             }
-            PlannedOwner::ThisMember if !held && self.may_acquire() && !self.is_held_back(name) => {
+            PlannedOwner::ThisMember
+                if !holds_lock && self.may_acquire() && !self.is_held_back(name) =>
+            {
                 self.acquire_or_prepare(name)
             }
             _ => None,
         }
     }
 
-    /// Starts the work on a resource that this member holds, unless the lock first needs a new token.
+    /// Returns the token of a lock that this member holds, unless the work was last started with that token.
+    fn unused_token(&self, name: &Name) -> Option<u64> {
+        let token = self.view.locks.get(name)?.value.token;
+        let is_used = self.work.started_tokens.get(name) == Some(&token);
+        (self.holds(name) && !is_used).then_some(token)
+    }
+
+    /// Starts the work on a resource that this member holds. If the lock first needs a new fencing token,
+    /// returns the write that issues one instead.
     fn start_or_renew_token(&mut self, name: &Name) -> Option<PendingWrite> {
-        // The view may show a lock that a write with unknown outcome has already given away.
-        let ignores_unknown = self.config.defect == Some(Defect::StartsAfterUnknownRelease);
+        // Wait if a write with unknown outcome may have given the lock away, although the view still shows it here.
+        let ignores_unknown = self
+            .config
+            .has_test_defect(Defect::StartsAfterUnknownRelease);
         if self.sequencer.may_have_released(name) && !ignores_unknown {
             self.work.awaiting_outcome.insert(name.clone());
             return None;
@@ -360,8 +393,9 @@ impl Member {
             .started_tokens
             .get(name)
             .is_some_and(|last| *last >= token);
-        let reuses_tokens = self.config.defect == Some(Defect::TokenTwice);
-        if (is_used || self.is_stale_token(token)) && !reuses_tokens {
+        let needs_new_token = is_used || self.is_stale_token(token);
+        let reuses_tokens = self.config.has_test_defect(Defect::TokenTwice);
+        if needs_new_token && !reuses_tokens {
             return Some(PendingWrite::Acquire);
         }
 
@@ -369,11 +403,12 @@ impl Member {
         None
     }
 
-    /// Acquires a resource that is assigned to this member, or prepares for it while another member holds it.
+    /// Returns the write, if any, that a resource needs if it is assigned to this member but not held by it. A
+    /// free lock is acquired. While another member holds the lock, this member can only prepare.
     fn acquire_or_prepare(&mut self, name: &Name) -> Option<PendingWrite> {
-        let holder = self.view.locks.get(name).and_then(|seen| seen.value.holder);
+        let holder = self.view.lock_holder(name);
         let has_live_holder = holder.is_some_and(|session| self.view.has_session(session));
-        if has_live_holder && self.config.defect != Some(Defect::TakesFromLiving) {
+        if has_live_holder && !self.config.has_test_defect(Defect::TakesFromLiving) {
             return self.prepare_and_report(name);
         }
 
@@ -386,9 +421,12 @@ impl Member {
         Some(PendingWrite::Acquire)
     }
 
-    /// Whether a fencing token was issued more than a TTL ago, or before a loss. This is rare, because work normally starts
-    /// right after the lock is acquired. Starting work with an old token is unsafe: the registry may have
-    /// been restored from a backup, and other members may already have used newer tokens.
+    /// Whether a fencing token was issued more than a TTL ago, or before the registry lost writes. A token is
+    /// at least the wall-clock time of its issue in microseconds, which gives its age.
+    ///
+    /// Stale tokens are rare, because work normally starts right after the lock is acquired. Starting work with
+    /// one is unsafe: the registry may have been restored from a backup, and other members may already have
+    /// used newer tokens.
     fn is_stale_token(&self, token: u64) -> bool {
         let age = self.wall_micros().saturating_sub(token);
         Duration::from_micros(age) > self.config.ttl || token <= self.loss.largest_lost_token()
@@ -397,8 +435,8 @@ impl Member {
     /// Whether the plan gives this member more resources than its limit. This happens if the plan was made
     /// for an earlier session with a higher limit. The member then waits for the next plan.
     fn is_planned_beyond_limit(&self) -> bool {
-        let beyond = |most: u32| self.view.share_of(&self.name).nth(most as usize);
-        self.config.most.and_then(beyond).is_some()
+        let limit = self.config.max_resources();
+        limit.is_some_and(|limit| self.view.share_size(&self.name) > limit as usize)
     }
 
     /// Whether this member may not know the latest `Floor`, the largest token of any deleted lock. A new
@@ -411,36 +449,34 @@ impl Member {
 
     /// Whether the resource's lock names this session.
     pub(super) fn holds(&self, name: &Name) -> bool {
-        let lock = self.view.locks.get(name);
-        lock.is_some_and(|lock| lock.value.holder == Some(self.session))
+        self.view.lock_holder(name) == Some(self.session)
     }
 
     /// Who should hold the resource's lock, according to the view.
     fn planned_owner(&self, name: &Name) -> PlannedOwner {
         let is_removed = !self.view.resources.contains_key(name);
         if is_removed || self.must_release_everything() || self.is_clearing_for_round() {
-            return PlannedOwner::Other(None);
+            return PlannedOwner::Nobody;
         }
 
-        let Some(target) = self.view.targets.get(name) else {
+        let Some(assignee) = self.view.assignee(name) else {
             // A member whose planned share already reaches its limit cannot keep a further resource.
             let is_full = self
                 .config
-                .most
-                .is_some_and(|most| self.view.share_size(&self.name) >= most as usize);
+                .max_resources()
+                .is_some_and(|limit| self.view.share_size(&self.name) >= limit as usize);
             return if is_full {
-                PlannedOwner::Other(None)
+                PlannedOwner::Nobody
             } else {
                 PlannedOwner::Unassigned
             };
         };
-        if target.value.to == self.name {
+        if *assignee == self.name {
             return PlannedOwner::ThisMember;
         }
 
-        let assignee = self.view.cards.get(&target.value.to);
-        match assignee.and_then(|record| record.value.life) {
-            Some(session) => PlannedOwner::Other(Some(session)),
+        match self.view.session_of(assignee) {
+            Some(session) => PlannedOwner::Other(session),
             None => PlannedOwner::Unassigned,
         }
     }
@@ -448,15 +484,16 @@ impl Member {
     /// Whether the plan requires running work to stop now. During a handover, the work continues while the
     /// next owner prepares, for at most `prepare_budget`.
     fn must_stop_now(&mut self, name: &Name, planned_owner: PlannedOwner) -> bool {
-        let PlannedOwner::Other(Some(next_owner)) = planned_owner else {
-            // There is no next owner to wait for. Stop only if the lock must be released to nobody.
+        let PlannedOwner::Other(next_owner) = planned_owner else {
+            // There is no next owner to wait for. Stop only if the lock must be freed.
             self.work.awaiting_ready_since.remove(name);
-            return planned_owner == PlannedOwner::Other(None);
+            return planned_owner == PlannedOwner::Nobody;
         };
         if !self.uses_preparation(next_owner) || self.has_reported_ready(next_owner, name) {
             return true;
         }
 
+        // The next owner is still preparing. Remember when the wait began, and look again when the budget ends.
         let waiting_since = *self
             .work
             .awaiting_ready_since
@@ -470,18 +507,19 @@ impl Member {
     fn uses_preparation(&self, session: SessionId) -> bool {
         self.view
             .name_of(session)
-            .and_then(|member| self.view.cards.get(member))
+            .and_then(|member| self.view.member(member))
             .is_some_and(|record| record.value.prepares)
     }
 
     /// Whether `session` has reported that it is ready for the current assignment of the resource.
     fn has_reported_ready(&self, session: SessionId, name: &Name) -> bool {
-        let target = self.view.targets.get(name).map(|seen| seen.revision);
+        let target = self.view.assignment_revision(name);
         self.view.ready.get(name).is_some_and(|ready| {
             ready.value.life == session && Some(Revision(ready.value.target)) == target
         })
     }
 
+    /// Whether acquiring or starting the resource is still delayed. Forgets a delay that has ended.
     fn is_held_back(&mut self, name: &Name) -> bool {
         let until = self.work.held_back_until.get(name).copied();
         if until.is_some_and(|until| self.now.long < until) {
@@ -492,25 +530,22 @@ impl Member {
     }
 
     fn may_acquire(&self) -> bool {
-        let open = self
-            .view
-            .charter
-            .as_ref()
-            .is_some_and(|settings| settings.value.open);
-        open && self.leaving_since.is_none() && self.may_work() && self.may_acquire_in_round()
+        let is_group_open = self.view.settings().is_some_and(|settings| settings.open);
+        is_group_open && !self.is_leaving() && self.may_work() && self.may_acquire_in_round()
     }
 
     fn may_start(&self) -> bool {
         self.may_work() && self.may_start_in_round()
     }
 
-    /// Prepares for an incoming resource that another member still holds, if the application uses
-    /// preparation.
+    /// Asks the application to prepare for an incoming resource that another member still holds, if it uses
+    /// preparation. Once it has prepared, returns the write that tells the holder so.
     fn prepare_and_report(&mut self, name: &Name) -> Option<PendingWrite> {
-        if !self.config.prepares || self.config.strategy != Strategy::Handover {
+        let uses_preparation = self.config.prepares && self.config.strategy == Strategy::Handover;
+        if !uses_preparation {
             return None;
         }
-        let target = self.view.targets.get(name)?.revision;
+        let target = self.view.assignment_revision(name)?;
 
         if let Some(Run::Preparing { ready, .. }) = self.work.runs.get(name) {
             let must_report = *ready && !self.has_reported_ready(self.session, name);

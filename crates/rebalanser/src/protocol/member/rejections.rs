@@ -12,6 +12,7 @@ use std::time::Duration;
 const BATCH: usize = 60;
 /// How many rejections in a row are retried without delay. Losing a race once or twice is normal.
 const IMMEDIATE_RETRIES: u32 = 2;
+/// The longest delay of a kind of write that keeps being rejected.
 const LONGEST_DELAY: Duration = Duration::from_secs(1);
 
 /// A kind of write, as an index into `SOURCES` in `writes.rs`.
@@ -42,8 +43,9 @@ struct ReducedBatch {
 
 #[derive(Debug, Default)]
 pub(super) struct Rejections {
-    /// The kind of the last write sent, not counting plain heartbeats.
+    /// The kind of the last write sent, not counting plain heartbeats, until it is applied or rejected.
     sent_kind: Option<Kind>,
+    /// The kind at which the round-robin search for the next write begins.
     next_kind: Kind,
     /// The most recent rejection; cleared when a write is applied.
     last: Option<Rejection>,
@@ -85,20 +87,26 @@ impl Rejections {
         ends.filter(|at| *at > now).min()
     }
 
-    /// Records an applied write. Returns `true` if heartbeats succeed while another kind of write keeps
-    /// timing out. That is the case if this write is a heartbeat that followed such a timeout.
-    pub(super) fn applied(&mut self, is_heartbeat: bool, now: Duration, ttl: Duration) -> bool {
-        let sent = self.sent_kind;
-        if is_heartbeat {
-            // If `sent` is set, the write before this heartbeat timed out and can no longer be applied. Count
-            // that as an error, because the write may be too large for the registry to apply in time.
-            self.record_rejection(Rejection::Error, now, ttl);
-        } else if let Some(kind) = self.sent_kind.take() {
+    /// Records that a write other than a plain heartbeat was applied, which ends the backoff of its kind.
+    pub(super) fn record_applied_write(&mut self) {
+        if let Some(kind) = self.sent_kind.take() {
             self.backoffs.remove(&kind);
         }
         self.last = None;
+    }
 
-        let backoff = sent.and_then(|kind| self.backoffs.get(&kind));
+    /// Records that a plain heartbeat was applied. Returns whether it followed a write that timed out, of a kind
+    /// that keeps being rejected.
+    pub(super) fn record_applied_heartbeat(&mut self, now: Duration, ttl: Duration) -> bool {
+        // If a write is still outstanding, it has timed out and can no longer be applied. Count that as an
+        // error, because the write may be too large for the registry to apply in time.
+        let timed_out_kind = self.sent_kind;
+        if timed_out_kind.is_some() {
+            self.record_rejection(Rejection::Error, now, ttl);
+        }
+        self.last = None;
+
+        let backoff = timed_out_kind.and_then(|kind| self.backoffs.get(&kind));
         backoff.is_some_and(|backoff| backoff.count > IMMEDIATE_RETRIES)
     }
 
@@ -106,6 +114,7 @@ impl Rejections {
     pub(super) fn record_rejection(&mut self, rejection: Rejection, now: Duration, ttl: Duration) {
         self.last = Some(rejection);
         let Some(kind) = self.sent_kind.take() else {
+            // The rejected write was a plain heartbeat, which is never delayed.
             return;
         };
 
@@ -124,16 +133,17 @@ impl Rejections {
             .get(&kind)
             .filter(|backoff| now < backoff.retry_at + ttl);
         let count = recent.map_or(0, |backoff| backoff.count).saturating_add(1);
-        let delay = match count.saturating_sub(IMMEDIATE_RETRIES) {
-            0 => Duration::ZERO,
-            doublings => (ttl / 1_000 * (1 << doublings.min(7))).min(LONGEST_DELAY),
-        };
-        self.backoffs.insert(
-            kind,
-            Backoff {
-                count,
-                retry_at: now + delay,
-            },
-        );
+        let retry_at = now + retry_delay(count, ttl);
+        self.backoffs.insert(kind, Backoff { count, retry_at });
     }
+}
+
+/// Returns the delay after `rejections` rejections in a row. After the immediate retries, it starts at 0.2 % of
+/// the TTL and doubles with each rejection, up to a limit.
+fn retry_delay(rejections: u32, ttl: Duration) -> Duration {
+    if rejections <= IMMEDIATE_RETRIES {
+        return Duration::ZERO;
+    }
+    let doublings = (rejections - IMMEDIATE_RETRIES).min(7);
+    (ttl / 1_000 * (1 << doublings)).min(LONGEST_DELAY)
 }

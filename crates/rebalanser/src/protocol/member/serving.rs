@@ -26,11 +26,14 @@ const CATCH_UP: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
+    /// The application has not reported yet that the work has started.
     Unacknowledged,
     /// The resource has failed before, so it counts as served only once the work completes, or reports
     /// progress after this time. Work that hangs may still report progress as it starts.
     Unproven(Duration),
+    /// The work is running, so the resource counts as served.
     Started,
+    /// The work has missed its progress deadline, does not stop, or has given up.
     Hanging,
 }
 
@@ -102,7 +105,8 @@ impl Serving {
 }
 
 impl Member {
-    /// Begins to track work that is being started.
+    /// Begins to track work that is being started. It counts as served once the application has acknowledged
+    /// the start.
     pub(super) fn begin_serving(&mut self, name: &Name, token: u64) {
         let run = Run {
             token,
@@ -115,31 +119,38 @@ impl Member {
         // New work cannot be late yet, so this only sets the timer for its progress deadline.
         self.detect_hang_or_set_timer(name);
 
-        // The lock still says `started` from the last run. Correct that if this run is not acknowledged in time.
+        // If the lock still says `started` from the last run, it must be corrected unless this run is
+        // acknowledged in time.
         if self.view.is_started(name) {
             self.work
                 .reconcile_at(self.now.long + RESTART_TIMEOUT, name);
         }
-        if !self.options.acknowledges_starts || self.config.defect == Some(Defect::ServedEarly) {
+
+        // For an application that sends no acknowledgements, the start itself counts as one.
+        if !self.options.acknowledges_starts || self.config.has_test_defect(Defect::ServedEarly) {
             self.handle_started(name, token);
         }
     }
 
-    /// Handles the application's report that the work has started.
+    /// Handles the application's report that the work with this token has started.
     pub(super) fn handle_started(&mut self, name: &Name, token: u64) {
-        let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
-        let state = match self.options.progress_interval() {
-            Some(interval) if has_failed && !self.last_run_completed(name) => {
-                State::Unproven(self.now.long + interval)
-            }
-            _ => State::Started,
-        };
-
+        let state = self.state_after_start(name);
         if let Some(run) = self.serving.run_with_token(name, token)
             && run.state == State::Unacknowledged
         {
             run.state = state;
             self.queue_lock_if_outdated(name);
+        }
+    }
+
+    /// Work normally counts as served as soon as it has started. If progress is monitored, work that has failed
+    /// before must first report progress, unless its last run has completed.
+    fn state_after_start(&self, name: &Name) -> State {
+        let has_failed = self.failures.has_hung(name) || self.view.failing.contains_key(name);
+        let needs_proof = has_failed && !self.last_run_completed(name);
+        match self.options.progress_interval() {
+            Some(interval) if needs_proof => State::Unproven(self.now.long + interval),
+            _ => State::Started,
         }
     }
 
@@ -185,11 +196,12 @@ impl Member {
     /// Returns the hang if the work has missed its progress deadline. Otherwise sets a timer for that deadline.
     pub(super) fn detect_hang_or_set_timer(&mut self, name: &Name) -> Option<Hang> {
         let deadline = self.options.progress_deadline?;
-        if self.config.defect == Some(Defect::IgnoresHangs) {
+        if self.config.has_test_defect(Defect::IgnoresHangs) {
             return None;
         }
         let run = self.serving.runs.get_mut(name)?;
 
+        // Progress reports are rate-limited, so the last one may have been dropped. Allow one more interval.
         let allowed = deadline.saturating_add(self.options.progress_interval()?);
         let normally_due = run.progress_at.saturating_add(allowed);
         // A pause of this process postpones the deadline, but by at most a TTL, because a longer pause ends the
@@ -207,18 +219,18 @@ impl Member {
         }
 
         // Keep one timer per run, however often the work reports progress.
-        if run.timer_at <= now && due < Duration::MAX {
+        let has_timer = run.timer_at > now;
+        let is_ever_due = due < Duration::MAX;
+        if is_ever_due && !has_timer {
             run.timer_at = due;
             self.work.reconcile_at(due, name);
         }
         None
     }
 
-    /// Returns whether running work has missed its progress deadline, and counts that as a failure.
-    pub(super) fn review_progress(&mut self, name: &Name) -> bool {
-        let Some(Hang { deadline, ran }) = self.detect_hang_or_set_timer(name) else {
-            return false;
-        };
+    /// Logs a hang, counts it as a failure and delays the restart. The caller then stops the work.
+    pub(super) fn handle_hang(&mut self, name: &Name, hang: Hang) {
+        let Hang { deadline, ran } = hang;
 
         self.serving.hangs += 1;
         self.log(LogEvent::Trouble(format!(
@@ -227,11 +239,10 @@ impl Member {
         self.count_failure(name, ran);
         self.failures.record_hang(name, deadline);
 
-        // If the resource must move now, give the coordinator time to plan that before the next start.
+        // This failure may make the resource move, so give the coordinator time to plan before the next start.
         let restart_at = self.now.long + self.config.debounce + self.config.ttl / 10;
         self.work.hold_back(name, restart_at);
         self.mark_hanging(name);
-        true
     }
 
     /// Queues a write of the resource's lock if the lock does not show the state of its work.
@@ -243,8 +254,10 @@ impl Member {
         }
     }
 
+    /// Whether this member holds the resource's lock, and the lock's `started` flag disagrees with the state of
+    /// the work that runs with the lock's token.
     fn is_lock_outdated(&self, name: &Name) -> bool {
-        let Some(lock) = self.view.locks.get(name).map(|seen| &seen.value) else {
+        let Some(lock) = self.view.locks.get(name).map(|stored| &stored.value) else {
             return false;
         };
         if lock.holder != Some(self.session) {
@@ -261,28 +274,23 @@ impl Member {
 
         let shows_started = self.view.is_started(name);
         match run.state {
+            // Leave the flag as it is while the acknowledgement of a restart may still arrive.
             State::Unacknowledged if self.now.long < run.since + RESTART_TIMEOUT => false,
             State::Started => !shows_started,
             State::Unacknowledged | State::Unproven(_) | State::Hanging => shows_started,
         }
     }
 
-    /// Updates `started` in the next batch of locks that do not show the state of their work.
+    /// Returns the write that updates `started` in the next batch of locks that do not show the state of their work.
     pub(super) fn acknowledgement_write(&mut self) -> Option<WriteRequest> {
-        let now = self.now.long;
-        let competes_with_handover =
-            !self.serving.outdated_locks.is_empty() && !self.work.pending_writes.is_empty();
-        if competes_with_handover {
-            let deferred_since = *self.serving.deferred_since.get_or_insert(now);
-            if now < deferred_since + DEFERRAL_MAX {
-                return None;
-            }
+        if self.defers_acknowledgements() {
+            return None;
         }
 
-        let mut budget = BatchBudget::new(self.rejections.batch_size(now));
+        let mut budget = BatchBudget::new(self.rejections.batch_size(self.now.long));
         let mut write = WriteRequest::new(Purpose::Housekeeping);
         for name in &self.serving.outdated_locks {
-            // The view may have lost the lock since the resource was last reviewed.
+            // The lock may have left this member since it was queued.
             if !self.holds(name) {
                 continue;
             }
@@ -292,21 +300,34 @@ impl Member {
                 break;
             }
 
-            let seen = &self.view.locks[name];
-            let lock = StoredLock {
-                lock: seen.value.clone(),
+            let stored = &self.view.locks[name];
+            let updated = StoredLock {
+                lock: stored.value.clone(),
                 started: self.serving.is_started(name),
             };
             write
                 .compares
-                .push(self.unchanged(&id, Some(seen.revision)));
-            write.changes.push(Change::Put(key, record::write(&lock)));
+                .push(self.unchanged(&id, Some(stored.revision)));
+            write
+                .changes
+                .push(Change::Put(key, record::write(&updated)));
         }
 
         if write.changes.is_empty() {
+            // All locks are up to date, so later acknowledgements may be deferred again.
             self.serving.deferred_since = None;
             return None;
         }
         Some(write)
+    }
+
+    /// Returns whether acknowledgements must wait for the writes of a handover. The first such call starts the
+    /// wait, which lasts at most [`DEFERRAL_MAX`].
+    fn defers_acknowledgements(&mut self) -> bool {
+        if self.serving.outdated_locks.is_empty() || self.work.pending_writes.is_empty() {
+            return false;
+        }
+        let deferred_since = *self.serving.deferred_since.get_or_insert(self.now.long);
+        self.now.long < deferred_since + DEFERRAL_MAX
     }
 }

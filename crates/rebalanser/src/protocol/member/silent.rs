@@ -11,6 +11,7 @@ use crate::protocol::record::{self, RecordId, SessionId, Silent};
 use crate::protocol::sequencer::{Purpose, WriteRequest};
 
 impl Member {
+    /// Returns the write, if one is needed, that adds or deletes the record of one silent session.
     pub(super) fn silence_report(&self) -> Option<WriteRequest> {
         if !self.is_heartbeat_watcher() {
             return None;
@@ -19,13 +20,15 @@ impl Member {
             .or_else(|| self.mark_silent_write())
     }
 
-    /// Deletes the record of one session that has resumed its heartbeats or has left the group.
+    /// Returns the write that deletes the record of one session that has resumed its heartbeats or has left the
+    /// group, if there is one.
     fn unmark_silent_write(&self) -> Option<WriteRequest> {
         let is_outdated = |session: SessionId, mark: &Silent| {
+            let last_before_silence = Revision(mark.beat);
             let has_resumed = self
                 .heartbeats
                 .revision(session)
-                .is_some_and(|revision| revision > Revision(mark.beat));
+                .is_some_and(|revision| revision > last_before_silence);
             has_resumed || !self.view.has_session(session)
         };
         let (session, mark) = self
@@ -42,29 +45,28 @@ impl Member {
         })
     }
 
-    /// Records one session as silent, provided that its heartbeat is still unchanged.
+    /// Returns the write that records one session as silent, if there is one that needs a record. The write is
+    /// refused if that session has sent a heartbeat in the meantime.
     fn mark_silent_write(&self) -> Option<WriteRequest> {
+        let is_other_member =
+            |session: SessionId| session != self.session && self.view.has_session(session);
         let (session, last) = self
             .heartbeats
             .silent(self.now.short)
-            .find(|(session, last)| {
-                let is_unmarked =
-                    self.view.has_session(*session) && !self.view.silent.contains_key(session);
-                last.silence == Silence::Wait && *session != self.session && is_unmarked
-            })?;
+            .filter(|(session, last)| last.silence == Silence::Wait && is_other_member(*session))
+            .find(|(session, _)| !self.view.silent.contains_key(session))?;
 
         let id = RecordId::Silent(session);
-        let Revision(beat) = last.revision;
+        let mark = Silent {
+            beat: last.revision.0,
+        };
         Some(WriteRequest {
             purpose: Purpose::Housekeeping,
             compares: vec![
                 Compare::Unchanged(self.keys.heartbeat(session), last.revision),
-                self.unchanged(&id, None),
+                self.absent(&id),
             ],
-            changes: vec![Change::Put(
-                self.keys.at(&id),
-                record::write(&Silent { beat }),
-            )],
+            changes: vec![Change::Put(self.keys.at(&id), record::write(&mark))],
         })
     }
 }

@@ -20,6 +20,8 @@ pub(super) const LEAD_INTERVAL_MAX: Duration = Duration::from_secs(3);
 const QUIET_MAX: Duration = Duration::from_millis(3_500);
 /// How long a watch may deliver nothing while it is behind.
 const BEHIND_MAX: Duration = Duration::from_secs(2);
+/// After more than this many watches in a row have ended without an event, the member polls.
+const EMPTY_WATCHES_MAX: u8 = 2;
 /// Polling slows down in a large group, so that all members together read at most one key in this time.
 const POLL_PER_KEY: Duration = Duration::from_micros(5);
 /// The pause between two polls is at least this many times as long as a poll takes. An overloaded registry
@@ -56,7 +58,15 @@ pub(super) struct ViewSync {
     lag: Option<Lag>,
     /// How many watches in a row have ended without an event.
     empty_watches: u8,
+    /// Whether full reads replace the watch, which has stalled or keeps ending.
     is_polling: bool,
+}
+
+impl ViewSync {
+    /// Whether the ticket belongs to a full read or to a test of the watch.
+    pub(super) fn is_awaited(&self, ticket: Ticket) -> bool {
+        self.full_reads.contains(ticket) || self.probes.contains(ticket)
+    }
 }
 
 impl Member {
@@ -66,7 +76,8 @@ impl Member {
         self.sync.is_polling
     }
 
-    /// Sends the reads that are due.
+    /// Sends the full read or the test of the watch that is due, and switches to polling if the watch has
+    /// stalled.
     pub(super) fn sync_view(&mut self) {
         let now = self.now.long;
         if self.stalls_at().is_some_and(|at| at <= now) {
@@ -116,24 +127,25 @@ impl Member {
         others.fold(self.full_read_due(), Duration::min)
     }
 
-    /// When to read all watched keys. Even a working watch may miss events after the registry is restored
-    /// from a backup, so they are also read while the coordinator is silent, and periodically.
+    /// Returns when to read all watched keys next.
     fn full_read_due(&self) -> Duration {
         let due = if self.sync.is_polling {
             self.sync.read_applied_at + self.poll_interval()
         } else if self.sync.is_watching {
             self.refresh_due()
         } else {
+            // There is no watch yet, or it has ended, so read at once.
             Duration::ZERO
         };
 
+        // Wait for the retry delay after a failure, and for the timeout of a read in flight.
         let timeout = self.sync.full_reads.timeout().unwrap_or_default();
         due.max(self.sync.retry_at).max(timeout)
     }
 
     fn poll_interval(&self) -> Duration {
         // Each member reads about three keys per resource: its record, its assignment and its lock.
-        let keys = self.view.cards.len() * (3 * self.view.resources.len() + 1);
+        let keys = self.view.members().len() * (3 * self.view.resources.len() + 1);
         let for_size = POLL_PER_KEY.saturating_mul(u32::try_from(keys).unwrap_or(u32::MAX));
         let for_slowness = self.sync.read_duration * POLL_PAUSE;
         for_size
@@ -141,10 +153,12 @@ impl Member {
             .clamp(self.read_interval(), self.config.ttl * 2)
     }
 
-    /// When to read all keys although the watch seems to work.
+    /// Returns when to read all keys although the watch seems to work. Even a working watch may miss events
+    /// after the registry is restored from a backup, so the keys are read while the coordinator is silent, and
+    /// periodically.
     fn refresh_due(&self) -> Duration {
         let ttl = self.config.ttl;
-        let while_leaderless =
+        let while_coordinator_silent =
             (self.sync.read_applied_at + ttl * 2).max(self.coordinator_silent_at());
 
         // The period differs between members, to spread the reads.
@@ -152,7 +166,7 @@ impl Member {
         let stagger = u32::try_from(random % 5).expect("below 5");
         let periodic = self.sync.read_applied_at + ttl * (6 + stagger);
 
-        while_leaderless.min(periodic)
+        while_coordinator_silent.min(periodic)
     }
 
     fn trusts_watch(&self) -> bool {
@@ -172,12 +186,12 @@ impl Member {
         Some(self.sync.lag?.since + BEHIND_MAX.min(self.config.ttl / 2))
     }
 
-    /// Notes an entry from a response, which the watch must deliver too.
+    /// Records that the watch must deliver an entry that a response has revealed. If it does not do so in time,
+    /// it counts as stalled.
     pub(super) fn expect_event(&mut self, entry: &Entry) {
-        if entry.revision > self.view.synced_revision()
-            && self.keys.is_shared(&entry.key)
-            && self.config.defect != Some(Defect::TrustsWatch)
-        {
+        let is_undelivered =
+            entry.revision > self.view.synced_revision() && self.keys.is_shared(&entry.key);
+        if is_undelivered && !self.config.has_test_defect(Defect::TrustsWatch) {
             let lag = self.sync.lag.get_or_insert(Lag {
                 revision: entry.revision,
                 since: self.now.long,
@@ -199,31 +213,25 @@ impl Member {
         self.sequencer.observe_revision(synced);
     }
 
-    /// Handles the response to a read of this module, and returns any other response.
-    pub(super) fn consume_sync_response(
-        &mut self,
-        ticket: Ticket,
-        response: Response,
-    ) -> Option<Response> {
-        if let Some(known) = self.sync.full_reads.finish(ticket, &response) {
-            self.apply_snapshot(response, known);
-            return None;
+    /// Handles the response to a full read, or to a test of the watch.
+    pub(super) fn handle_sync_response(&mut self, ticket: Ticket, response: Response) {
+        if let Some(revision_at_request) = self.sync.full_reads.finish(ticket, &response) {
+            self.handle_full_read(response, revision_at_request);
+            return;
         }
 
-        if self.sync.probes.finish(ticket, &response).is_some() {
-            if let Response::Reply(Reply::Entries { entries, .. }) = response {
-                for entry in &entries {
-                    self.expect_event(entry);
-                }
+        // The test has read the coordinator's record. If that is newer than the view, the watch must deliver it.
+        self.sync.probes.finish(ticket, &response);
+        if let Response::Reply(Reply::Entries { entries, .. }) = response {
+            for entry in &entries {
+                self.expect_event(entry);
             }
-            return None;
         }
-
-        Some(response)
     }
 
-    /// Applies a snapshot of all watched keys. It must be at least as recent as the revision `known`.
-    fn apply_snapshot(&mut self, response: Response, known: Revision) {
+    /// Replaces the view with the snapshot that a full read has returned, and starts a watch from there. Retries a
+    /// failed read later. `revision_at_request` is the revision of the view when the read was sent.
+    fn handle_full_read(&mut self, response: Response, revision_at_request: Revision) {
         let Response::Reply(Reply::Entries { revision, entries }) = response else {
             if let Response::Failed(why) = response {
                 self.log_error(why);
@@ -231,14 +239,16 @@ impl Member {
             self.sync.retry_at = self.now.long + self.config.ttl / 20;
             return;
         };
-        if revision < known {
+        // Revisions decrease only if the registry has lost writes.
+        if revision < revision_at_request {
             self.end_session(SessionEnd::RegistryLostWrites);
             return;
         }
 
         let snapshot = View::of(&self.keys, &entries);
-        self.loss.detect(&self.view, known, &snapshot);
-        // No event reports the resources that the snapshot takes away from this member.
+        self.loss.detect(&self.view, revision_at_request, &snapshot);
+
+        // Mark this member's resources while the old view still shows them, because the snapshot may take some away.
         self.mark_own_dirty();
         self.view.apply_snapshot(snapshot, revision);
         self.record_view_progress();
@@ -269,9 +279,10 @@ impl Member {
             return self.end_session(SessionEnd::RegistryLostWrites);
         }
 
-        let mut strongest = ReplanTrigger::Nothing;
+        let mut most_urgent = ReplanTrigger::Nothing;
         for event in events {
-            strongest = strongest.max(self.view.apply_event(&self.keys, event));
+            let trigger = self.view.apply_event(&self.keys, event);
+            most_urgent = most_urgent.max(trigger);
             self.mark_dirty(event.key());
         }
 
@@ -279,14 +290,17 @@ impl Member {
         self.sync.empty_watches = 0;
         self.sync.is_polling = false;
         self.record_view_progress();
-        self.schedule_plan(strongest);
+        self.schedule_plan(most_urgent);
     }
 
-    /// Handles the end of the watch. If every watch ends at once, reading again each time would be a busy loop.
+    /// Handles the end of the watch, after which the view is read again. If every watch ends at once, that
+    /// would be a busy loop, so the member then polls.
     pub(super) fn watch_ended(&mut self) {
         if std::mem::take(&mut self.sync.is_watching) {
             self.sync.empty_watches = self.sync.empty_watches.saturating_add(1);
-            self.sync.is_polling |= self.sync.empty_watches > 2;
+            if self.sync.empty_watches > EMPTY_WATCHES_MAX {
+                self.sync.is_polling = true;
+            }
         }
     }
 }

@@ -73,7 +73,7 @@ impl Member {
         self.outputs.push_back(Output::Submit(ticket, op));
     }
 
-    /// When the passing of time next requires a write.
+    /// Returns when the passing of time next requires a write, or `None` if the member waits for a response.
     pub(super) fn write_due(&self) -> Option<Duration> {
         if !self.sequencer.can_send() || self.phase == Phase::Gone {
             return None;
@@ -84,25 +84,31 @@ impl Member {
         }
         // A joining member that has not written a heartbeat yet, and has no failed write to retry, is
         // waiting for the response to a read. That needs no timer.
-        if self.phase != Phase::Present && !self.sequencer.has_heartbeat() {
+        let sends_heartbeats = self.has_joined() || self.sequencer.has_heartbeat();
+        if !sends_heartbeats {
             return None;
         }
 
         // A task may be overdue only because its write is delayed after rejections. In that case, wake up when
-        // the delay ends instead of immediately.
-        let delay_ends = self.rejections.deadline(now);
+        // the backoff ends instead of immediately.
+        let backoff_ends = self.rejections.deadline(now);
+        let waits_for_backoff = |due: Duration| due <= now && backoff_ends.is_some();
+
         let declaration_due = self.declared.deadline().filter(|_| self.has_joined());
         let tasks = [self.coordination_due(), declaration_due]
             .into_iter()
             .flatten()
-            .filter(|due| *due > now || delay_ends.is_none());
-
-        tasks.chain(delay_ends).chain([self.heartbeat_due()]).min()
+            .filter(|due| !waits_for_backoff(*due));
+        tasks
+            .chain(backoff_ends)
+            .chain([self.heartbeat_due()])
+            .min()
     }
 
+    /// Chooses the write to send now, or returns `None` if none is due.
     fn next_write(&mut self) -> Option<WriteRequest> {
         match self.phase {
-            Phase::Joining { after } => return self.joining_write(after),
+            Phase::Joining { not_before } => return self.joining_write(not_before),
             Phase::Present => {}
             Phase::Gone => return None,
         }
@@ -112,7 +118,8 @@ impl Member {
         if self.sequencer.has_unknown_outcome() {
             return Some(WriteRequest::new(Purpose::Heartbeat));
         }
-        if self.config.defect == Some(Defect::StopBlocksHeartbeats) && self.work.is_stopping_any() {
+        if self.config.has_test_defect(Defect::StopBlocksHeartbeats) && self.work.is_stopping_any()
+        {
             return None;
         }
         if self.work.delays_for_more_releases(self.now.long) {
@@ -125,7 +132,8 @@ impl Member {
     /// The next write from `sources`, round-robin, skipping kinds that are delayed after rejections. Falls
     /// back to a heartbeat if one is due.
     pub(super) fn next_write_from(&mut self, sources: &[Source]) -> Option<WriteRequest> {
-        // A rejected write does not renew the lease, so a heartbeat takes priority after one.
+        // A rejected write does not renew the lease, so a heartbeat takes priority after one: always after an
+        // error, and after a conflict only if it is due.
         let heartbeat = match self.rejections.last() {
             Some(Rejection::Error) => Some(WriteRequest::new(Purpose::Heartbeat)),
             Some(Rejection::Conflict) => self.due_heartbeat(),
@@ -164,5 +172,10 @@ impl Member {
             Some(revision) => Compare::Unchanged(key, revision),
             None => Compare::Absent(key),
         }
+    }
+
+    /// A comparison that holds if the key does not exist.
+    pub(super) fn absent(&self, id: &RecordId) -> Compare {
+        Compare::Absent(self.keys.at(id))
     }
 }

@@ -39,7 +39,7 @@ fn hash<'a>(parts: impl IntoIterator<Item = &'a str>) -> u64 {
 #[derive(Default)]
 struct Stock<'a> {
     by_kind: BTreeMap<Kind, Vec<&'a Name>>,
-    /// One entry for each resource that must move.
+    /// For each resource that must move, the member that receives it.
     receivers: Vec<&'a Name>,
 }
 
@@ -52,7 +52,8 @@ struct Mix {
 }
 
 impl<'a> Stock<'a> {
-    /// Removes a resource of the kind that the receiver lacks most, compared with this stock.
+    /// Chooses the resource that moves to `receiver`, and removes it from this stock. It is of the kind that
+    /// the receiver lacks most, compared with this stock. Returns `None` if the stock is empty.
     fn take_for(&mut self, receiver: &mut Mix) -> Option<&'a Name> {
         let size: usize = self.by_kind.values().map(Vec::len).sum();
         let available = self
@@ -65,12 +66,14 @@ impl<'a> Stock<'a> {
             // by both totals to avoid a division.
             names.len() as i128 * receiver.planned as i128 - held as i128 * size as i128
         })?;
+
         *receiver.by_kind.entry(*kind).or_default() += 1;
         names.pop()
     }
 }
 
-/// Returns a plan with the same loads and as many moves as `planned`.
+/// Returns a plan with the same loads and as many moves as `planned`, but exchanges resources of equal weight
+/// so that each member gets a mix of kinds.
 pub(super) fn spread(
     weights: &Weights,
     current: &Assignments,
@@ -79,30 +82,11 @@ pub(super) fn spread(
     if planned == *current {
         return planned;
     }
+    let Inventory { stocks, mut mixes } = Inventory::count(weights, current, &planned);
 
-    // Count what each owner has and must give to whom, separately for each weight.
-    let mut stocks: BTreeMap<(Option<&Name>, u32), Stock<'_>> = BTreeMap::new();
-    let mut mixes: BTreeMap<(&Name, u32), Mix> = BTreeMap::new();
-    for (name, kind) in classify(&planned) {
-        let weight = weights[name];
-        let owner = current.get(name);
-        let receiver = &planned[name];
-
-        let stock = stocks.entry((owner, weight)).or_default();
-        stock.by_kind.entry(kind).or_default().push(name);
-        if owner != Some(receiver) {
-            stock.receivers.push(receiver);
-        }
-        mixes.entry((receiver, weight)).or_default().planned += 1;
-        if let Some(owner) = owner {
-            let mix = mixes.entry((owner, weight)).or_default();
-            *mix.by_kind.entry(kind).or_default() += 1;
-        }
-    }
-
-    // Make the same moves, but choose for each the resource that suits its receiver. The owner keeps the rest.
     let mut next = Assignments::new();
     for ((owner, weight), mut stock) in stocks {
+        // Make the planned moves, but choose for each the resource that suits its receiver.
         let mut receivers = std::mem::take(&mut stock.receivers);
         receivers.sort_unstable();
         for receiver in receivers {
@@ -110,6 +94,8 @@ pub(super) fn spread(
             let name = stock.take_for(mix).expect("a resource for each receiver");
             next.insert(name.clone(), receiver.clone());
         }
+
+        // The owner keeps the rest.
         if let Some(owner) = owner {
             let kept = stock.by_kind.into_values().flatten();
             next.extend(kept.map(|name| (name.clone(), owner.clone())));
@@ -118,8 +104,43 @@ pub(super) fn spread(
     next
 }
 
-/// Lists the resources with their kinds. The order is that of a hash, which also mixes names that are similar
-/// in other ways.
+/// What each member has and must give to whom, separately for each weight.
+#[derive(Default)]
+struct Inventory<'a> {
+    /// By current owner and weight. The owner is `None` for unassigned resources.
+    stocks: BTreeMap<(Option<&'a Name>, u32), Stock<'a>>,
+    /// By member and weight.
+    mixes: BTreeMap<(&'a Name, u32), Mix>,
+}
+
+impl<'a> Inventory<'a> {
+    /// Counts the resources and the moves that lead from the `current` to the `planned` assignments.
+    fn count(weights: &Weights, current: &'a Assignments, planned: &'a Assignments) -> Self {
+        let mut inventory = Self::default();
+        for (name, kind) in classify(planned) {
+            let weight = weights[name];
+            let owner = current.get(name);
+            let planned_owner = &planned[name];
+
+            let stock = inventory.stocks.entry((owner, weight)).or_default();
+            stock.by_kind.entry(kind).or_default().push(name);
+            if owner != Some(planned_owner) {
+                stock.receivers.push(planned_owner);
+            }
+
+            // A mix has the size that its member will have, and the kinds that its member has now.
+            let planned_mix = inventory.mixes.entry((planned_owner, weight)).or_default();
+            planned_mix.planned += 1;
+            if let Some(owner) = owner {
+                let current_mix = inventory.mixes.entry((owner, weight)).or_default();
+                *current_mix.by_kind.entry(kind).or_default() += 1;
+            }
+        }
+        inventory
+    }
+}
+
+/// Lists the resources with their kinds. All but the [`KINDS_MAX`] largest kinds count as [`Kind::OTHER`].
 fn classify(planned: &Assignments) -> Vec<(&Name, Kind)> {
     let mut by_kind: BTreeMap<Kind, Vec<&Name>> = BTreeMap::new();
     for name in planned.keys() {
@@ -133,6 +154,8 @@ fn classify(planned: &Assignments) -> Vec<(&Name, Kind)> {
         let kind = if rank < KINDS_MAX { kind } else { Kind::OTHER };
         resources.extend(names.into_iter().map(|name| (name, kind)));
     }
+
+    // Shuffle by hash, which also mixes names that are similar in other ways than by kind.
     resources.sort_by_cached_key(|(name, _)| hash([name.as_ref()]));
     resources
 }

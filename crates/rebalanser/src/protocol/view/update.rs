@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 
 use super::{Records, ReplanTrigger, Versioned, View, is_started};
 use crate::protocol::record::{
-    GroupSettings, Keys, Lock, MemberRecord, Name, RecordId, StoredLock, StoredMemberRecord,
-    Target, Traits, read,
+    GroupSettings, Keys, Lock, MemberRecord, Name, RecordId, SessionId, StoredLock,
+    StoredMemberRecord, Target, Traits, read,
 };
 
 impl View {
@@ -34,7 +34,7 @@ impl View {
         // While the read was in flight, responses and events may have delivered later writes.
         for (name, deleted_at) in old.deleted_locks {
             if deleted_at > revision {
-                self.remove(&RecordId::Lock(name), deleted_at);
+                self.remove_lock(&name, deleted_at);
             }
         }
         for (name, lock) in newer_than(old.locks, revision) {
@@ -47,13 +47,13 @@ impl View {
         for (name, record) in newer_than(old.cards, revision) {
             let session = record
                 .value
-                .life
+                .session()
                 .and_then(|session| old.sessions.get(&session));
             let traits = session.map_or_else(Traits::default, |(_, traits)| *traits);
             self.put_member(name, record, traits);
         }
         if let Some(round) = old.round.filter(|round| round.revision > revision) {
-            replace_if_newer(&mut self.round, round, ReplanTrigger::Nothing);
+            insert_single_if_newer(&mut self.round, round);
         }
     }
 
@@ -63,18 +63,17 @@ impl View {
         self.deleted_locks.retain(|_, at| *at > revision);
     }
 
+    /// Applies one event of the watch, and returns how urgently it calls for a new plan.
     pub(crate) fn apply_event(&mut self, keys: &Keys, event: &Event) -> ReplanTrigger {
         self.synced_revision = self.synced_revision.max(event.revision());
         match event {
             Event::Put(entry) => self.put(keys, entry),
-            Event::Deleted { key, revision } => match keys.parse(key) {
-                Some(id) => self.remove(&id, *revision),
-                None => ReplanTrigger::Nothing,
-            },
+            Event::Deleted { key, revision } => self.remove_key(keys, key, *revision),
         }
     }
 
-    /// Applies the state of a key at `revision`, taken from the response to a write.
+    /// Applies the state of a key at `revision`, taken from the response to a write. `entry` is `None` if the
+    /// key was absent. Returns how urgently the change calls for a new plan.
     pub(crate) fn apply_response(
         &mut self,
         keys: &Keys,
@@ -82,18 +81,19 @@ impl View {
         entry: Option<&Entry>,
         revision: Revision,
     ) -> ReplanTrigger {
+        // The watch has already delivered this state or a later one.
         if revision <= self.synced_revision {
             return ReplanTrigger::Nothing;
         }
 
-        match (entry, keys.parse(key)) {
-            (Some(entry), _) => self.put(keys, entry),
-            (None, Some(id)) => self.remove(&id, revision),
-            (None, None) => ReplanTrigger::Nothing,
+        match entry {
+            Some(entry) => self.put(keys, entry),
+            None => self.remove_key(keys, key, revision),
         }
     }
 
-    /// Stores one registry entry in the view. Skips an unreadable record, unless it is the group's settings.
+    /// Stores one registry entry in the view, and returns how urgently it calls for a new plan. Skips an
+    /// unreadable record, unless it is the group's settings.
     fn put(&mut self, keys: &Keys, entry: &Entry) -> ReplanTrigger {
         let Some(id) = keys.parse(&entry.key) else {
             return ReplanTrigger::Nothing;
@@ -146,56 +146,60 @@ impl View {
                 ReplanTrigger::Loss
             }),
             RecordId::Floor => with_record(entry, |record| {
-                replace_if_newer(&mut self.floor, record, ReplanTrigger::Nothing)
+                insert_single_if_newer(&mut self.floor, record);
+                ReplanTrigger::Nothing
             }),
             RecordId::Lead => with_record(entry, |record| {
-                replace_if_newer(&mut self.lead, record, ReplanTrigger::Nothing)
+                insert_single_if_newer(&mut self.lead, record);
+                ReplanTrigger::Nothing
             }),
             RecordId::Round => with_record(entry, |record| {
-                replace_if_newer(&mut self.round, record, ReplanTrigger::Nothing)
+                insert_single_if_newer(&mut self.round, record);
+                ReplanTrigger::Nothing
             }),
             RecordId::Settings => {
                 let value = GroupSettings::read(&entry.value);
                 let revision = entry.revision;
-                replace_if_newer(
-                    &mut self.charter,
-                    Versioned { value, revision },
-                    ReplanTrigger::Gain,
-                )
+                match insert_single_if_newer(&mut self.charter, Versioned { value, revision }) {
+                    Insertion::Stored { .. } => ReplanTrigger::Gain,
+                    Insertion::Outdated => ReplanTrigger::Nothing,
+                }
             }
         }
     }
 
+    /// Stores a member's record unless the view has a newer one, and updates the index of sessions.
     fn put_member(
         &mut self,
         name: Name,
         record: Versioned<MemberRecord>,
         traits: Traits,
     ) -> ReplanTrigger {
-        let old = self.cards.get(&name);
-        if old.is_some_and(|old| old.revision >= record.revision) {
+        let new_session = record.value.session();
+        let is_leaving = record.value.leaving;
+        let Insertion::Stored { replaced } = insert_if_newer(&mut self.cards, name.clone(), record)
+        else {
             return ReplanTrigger::Nothing;
-        }
+        };
 
-        let old_session = old.and_then(|old| old.value.life);
-        let new_session = record.value.life;
+        let old_session = replaced.and_then(|old| old.session());
         if let Some(session) = old_session {
             self.sessions.remove(&session);
         }
         if let Some(session) = new_session {
-            self.sessions.insert(session, (name.clone(), traits));
+            self.sessions.insert(session, (name, traits));
         }
 
-        let session_ended = old_session.is_some() && old_session != new_session;
-        let trigger = if record.value.leaving || session_ended {
+        // The resources of a session that has ended or is leaving need a new owner.
+        let has_session_ended = old_session.is_some() && old_session != new_session;
+        if is_leaving || has_session_ended {
             ReplanTrigger::Loss
         } else {
             ReplanTrigger::Gain
-        };
-        self.cards.insert(name, record);
-        trigger
+        }
     }
 
+    /// Stores a resource's assignment unless the view has a newer one, and updates the index of shares.
     fn put_target(&mut self, name: Name, record: Versioned<Target>) -> ReplanTrigger {
         let owner = record.value.to.clone();
         if let Insertion::Stored { replaced } =
@@ -209,28 +213,31 @@ impl View {
         ReplanTrigger::Nothing
     }
 
-    fn put_lock(&mut self, name: Name, record: Versioned<Lock>, started: bool) -> ReplanTrigger {
+    /// Stores a resource's lock unless the view has a newer one or knows of a later deletion, and updates the
+    /// indexes of the old and the new holder. `is_started` says whether the holder has acknowledged the start.
+    fn put_lock(&mut self, name: Name, record: Versioned<Lock>, is_started: bool) -> ReplanTrigger {
         let deleted_at = self.deleted_locks.get(&name);
         if deleted_at.is_some_and(|deleted_at| *deleted_at >= record.revision) {
             return ReplanTrigger::Nothing;
         }
 
         let holder = record.value.holder;
-        if let Insertion::Stored { replaced } =
-            insert_if_newer(&mut self.locks, name.clone(), record)
-        {
-            if let Some(old) = replaced {
-                self.forget_holder(&name, &old);
+        let Insertion::Stored { replaced } = insert_if_newer(&mut self.locks, name.clone(), record)
+        else {
+            return ReplanTrigger::Lock;
+        };
+
+        if let Some(old) = replaced {
+            self.forget_holder(&name, &old);
+        }
+        if let Some(session) = holder {
+            if !is_started {
+                self.unstarted
+                    .entry(session)
+                    .or_default()
+                    .insert(name.clone());
             }
-            if let Some(session) = holder {
-                if !started {
-                    self.unstarted
-                        .entry(session)
-                        .or_default()
-                        .insert(name.clone());
-                }
-                self.held.entry(session).or_default().insert(name);
-            }
+            self.held.entry(session).or_default().insert(name);
         }
         ReplanTrigger::Lock
     }
@@ -243,59 +250,103 @@ impl View {
         }
     }
 
-    /// Applies the deletion of a key at `revision`.
-    fn remove(&mut self, id: &RecordId, revision: Revision) -> ReplanTrigger {
+    /// Applies the deletion of a key at `revision`, and returns how urgently it calls for a new plan.
+    fn remove_key(&mut self, keys: &Keys, key: &Key, revision: Revision) -> ReplanTrigger {
+        let Some(id) = keys.parse(key) else {
+            return ReplanTrigger::Nothing;
+        };
+        self.remove(&id, revision);
+        ReplanTrigger::of_deletion(&id)
+    }
+
+    /// Removes a record that the registry deleted at `revision`, together with its entries in the indexes.
+    ///
+    /// The response to a write can overtake the watch, so the view may already have a version of the record
+    /// that was written after the deletion. `remove_unless_newer` keeps such a version.
+    fn remove(&mut self, id: &RecordId, revision: Revision) {
         match id {
-            RecordId::Member(name) => {
-                let removed = remove_unless_newer(&mut self.cards, name, revision);
-                if let Some(session) = removed.and_then(|record| record.life) {
-                    self.sessions.remove(&session);
-                }
-                return ReplanTrigger::Loss;
-            }
+            RecordId::Member(name) => self.remove_member(name, revision),
+            RecordId::Target(name) => self.remove_target(name, revision),
+            RecordId::Lock(name) => self.remove_lock(name, revision),
+            RecordId::Failing(session, name) => self.remove_failing(*session, name),
             RecordId::Resource(name) => {
                 remove_unless_newer(&mut self.resources, name, revision);
-                return ReplanTrigger::Gain;
             }
-            RecordId::Target(name) => {
-                if let Some(target) = remove_unless_newer(&mut self.targets, name, revision) {
-                    remove_from_index(&mut self.shares, &target.to, name);
-                }
-                return ReplanTrigger::Loss;
+            RecordId::Lost(name) => {
+                remove_unless_newer(&mut self.lost, name, revision);
             }
-            RecordId::Lock(name) => {
-                let deleted_at = self.deleted_locks.entry(name.clone()).or_default();
-                *deleted_at = revision.max(*deleted_at);
-                if let Some(lock) = remove_unless_newer(&mut self.locks, name, revision) {
-                    self.forget_holder(name, &lock);
-                }
+            RecordId::Ready(name) => {
+                remove_unless_newer(&mut self.ready, name, revision);
             }
-            RecordId::Lost(name) => drop(remove_unless_newer(&mut self.lost, name, revision)),
-            RecordId::Ready(name) => drop(remove_unless_newer(&mut self.ready, name, revision)),
-            RecordId::Stopped(name) => drop(remove_unless_newer(&mut self.stopped, name, revision)),
+            RecordId::Stopped(name) => {
+                remove_unless_newer(&mut self.stopped, name, revision);
+            }
             RecordId::Drain(name) => {
                 self.drained.remove(name);
                 self.drained_at.remove(name);
-                return ReplanTrigger::Gain;
-            }
-            RecordId::Failing(session, name) => {
-                let marks = self.failing.entry(name.clone()).or_default();
-                marks.remove(session);
-                if marks.is_empty() {
-                    self.failing.remove(name);
-                }
-                return ReplanTrigger::Gain;
             }
             RecordId::Silent(session) => {
                 self.silent.remove(session);
-                return ReplanTrigger::Gain;
             }
-            RecordId::Floor => drop(self.floor.take_if(|floor| floor.revision <= revision)),
+            RecordId::Floor => {
+                self.floor.take_if(|floor| floor.revision <= revision);
+            }
             RecordId::Lead => self.lead = None,
             RecordId::Round => self.round = None,
             RecordId::Settings => self.charter = None,
         }
-        ReplanTrigger::Nothing
+    }
+
+    fn remove_member(&mut self, name: &Name, revision: Revision) {
+        let removed = remove_unless_newer(&mut self.cards, name, revision);
+        if let Some(session) = removed.and_then(|record| record.session()) {
+            self.sessions.remove(&session);
+        }
+    }
+
+    fn remove_target(&mut self, name: &Name, revision: Revision) {
+        if let Some(target) = remove_unless_newer(&mut self.targets, name, revision) {
+            remove_from_index(&mut self.shares, &target.to, name);
+        }
+    }
+
+    fn remove_lock(&mut self, name: &Name, revision: Revision) {
+        // Remember the deletion, so that `put_lock` can reject an older version that arrives late.
+        let deleted_at = self.deleted_locks.entry(name.clone()).or_default();
+        *deleted_at = revision.max(*deleted_at);
+
+        if let Some(lock) = remove_unless_newer(&mut self.locks, name, revision) {
+            self.forget_holder(name, &lock);
+        }
+    }
+
+    fn remove_failing(&mut self, session: SessionId, name: &Name) {
+        let marks = self.failing.entry(name.clone()).or_default();
+        marks.remove(&session);
+        if marks.is_empty() {
+            self.failing.remove(name);
+        }
+    }
+}
+
+impl ReplanTrigger {
+    /// Returns how urgently the deletion of a record calls for a new plan.
+    const fn of_deletion(id: &RecordId) -> Self {
+        match id {
+            RecordId::Member(_) | RecordId::Target(_) => Self::Loss,
+            RecordId::Resource(_)
+            | RecordId::Drain(_)
+            | RecordId::Failing(..)
+            | RecordId::Silent(_) => Self::Gain,
+            RecordId::Lock(_)
+            | RecordId::Lost(_)
+            | RecordId::Ready(_)
+            | RecordId::Stopped(_)
+            | RecordId::Floor
+            | RecordId::Lead
+            | RecordId::Round
+            | RecordId::Settings => Self::Nothing,
+        }
     }
 }
 
@@ -321,8 +372,8 @@ enum Insertion<T> {
 
 /// Inserts the record unless the stored one is at least as new.
 fn insert_if_newer<T>(records: &mut Records<T>, name: Name, record: Versioned<T>) -> Insertion<T> {
-    let known = records.get(&name).map(|known| known.revision);
-    if known.is_some_and(|known| known >= record.revision) {
+    let stored_revision = records.get(&name).map(|stored| stored.revision);
+    if stored_revision.is_some_and(|revision| revision >= record.revision) {
         return Insertion::Outdated;
     }
     let replaced = records.insert(name, record).map(|old| old.value);
@@ -338,19 +389,18 @@ fn newer_than<T>(
         .filter(move |(_, record)| record.revision > revision)
 }
 
-/// Stores the record and returns `trigger`, unless the stored one is at least as new.
-fn replace_if_newer<T>(
-    slot: &mut Option<Versioned<T>>,
+/// Like [`insert_if_newer`], but for a record that exists once per group.
+fn insert_single_if_newer<T>(
+    stored: &mut Option<Versioned<T>>,
     record: Versioned<T>,
-    trigger: ReplanTrigger,
-) -> ReplanTrigger {
-    if let Some(old) = slot
+) -> Insertion<T> {
+    if let Some(old) = stored
         && old.revision >= record.revision
     {
-        return ReplanTrigger::Nothing;
+        return Insertion::Outdated;
     }
-    *slot = Some(record);
-    trigger
+    let replaced = stored.replace(record).map(|old| old.value);
+    Insertion::Stored { replaced }
 }
 
 /// Removes a record that was deleted at `revision`, unless it was written again later.
@@ -373,7 +423,6 @@ fn remove_from_index<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Name>>, key: &K, n
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::SessionId;
 
     #[test]
     fn a_late_watch_event_or_snapshot_does_not_restore_a_deleted_lock() {

@@ -8,13 +8,21 @@ use crate::protocol::member::failing::{FAILURES_TO_REPORT, SHORT_RUN};
 use crate::protocol::record::Name;
 use crate::protocol::{Defect, LogEvent, Output, Silence};
 
+/// The delay before work that has ended by itself is restarted. It doubles with each short run in a row, up to
+/// `RESTART_DELAY_DOUBLINGS` times.
+const RESTART_DELAY: Duration = Duration::from_millis(100);
+const RESTART_DELAY_DOUBLINGS: u32 = 7;
+
 impl Member {
+    /// Tells the application to start the work on a resource with this fencing token.
     pub(super) fn start(&mut self, name: &Name, token: u64) {
         let since = self.now.long;
         self.work.started_tokens.insert(name.clone(), token);
         self.work
             .runs
             .insert(name.clone(), Run::Running { token, since });
+
+        // If the resource has failed here before, this sets the timer after which it counts as healthy.
         self.unmark_if_healthy(name, since);
         self.begin_serving(name, token);
 
@@ -27,13 +35,15 @@ impl Member {
         });
     }
 
+    /// Asks the application to stop the work on a resource, and sets a timer for the stop timeout. The lock
+    /// stays held until the work has ended or is abandoned.
     pub(super) fn stop(&mut self, name: &Name, token: u64) {
         let since = self.now.long;
         let by = since + self.config.stop_timeout();
         self.work
             .runs
             .insert(name.clone(), Run::Stopping { token, since });
-        self.work.timers.insert((by, name.clone()));
+        self.work.reconcile_at(by, name);
 
         self.outputs.push_back(Output::Stop {
             resource: name.clone(),
@@ -41,22 +51,24 @@ impl Member {
             by,
         });
 
-        if self.config.defect == Some(Defect::ReleasesEarly) {
+        if self.config.has_test_defect(Defect::ReleasesEarly) {
             self.work.runs.remove(name);
             self.work.dirty.insert(name.clone());
         }
     }
 
-    /// Abandons work that has exceeded its stop timeout, and returns whether it did.
+    /// Applies the silence policy to work that was asked to stop at `since` and has exceeded its stop timeout.
+    /// Returns whether the work was abandoned, so that its lock may be released.
     pub(super) fn abandon_if_overdue(&mut self, name: &Name, token: u64, since: Duration) -> bool {
-        let took = self.now.long.saturating_sub(since);
-        if took < self.config.stop_timeout() {
+        let stopping_for = self.now.long.saturating_sub(since);
+        if stopping_for < self.config.stop_timeout() {
             return false;
         }
 
         match self.config.silence {
             // Abandon the work. The next owner's larger token lets the resource reject it.
             Silence::Fence => {}
+            // End the work by ending the process.
             Silence::Exit => {
                 self.outputs.push_back(Output::Exit);
                 return false;
@@ -64,15 +76,15 @@ impl Member {
             // Keep the lock for as long as the work runs, and look again after a TTL.
             Silence::Wait => {
                 self.mark_hanging(name);
-                self.log(LogEvent::Overdue(name.clone(), took));
+                self.log(LogEvent::Overdue(name.clone(), stopping_for));
                 let again = self.now.long + self.config.ttl;
-                self.work.timers.insert((again, name.clone()));
+                self.work.reconcile_at(again, name);
                 return false;
             }
         }
 
         self.work.runs.remove(name);
-        self.log(LogEvent::Overdue(name.clone(), took));
+        self.log(LogEvent::Overdue(name.clone(), stopping_for));
         self.outputs.push_back(Output::Abandoned {
             resource: name.clone(),
             token,
@@ -101,12 +113,14 @@ impl Member {
                 token: current,
                 since,
             }) if current == token => {
-                self.handle_unexpected_end(name, self.now.long.saturating_sub(since), end);
-                if self.config.defect == Some(Defect::EndedStaysEnded) {
+                let ran = self.now.long.saturating_sub(since);
+                self.handle_unexpected_end(name, ran, end);
+                if self.config.has_test_defect(Defect::EndedStaysEnded) {
                     return;
                 }
             }
             Some(Run::Stopping { token: current, .. }) if current == token => {
+                // The work has ended on request, which breaks a series of unexpected ends.
                 self.work.unexpected_ends.remove(name);
             }
             _ => return,
@@ -117,26 +131,30 @@ impl Member {
         self.work.dirty.insert(name.clone());
     }
 
-    /// Handles work that ended after running for `ran`, without being asked to stop.
+    /// Handles work that ended after running for `ran`, without being asked to stop. Delays its restart, and
+    /// counts the run as a failure or a success.
     fn handle_unexpected_end(&mut self, name: &Name, ran: Duration, end: End) {
-        // Back off before the restart. Each restart needs a write, so work that keeps ending
-        // immediately would flood the registry.
-        let ended = self.work.unexpected_ends.entry(name.clone()).or_default();
-        if ran >= SHORT_RUN {
-            *ended = 0;
-        }
-        let backoff = Duration::from_millis(100 << (*ended).min(7));
-        *ended += 1;
-        let times = *ended;
-        self.work.hold_back(name, self.now.long + backoff);
+        let was_short = ran < SHORT_RUN;
+        let earlier_ends = if was_short {
+            self.work.restarts(name)
+        } else {
+            0
+        };
+        let ends_in_a_row = earlier_ends + 1;
+        self.work
+            .unexpected_ends
+            .insert(name.clone(), ends_in_a_row);
 
-        if times >= FAILURES_TO_REPORT {
-            self.log(LogEvent::Ended(name.clone(), times, backoff));
+        // Each restart needs a write, so work that keeps ending immediately would flood the registry.
+        let backoff = RESTART_DELAY * (1 << earlier_ends.min(RESTART_DELAY_DOUBLINGS));
+        self.work.hold_back(name, self.now.long + backoff);
+        if ends_in_a_row >= FAILURES_TO_REPORT {
+            self.log(LogEvent::Ended(name.clone(), ends_in_a_row, backoff));
         }
 
         match end {
             End::Failed => self.count_failure(name, ran),
-            End::Unreported if ran < SHORT_RUN => self.count_failure(name, ran),
+            End::Unreported if was_short => self.count_failure(name, ran),
             End::Unreported | End::Completed => self.clear_failures(name),
         }
     }
